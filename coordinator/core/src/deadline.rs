@@ -12,18 +12,17 @@ use crate::state::State;
 pub(crate) fn next(state: &State) -> Option<LogTime> {
     let ledger = state.ledger.as_ref()?;
     let now = state.time;
-    let expiries = state.open.values().map(|open| open.proposal().expires);
-    let approvals =
-        state.open.values().filter(|open| open.approved().is_some()).filter_map(|open| {
-            let scene = judge::scene(state, ledger, &state.observations, open, now);
-            let blockers = judge::blockers(&scene);
-            // One that only another event can lift makes waiting for the others pointless.
-            let times: Option<Vec<_>> = blockers.iter().map(Rejection::next_allowed).collect();
-            times?.into_iter().max()
-        });
+    let expiry = state.open.next_expiry(now);
+    let approvals = state.open.approved().filter_map(|open| {
+        let scene = judge::scene(state, ledger, &state.observations, open, now);
+        let blockers = judge::blockers(&scene);
+        // One that only another event can lift makes waiting for the others pointless.
+        let times: Option<Vec<_>> = blockers.iter().map(Rejection::next_allowed).collect();
+        times?.into_iter().max()
+    });
     let stuck = ledger
         .all_running()
         .filter(|(cluster, running)| !state.stuck.contains(&((*cluster).clone(), running.newest())))
         .filter_map(|(cluster, _)| ledger.stuck_at(cluster));
-    expiries.chain(approvals).chain(stuck).filter(|time| *time > now).min()
+    expiry.into_iter().chain(approvals).chain(stuck).filter(|time| *time > now).min()
 }

@@ -4,13 +4,16 @@ use std::collections::BTreeSet;
 
 use quorate_attest::agent_statement::Observe;
 use quorate_attest::id::{ClusterId, KeyName, Word};
+use quorate_attest::key::VerifierKey;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
+use quorate_attest::note::MAX_LINES;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::proposal::Proposal;
-use quorate_attest::quorum::{Electorate, Silenced, Tally};
+use quorate_attest::quorum::{Electorate, Tally};
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
+use quorate_attest::signed::Signed;
+use quorate_attest::vote::{Verdict, Vote};
 
 use crate::grounds::NoGrounds;
 use crate::ledger::Ledger;
@@ -21,40 +24,18 @@ use crate::rejection::Rejection;
 use crate::rule::{self, Circumstances, Need, Scene};
 use crate::state::State;
 
-/// Who may approve a proposal: the charter's electorate without the dead.
-pub(crate) fn electorate(ledger: &Ledger, proposal: &Proposal) -> Option<Electorate> {
-    let tombstoned = ledger.tombstoned(&proposal.cluster);
-    Electorate::of_proposal(ledger.charter(), proposal, Silenced { tombstoned: &tombstoned })
-}
-
 /// The votes on an open proposal, counted once for everybody who asks.
 pub(crate) struct Count {
-    electorate: Electorate,
-    approvers: BTreeSet<KeyName>,
-    rejecters: BTreeSet<KeyName>,
-    equivocators: BTreeSet<KeyName>,
+    may_vote: Vec<KeyName>,
     pub(crate) tally: Tally,
 }
 
 impl Count {
     /// Of the votes on `open`, by whoever may vote on it.
-    pub(crate) fn of(ledger: &Ledger, open: &OpenProposal, electorate: Electorate) -> Self {
-        let approvers = open.voters(Verdict::Approve);
-        let rejecters = open.voters(Verdict::Reject);
+    pub(crate) fn of(ledger: &Ledger, open: &OpenProposal, electorate: &Electorate) -> Self {
         let equivocators = ledger.history().equivocators(&open.id());
-        let tally = electorate.tally(&approvers, &rejecters, &equivocators);
-        Self { electorate, approvers, rejecters, equivocators, tally }
-    }
-
-    /// Who has said nothing yet.
-    fn may_vote(&self) -> impl Iterator<Item = &KeyName> {
-        let said = |name: &KeyName| {
-            [&self.approvers, &self.rejecters, &self.equivocators]
-                .iter()
-                .any(|on| on.contains(name))
-        };
-        let all = self.electorate.operators.iter();
-        all.chain(self.electorate.observers.values().flatten()).filter(move |name| !said(name))
+        let (tally, may_vote) = electorate.roll_call(open.votes().said(), &equivocators);
+        Self { may_vote, tally }
     }
 
     /// Where the proposal stands at `now` with these votes.
@@ -65,11 +46,16 @@ impl Count {
         open: &OpenProposal,
         now: LogTime,
     ) -> Standing {
+        let voters = |verdict| {
+            let mut names = Vec::with_capacity(open.number_of(verdict));
+            names.extend(open.votes().voters(verdict).cloned());
+            names.into()
+        };
         Standing {
-            may_vote: self.may_vote().cloned().collect(),
+            may_vote: self.may_vote.into(),
             tally: self.tally,
-            approved_by: self.approvers.into_iter().collect(),
-            rejected_by: self.rejecters.into_iter().collect(),
+            approved_by: voters(Verdict::Approve),
+            rejected_by: voters(Verdict::Reject),
             approved: open.approved(),
             waiting_for: blockers(&scene(state, ledger, &state.observations, open, now)),
             budget: ledger.budget_left(open.proposal(), now),
@@ -97,7 +83,7 @@ pub(crate) fn scene<'a>(
         circumstances: Circumstances {
             opened: Some(open.opened()),
             approved: open.approved(),
-            approvers: open.voters(Verdict::Approve),
+            votes: open.votes().said(),
             pinned: pinned(state, ledger, open),
         },
         now,
@@ -177,8 +163,29 @@ const fn brings_back(kind: Kind) -> bool {
 /// Where an open proposal stands at `now`.
 pub(crate) fn standing(state: &State, open: &OpenProposal, now: LogTime) -> Option<Standing> {
     let ledger = state.ledger.as_ref()?;
-    let electorate = electorate(ledger, open.proposal())?;
-    Some(Count::of(ledger, open, electorate).standing(state, ledger, open, now))
+    let electorate = open.electorate(ledger)?;
+    Some(Count::of(ledger, open, &electorate).standing(state, ledger, open, now))
+}
+
+/// Whether each line under an approval would be counted as the first word of its key.
+pub(crate) fn is_new_approval(state: &State, signed: &Signed<Vote>) -> bool {
+    let Signed { statement: vote, lines } = signed;
+    let (Some(ledger), Some(open)) = (&state.ledger, state.open.get(&vote.proposal)) else {
+        return false;
+    };
+    let Some(electorate) = open.electorate(ledger) else { return false };
+    let is_first_word = |line| {
+        let key = ledger.charter().validator_of_line(&open.proposal().cluster, line);
+        key.map(VerifierKey::name).is_some_and(|name| {
+            electorate.has(name) && open.struck(name).is_none() && open.votes().of(name).is_none()
+        })
+    };
+    *vote == open.vote(Verdict::Approve)
+        && !lines.is_empty()
+        && open.number_of(Verdict::Approve) + lines.len() <= MAX_LINES
+        && lines.iter().all(is_first_word)
+        // A lost tally needs a leaf, which the ledger may refuse. No approval loses one.
+        && !Count::of(ledger, open, &electorate).tally.is_lost()
 }
 
 /// What would have forbidden the decision `number`, had the facts been known that agents signed: those

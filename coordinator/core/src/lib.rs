@@ -11,6 +11,7 @@ mod judge;
 mod ledger;
 mod machine;
 mod observation;
+mod open_proposals;
 mod outcome;
 mod proposal;
 mod refusal;
@@ -21,6 +22,7 @@ mod snapshot;
 mod state;
 mod step;
 mod version;
+mod votes;
 
 pub use claim::{Claims, Journal};
 pub use command::{Body, Command, CommandError, LogId, MachineVersion, Request};

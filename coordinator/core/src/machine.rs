@@ -98,6 +98,14 @@ impl Machine {
         self.clone().run(self.state.applied, command)
     }
 
+    /// Whether `body` is a vote that [`consider`](Self::consider), at the machine's own log time, is sure to
+    /// find worth an entry. It changes no copy, and knows only the usual case: an approval by keys that
+    /// have said nothing yet. `false` says nothing.
+    #[must_use]
+    pub fn is_new_vote(&self, body: &Body) -> bool {
+        matches!(body, Body::Vote(vote) if judge::is_new_approval(&self.state, vote))
+    }
+
     /// The answer to a request that needs no entry: the first answer, if it is remembered, or the
     /// refusal of an id that served something else. `None`: the command has to be considered.
     #[must_use]

@@ -8,6 +8,7 @@ use quorate_attest::id::{KeyName, Nonce, ProposalId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::{DecisionNumber, Epoch, FencingToken, LeafIndex, Sequence};
 use quorate_attest::quorum::Tally;
+use quorate_attest::shared::Shared;
 
 use crate::command::MachineVersion;
 use crate::effect::Effect;
@@ -220,16 +221,18 @@ impl Ending {
 }
 
 /// Where an open proposal stands: the tally, and what holds back its decision.
+///
+/// Copies share the names: every answer is also remembered.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Standing {
     /// How many voices approve, and how many it takes.
     pub tally: Tally,
     /// The keys whose approval counts.
-    pub approved_by: Vec<KeyName>,
+    pub approved_by: Shared<Vec<KeyName>>,
     /// The keys whose rejection counts.
-    pub rejected_by: Vec<KeyName>,
+    pub rejected_by: Shared<Vec<KeyName>>,
     /// The keys that may still vote.
-    pub may_vote: Vec<KeyName>,
+    pub may_vote: Shared<Vec<KeyName>>,
     /// Since when it is approved.
     pub approved: Option<LogTime>,
     /// Everything that holds the decision back now: named rules first, then the slot, budgets and

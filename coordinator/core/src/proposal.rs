@@ -4,18 +4,22 @@
 //! equivocation, never an overwrite (*authority*).
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
 
 use borsh::{BorshDeserialize, BorshSerialize};
-use quorate_attest::id::{KeyName, ProposalId};
+use quorate_attest::id::{CharterId, KeyName, MemberId, ProposalId};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::note::SignatureLine;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::quorum::{Electorate, Silenced};
 use quorate_attest::shared::Shared;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::{Verdict, Vote};
 
+use crate::ledger::Ledger;
 use crate::rule::Need;
+use crate::votes::Votes;
 
 /// Most open proposals of one cluster.
 pub const OPEN_PER_CLUSTER: usize = 64;
@@ -26,19 +30,13 @@ pub const OPEN_FOR_MIN: Span = Span::from_secs(1);
 /// The longest time a proposal may be open.
 pub const OPEN_FOR_MAX: Span = Span::from_secs(7 * 24 * 3_600);
 
-/// What each key has said. A copy shares the signatures.
-type Votes = BTreeMap<KeyName, (Verdict, Shared<SignatureLine>)>;
-
 /// A proposal that has neither become a decision nor ended.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct OpenProposal {
-    /// Its id is the digest of its text, and every vote asks for it several times.
-    #[borsh(serialize_with = "write_proposal", deserialize_with = "read_proposal")]
-    proposal: (ProposalId, Proposal),
+    asked: Shared<Asked>,
     opened: LogTime,
     /// Breaks ties of the same millisecond: the order of the Raft log.
     pub(crate) order: u64,
-    #[borsh(serialize_with = "write_votes", deserialize_with = "read_votes")]
     votes: Votes,
     /// Keys that said two things, and where the evidence lies.
     struck: BTreeMap<KeyName, LeafIndex>,
@@ -49,10 +47,10 @@ pub struct OpenProposal {
 impl OpenProposal {
     pub(crate) fn new(proposal: Proposal, opened: LogTime, order: u64, need: Need) -> Self {
         Self {
-            proposal: (proposal.id(), proposal),
+            asked: Asked::new(proposal).into(),
             opened,
             order,
-            votes: BTreeMap::new(),
+            votes: Votes::default(),
             struck: BTreeMap::new(),
             approved: None,
             need,
@@ -62,13 +60,13 @@ impl OpenProposal {
     /// What is asked.
     #[must_use]
     pub fn proposal(&self) -> &Proposal {
-        &self.proposal.1
+        &self.asked.proposal
     }
 
     /// Its id.
     #[must_use]
     pub fn id(&self) -> ProposalId {
-        self.proposal.0
+        self.asked.id
     }
 
     /// The one text by which a validator says `verdict` of it.
@@ -93,14 +91,25 @@ impl OpenProposal {
         self.approved = since;
     }
 
-    /// What a key has said.
-    pub(crate) fn vote_of(&self, name: &KeyName) -> Option<(Verdict, &SignatureLine)> {
-        self.votes.get(name).map(|(verdict, line)| (*verdict, &**line))
+    /// Who may approve it: the charter's electorate without the dead.
+    pub(crate) fn electorate(&self, ledger: &Ledger) -> Option<Shared<Electorate>> {
+        let basis = (ledger.history().charter_id(), ledger.tombstoned(&self.proposal().cluster));
+        let anew = || {
+            let silenced = Silenced { tombstoned: &basis.1 };
+            Electorate::of_proposal(ledger.charter(), self.proposal(), silenced).map(Shared::new)
+        };
+        let (then, first) = self.asked.electorate.get_or_init(|| (basis.clone(), anew()));
+        if *then == basis { first.clone() } else { anew() }
+    }
+
+    /// The votes that count.
+    pub(crate) fn votes(&self) -> &Votes {
+        &self.votes
     }
 
     /// Counts a key that has said nothing yet.
-    pub(crate) fn count(&mut self, name: KeyName, verdict: Verdict, line: SignatureLine) {
-        self.votes.entry(name).or_insert((verdict, line.into()));
+    pub(crate) fn count(&mut self, name: KeyName, verdict: Verdict, line: &SignatureLine) {
+        self.votes.insert(name, verdict, line.key_id, &line.payload);
     }
 
     /// The key said two things: neither counts.
@@ -118,65 +127,64 @@ impl OpenProposal {
     /// The keys that said so.
     #[must_use]
     pub fn voters(&self, verdict: Verdict) -> BTreeSet<KeyName> {
-        self.votes
-            .iter()
-            .filter(|(_, (said, _))| *said == verdict)
-            .map(|(name, _)| name.clone())
-            .collect()
+        self.votes.voters(verdict).cloned().collect()
     }
 
     /// How many keys said so.
     pub(crate) fn number_of(&self, verdict: Verdict) -> usize {
-        self.votes.values().filter(|(said, _)| *said == verdict).count()
+        self.votes.voters(verdict).count()
     }
 
     /// Whether any vote is counted.
     #[must_use]
     pub fn has_votes(&self) -> bool {
-        !self.votes.is_empty()
+        !self.votes.said().is_empty()
     }
 
     /// The note of one verdict, as a leaf carries it; none if nobody said so.
     #[must_use]
     pub fn note(&self, verdict: Verdict) -> Option<Signed<Vote>> {
-        let lines: Vec<SignatureLine> = self
-            .votes
-            .values()
-            .filter(|(said, _)| *said == verdict)
-            .map(|(_, line)| SignatureLine::clone(line))
-            .collect();
+        let lines = self.votes.lines(verdict);
         (!lines.is_empty()).then(|| Signed::new(self.vote(verdict), lines))
     }
 }
 
-fn write_proposal<W: borsh::io::Write>(
-    (_, proposal): &(ProposalId, Proposal),
-    writer: &mut W,
-) -> borsh::io::Result<()> {
-    proposal.serialize(writer)
+/// All that an electorate depends on besides the proposal: the charter, and who is tombstoned.
+type Basis = (CharterId, BTreeSet<MemberId>);
+
+/// A proposal, and what every vote would otherwise derive from it anew. Bytes and equality are the
+/// proposal's alone.
+#[derive(Debug, Clone)]
+struct Asked {
+    proposal: Proposal,
+    id: ProposalId,
+    /// As first asked for. It is used only on the same basis, so no answer tells when that was
+    /// (*replay-equal*).
+    electorate: OnceLock<(Basis, Option<Shared<Electorate>>)>,
 }
 
-fn read_proposal<R: borsh::io::Read>(reader: &mut R) -> borsh::io::Result<(ProposalId, Proposal)> {
-    Proposal::deserialize_reader(reader).map(|proposal| (proposal.id(), proposal))
-}
-
-fn write_votes<W: borsh::io::Write>(votes: &Votes, writer: &mut W) -> borsh::io::Result<()> {
-    borsh::BorshSerialize::serialize(&u32::try_from(votes.len()).unwrap_or(u32::MAX), writer)?;
-    for (name, (verdict, line)) in votes {
-        (name, verdict, line.key_id.to_bytes(), &line.payload).serialize(writer)?;
+impl Asked {
+    fn new(proposal: Proposal) -> Self {
+        Self { id: proposal.id(), proposal, electorate: OnceLock::new() }
     }
-    Ok(())
 }
 
-fn read_votes<R: borsh::io::Read>(reader: &mut R) -> borsh::io::Result<Votes> {
-    let count = u32::deserialize_reader(reader)?;
-    let mut votes = Votes::new();
-    for _ in 0..count {
-        let (name, verdict, key_id, payload) =
-            <(KeyName, Verdict, [u8; 4], Vec<u8>)>::deserialize_reader(reader)?;
-        let key_id = quorate_attest::key::KeyId::from_bytes(key_id);
-        let line = SignatureLine { name: name.to_string(), key_id, payload };
-        votes.insert(name, (verdict, line.into()));
+impl PartialEq for Asked {
+    fn eq(&self, other: &Self) -> bool {
+        self.proposal == other.proposal
     }
-    Ok(votes)
+}
+
+impl Eq for Asked {}
+
+impl BorshSerialize for Asked {
+    fn serialize<W: borsh::io::Write>(&self, writer: &mut W) -> borsh::io::Result<()> {
+        self.proposal.serialize(writer)
+    }
+}
+
+impl BorshDeserialize for Asked {
+    fn deserialize_reader<R: borsh::io::Read>(reader: &mut R) -> borsh::io::Result<Self> {
+        Proposal::deserialize_reader(reader).map(Self::new)
+    }
 }

@@ -4,6 +4,8 @@
 //! refusal leaves nothing behind, so asking again later is a new question. The memory is bounded in
 //! log time and in number; beyond it, the statements themselves still make a repetition harmless.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::id::{Digest, KeyName};
 use quorate_attest::log_time::{LogTime, Span};
@@ -28,38 +30,49 @@ struct Answer {
 type Id = (KeyName, [u8; 16]);
 
 /// The answers of the last ten minutes of log time.
-#[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Requests {
-    /// Each shared by itself: a new one copies its neighbours' places, not what they say.
-    answers: SharedMap<Id, Shared<Answer>>,
-    /// Oldest first. Log time never falls, so the order of time is the order of arrival.
-    by_age: SharedMap<(LogTime, Id), ()>,
+    /// Oldest first. Log time never falls, so only the two ends change.
+    answers: SharedMap<(LogTime, Id), Shared<Answer>>,
+    /// When each id was answered, and to how many callers then. Ids are random, so each request copies
+    /// other pieces of this: it holds plain numbers alone.
+    times: SharedMap<(u128, LogTime), usize>,
 }
 
 impl Requests {
     /// The first answer to this request, if it is remembered.
     pub(crate) fn answer(&self, request: &Request) -> Result<Option<&Outcome>, Rejection> {
-        match self.answers.get(&(request.caller.clone(), request.id)) {
+        let id = u128::from_be_bytes(request.id);
+        let mut times =
+            self.times.iter_from(&(id, LogTime::MIN)).take_while(|((of, _), _)| *of == id);
+        let at = |time| self.answers.get(&(time, (request.caller.clone(), request.id)));
+        match times.find_map(|((_, time), _)| at(*time)) {
             Some(answer) if answer.digest == request.digest => Ok(Some(&answer.outcome)),
             Some(_) => Err(Rejection::RequestIdReused { id: request.id }),
             None => Ok(None),
         }
     }
 
-    /// Remembers an answer.
+    /// Remembers the answer to a request that has none.
     pub(crate) fn remember(&mut self, request: Request, outcome: Outcome, now: LogTime) {
-        let id = (request.caller, request.id);
-        self.by_age.insert((now, id.clone()), ());
         let answer = Answer { digest: request.digest, time: now, outcome };
-        self.answers.insert(id, answer.into());
+        self.insert((request.caller, request.id), answer.into());
         while self.answers.len() > MAX {
             self.forget_oldest();
         }
     }
 
+    fn insert(&mut self, id: Id, answer: Shared<Answer>) {
+        let when = (u128::from_be_bytes(id.1), answer.time);
+        if let Some(others) = self.times.insert(when, 1) {
+            self.times.insert(when, others + 1);
+        }
+        self.answers.insert((answer.time, id), answer);
+    }
+
     /// Forgets what is older than the window.
     pub(crate) fn forget(&mut self, now: LogTime) {
-        while let Some(((time, _), ())) = self.by_age.first() {
+        while let Some(((time, _), _)) = self.answers.first() {
             if now.since(*time) <= WINDOW {
                 break;
             }
@@ -68,8 +81,10 @@ impl Requests {
     }
 
     fn forget_oldest(&mut self) {
-        if let Some(((_, id), ())) = self.by_age.pop_first() {
-            self.answers.remove(&id);
+        let Some(((time, (_, id)), _)) = self.answers.pop_first() else { return };
+        let when = (u128::from_be_bytes(id), time);
+        if let Some(callers @ 2..) = self.times.remove(&when) {
+            self.times.insert(when, callers - 1);
         }
     }
 
@@ -87,12 +102,35 @@ impl Requests {
 
     /// What must hold: both maps speak of the same answers.
     pub(crate) fn is_consistent(&self) -> bool {
-        self.answers.len() == self.by_age.len()
+        let has_time = |(time, (_, id)): &(LogTime, Id)| {
+            self.times.contains_key(&(u128::from_be_bytes(*id), *time))
+        };
+        self.answers.len() == self.times.values().sum::<usize>()
             && self.answers.len() <= MAX
-            && self
-                .answers
-                .iter()
-                .all(|(id, answer)| self.by_age.contains_key(&(answer.time, id.clone())))
+            && self.answers.keys().all(has_time)
+    }
+}
+
+/// The answers by caller and id, then their ages.
+impl BorshSerialize for Requests {
+    fn serialize<W: borsh::io::Write>(&self, writer: &mut W) -> borsh::io::Result<()> {
+        let by_id: BTreeMap<_, _> = self.answers.iter().map(|((_, id), it)| (id, it)).collect();
+        (by_id, self.answers.keys().collect::<Vec<_>>()).serialize(writer)
+    }
+}
+
+impl BorshDeserialize for Requests {
+    fn deserialize_reader<R: borsh::io::Read>(reader: &mut R) -> borsh::io::Result<Self> {
+        let mut requests = Self::default();
+        for (id, answer) in BTreeMap::deserialize_reader(reader)? {
+            requests.insert(id, answer);
+        }
+        let ages = BTreeSet::<(LogTime, Id)>::deserialize_reader(reader)?;
+        if !requests.answers.keys().eq(&ages) {
+            let why = "the ages are not those of the answers";
+            return Err(borsh::io::Error::new(borsh::io::ErrorKind::InvalidData, why));
+        }
+        Ok(requests)
     }
 }
 
@@ -121,6 +159,22 @@ mod tests {
         assert!(requests.is_consistent());
         assert_eq!(requests.answer(&request(0)), Ok(None));
         assert_eq!(requests.answer(&request(4_999)), Ok(Some(&Outcome::Ticked)));
+    }
+
+    #[test]
+    fn callers_who_chose_the_same_id_are_remembered_and_forgotten_each_alone() {
+        let by = |name: &str| Request { caller: name.parse().unwrap(), ..request(0) };
+        let mut requests = Requests::default();
+        for (name, ms) in [("ben", 0), ("chen", 0), ("ana", 1)] {
+            assert_eq!(requests.answer(&by(name)), Ok(None));
+            requests.remember(by(name), Outcome::Ticked, at(ms));
+        }
+        let bytes = borsh::to_vec(&requests).unwrap();
+        assert_eq!(borsh::from_slice::<Requests>(&bytes).unwrap(), requests);
+        requests.forget_oldest();
+        assert!(requests.is_consistent());
+        let is_known = |name| requests.answer(&by(name)).unwrap().is_some();
+        assert_eq!(["ana", "ben", "chen"].map(is_known), [true, false, true]);
     }
 
     #[test]

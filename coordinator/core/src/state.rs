@@ -18,6 +18,7 @@ use crate::command::LogId;
 use crate::grounds::Grounds;
 use crate::ledger::Ledger;
 use crate::observation::Observations;
+use crate::open_proposals::OpenProposals;
 use crate::proposal::{OPEN_PER_CLUSTER, OPEN_PER_PROPOSER, OpenProposal};
 use crate::refusal::Refusals;
 use crate::request::Requests;
@@ -43,7 +44,7 @@ pub struct State {
     pub(crate) time: LogTime,
     pub(crate) versions: Versions,
     pub(crate) ledger: Option<Ledger>,
-    pub(crate) open: SharedMap<ProposalId, Shared<OpenProposal>>,
+    pub(crate) open: OpenProposals,
     pub(crate) observations: Observations,
     pub(crate) claims: Claims,
     pub(crate) requests: Requests,
@@ -64,7 +65,7 @@ impl Default for State {
             time: LogTime::MIN,
             versions: Versions::default(),
             ledger: None,
-            open: SharedMap::default(),
+            open: OpenProposals::default(),
             observations: Observations::default(),
             claims: Claims::default(),
             requests: Requests::default(),

@@ -5,6 +5,7 @@
 //! name is in a set once, so no vote counts twice (*authority*), and a tally is lost only when no
 //! vote still to come can change it.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -15,6 +16,7 @@ use crate::id::{ClusterId, Domain, KeyName, MemberId};
 use crate::mutant;
 use crate::proposal::Proposal;
 use crate::remediation::{Class, Kind};
+use crate::vote::Verdict;
 
 /// k = ⌊(n + f) / 2⌋ + 1: two sets of k coordinators share more than f of them.
 pub const fn coordinator_threshold(coordinators: u32, faults: u32) -> u32 {
@@ -146,8 +148,38 @@ impl Electorate {
         equivocators: &BTreeSet<KeyName>,
     ) -> Tally {
         let votes = Votes { approvers, rejecters, equivocators };
-        let observers = Said::of(self.observers.values().map(|members| votes.of_voice(members)));
-        let operators = Said::of(self.operators.iter().map(|name| votes.of_key(name)));
+        self.tally_by(|names| Said::of(names.iter().map(|name| votes.of_key(name))))
+    }
+
+    /// The same of `votes` that rise strictly by name, in one pass; and who has said nothing yet:
+    /// the operators, then the observers by voice.
+    pub fn roll_call(
+        &self,
+        votes: &[(KeyName, Verdict)],
+        equivocators: &BTreeSet<KeyName>,
+    ) -> (Tally, Vec<KeyName>) {
+        let mut silent = Vec::with_capacity(self.operators.len().saturating_sub(votes.len()));
+        let tally = self.tally_by(|names| {
+            let from = votes.partition_point(|(voter, _)| Some(voter) < names.first());
+            let mut rest = votes.get(from..).unwrap_or_default();
+            Said::of(names.iter().map(|name| match advance_to(&mut rest, name) {
+                _ if equivocators.contains(name) => Standing::Against,
+                Some(Verdict::Approve) => Standing::For,
+                Some(Verdict::Reject) => Standing::Against,
+                None => {
+                    silent.push(name.clone());
+                    Standing::Open
+                }
+            }))
+        });
+        (tally, silent)
+    }
+
+    /// Asks what the operators `said`, then the observers of each voice.
+    fn tally_by(&self, mut said: impl FnMut(&BTreeSet<KeyName>) -> Said) -> Tally {
+        let operators = said(&self.operators);
+        let voices = self.observers.values();
+        let observers = Said::of(voices.map(|members| said(members).as_voice(members.len())));
         let mut have = observers.approving + operators.approving;
         if mutant::is("vote-counted-twice") {
             have += operators.approving;
@@ -190,6 +222,21 @@ fn operators(charter: &Charter) -> BTreeSet<KeyName> {
     charter.operator.iter().map(|line| line.key.name().clone()).collect()
 }
 
+/// What `name` said. Of the rising `votes`, those behind it are left.
+fn advance_to(votes: &mut &[(KeyName, Verdict)], name: &KeyName) -> Option<Verdict> {
+    loop {
+        let ((voter, verdict), rest) = votes.split_first()?;
+        match voter.cmp(name) {
+            Ordering::Less => *votes = rest,
+            Ordering::Equal => {
+                *votes = rest;
+                return Some(*verdict);
+            }
+            Ordering::Greater => return None,
+        }
+    }
+}
+
 /// What one voice has said so far.
 enum Standing {
     For,
@@ -211,19 +258,6 @@ impl Votes<'_> {
         }
         if self.approvers.contains(name) { Standing::For } else { Standing::Open }
     }
-
-    /// More than half of the observers of a domain speak for it.
-    fn of_voice(&self, members: &BTreeSet<KeyName>) -> Standing {
-        let said = Said::of(members.iter().map(|name| self.of_key(name)));
-        let is_most = |some: u32| some as usize * 2 > members.len();
-        if is_most(said.approving) {
-            Standing::For
-        } else if is_most(said.approving + said.open) {
-            Standing::Open
-        } else {
-            Standing::Against
-        }
-    }
 }
 
 /// How many have approved, and how many still may: fewer than a `u32` holds, since a charter's text is short.
@@ -243,6 +277,18 @@ impl Said {
             }
             said
         })
+    }
+
+    /// More than half of the observers of a domain speak for it.
+    fn as_voice(&self, members: usize) -> Standing {
+        let is_most = |some: u32| some as usize * 2 > members;
+        if is_most(self.approving) {
+            Standing::For
+        } else if is_most(self.approving + self.open) {
+            Standing::Open
+        } else {
+            Standing::Against
+        }
     }
 }
 

@@ -8,19 +8,20 @@ use quorate_attest::id::{ClusterId, KeyName, MemberId, ProposalId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::vote::Verdict;
 
 use crate::ledger::{Ledger, Outages, Setbacks};
 use crate::observation::{Health, Observations, Observers, health};
 
 /// What a rule needs to know of the proposal's own way so far.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Circumstances {
+pub(crate) struct Circumstances<'a> {
     /// When it was opened.
     pub(crate) opened: Option<LogTime>,
     /// Since when it is approved.
     pub(crate) approved: Option<LogTime>,
-    /// Whose approval counts.
-    pub(crate) approvers: BTreeSet<KeyName>,
+    /// The votes that count, rising by name.
+    pub(crate) votes: &'a [(KeyName, Verdict)],
     /// Backups that other open proposals and unresolved decisions of the cluster name.
     pub(crate) pinned: BTreeSet<Word>,
 }
@@ -33,7 +34,7 @@ pub(crate) struct Scene<'a> {
     pub(crate) setbacks: &'a Setbacks,
     pub(crate) proposal: &'a Proposal,
     pub(crate) id: ProposalId,
-    pub(crate) circumstances: Circumstances,
+    pub(crate) circumstances: Circumstances<'a>,
     pub(crate) now: LogTime,
 }
 
@@ -69,8 +70,13 @@ impl Scene<'_> {
 
     /// Whether an operator's approval counts for it.
     pub(crate) fn has_operator(&self) -> bool {
-        let operator = |name: &KeyName| self.charter().operator(name).is_some();
-        self.circumstances.approvers.iter().any(operator)
+        self.charter().operator.iter().any(|line| self.is_approved_by(line.key.name()))
+    }
+
+    /// Whether this key's approval counts for it.
+    pub(crate) fn is_approved_by(&self, name: &KeyName) -> bool {
+        let wanted = (name, Verdict::Approve);
+        self.circumstances.votes.binary_search_by_key(&wanted, |(by, said)| (by, *said)).is_ok()
     }
 
     /// What is believed of a member now.

@@ -21,7 +21,7 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
         .iter()
         .map(|line| line.key.name())
         .filter(|name| !excludes(scene.charter(), scene.proposal, name))
-        .all(|name| scene.circumstances.approvers.contains(name));
+        .all(|name| scene.is_approved_by(name));
     if scene.now >= over || everybody_agrees {
         return Ok(());
     }

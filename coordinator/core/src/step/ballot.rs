@@ -13,12 +13,13 @@ use quorate_attest::note::{MAX_LINES, Note, SignatureLine};
 use quorate_attest::number::LeafIndex;
 use quorate_attest::quorum::Electorate;
 use quorate_attest::remediation::Kind;
+use quorate_attest::shared::Shared;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Veto, Vote};
 
 use crate::effect::{Alarm, Effect};
-use crate::judge::{self, Count};
+use crate::judge::Count;
 use crate::outcome::{Novelty, Outcome, Standing};
 use crate::proposal::OPEN_FOR_MAX;
 use crate::rejection::Rejection;
@@ -39,14 +40,14 @@ impl Step<'_> {
         let id = vote.proposal;
         let (electorate, voters) = self.voters(signed, id)?;
         let (mut novelty, mut equivocation) = (Novelty::Repeated, None);
-        for (key, line) in voters {
-            match self.count(vote, &key, line)? {
+        for (key, line) in voters.iter().zip(&signed.lines) {
+            match self.count(vote, key, line)? {
                 Counted::New => novelty = Novelty::New,
                 Counted::Repeated => {}
                 Counted::Equivocation(rejection) => equivocation = Some(rejection),
             }
         }
-        let standing = self.recount(id, electorate)?;
+        let standing = self.recount(id, &electorate)?;
         match equivocation {
             Some(rejection) => Err(rejection),
             None => Ok(Outcome::Voted { proposal: id, novelty, standing }),
@@ -58,12 +59,12 @@ impl Step<'_> {
         &self,
         signed: &Signed<Vote>,
         id: ProposalId,
-    ) -> Result<(Electorate, Vec<(VerifierKey, SignatureLine)>), Rejection> {
+    ) -> Result<(Shared<Electorate>, Vec<VerifierKey>), Rejection> {
         let open = self.state.open.get(&id).ok_or_else(|| self.closed(id))?;
         let ledger = self.ledger()?;
         let cluster = &open.proposal().cluster;
-        let electorate = judge::electorate(ledger, open.proposal())
-            .ok_or(Rejection::UnknownProposal { proposal: id })?;
+        let electorate =
+            open.electorate(ledger).ok_or(Rejection::UnknownProposal { proposal: id })?;
         let expected = open.vote(signed.statement.verdict);
         let mut voters = Vec::with_capacity(signed.lines.len());
         for line in &signed.lines {
@@ -78,7 +79,7 @@ impl Step<'_> {
                 });
             }
             // A first vote must be the proposal's one text. A second one may be evidence instead.
-            if signed.statement != expected && open.vote_of(key.name()).is_none() {
+            if signed.statement != expected && open.votes().of(key.name()).is_none() {
                 let (have, min) = (signed.statement.expires, self.now());
                 let max = min.saturating_add(OPEN_FOR_MAX);
                 if have < min || max < have {
@@ -86,7 +87,7 @@ impl Step<'_> {
                 }
                 return Err(Rejection::WrongProposal { proposal: id, field: "expires".to_owned() });
             }
-            voters.push((key.clone(), line.clone()));
+            voters.push(key.clone());
         }
         if voters.is_empty() {
             let (field, why) = ("signature".to_owned(), "a vote has at least one line".to_owned());
@@ -99,7 +100,7 @@ impl Step<'_> {
         &mut self,
         vote: &Vote,
         key: &VerifierKey,
-        line: SignatureLine,
+        line: &SignatureLine,
     ) -> Result<Counted, Rejection> {
         let id = vote.proposal;
         let open = self.state.open.get(&id).ok_or_else(|| self.closed(id))?;
@@ -111,7 +112,7 @@ impl Step<'_> {
                 evidence,
             }));
         }
-        let Some((said, first)) = open.vote_of(key.name()) else {
+        let Some((said, first)) = open.votes().of(key.name()) else {
             if open.number_of(vote.verdict) >= MAX_LINES {
                 return Err(Rejection::Overloaded {
                     cluster: open.proposal().cluster.clone(),
@@ -120,21 +121,17 @@ impl Step<'_> {
                 });
             }
             let (name, verdict) = (key.name().clone(), vote.verdict);
-            if let Some(open) = self.state.open.get_mut(&id) {
-                open.count(name, verdict, line);
-            }
+            self.state.open.change(id, |open| open.count(name, verdict, line));
             return Ok(Counted::New);
         };
         let before = open.vote(said);
         if before == *vote {
             return Ok(Counted::Repeated);
         }
-        let first = Note { text: before.text(), lines: vec![first.clone()] };
-        let second = Note { text: vote.text(), lines: vec![line] };
+        let first = Note { text: before.text(), lines: vec![first] };
+        let second = Note { text: vote.text(), lines: vec![line.clone()] };
         let evidence = self.evidence(EvidenceKind::Vote, key, first, second)?;
-        if let Some(open) = self.state.open.get_mut(&id) {
-            open.strike(key.name(), evidence);
-        }
+        self.state.open.change(id, |open| open.strike(key.name(), evidence));
         let key = key.name().clone();
         Ok(Counted::Equivocation(Rejection::Equivocation { key, proposal: id, evidence }))
     }
@@ -168,7 +165,7 @@ impl Step<'_> {
 
     /// Counts anew after the votes changed: approved since now, no longer, or lost for good. Votes and
     /// evidence take nobody's voice away, so the electorate is the one they were judged by.
-    fn recount(&mut self, id: ProposalId, electorate: Electorate) -> Result<Standing, Rejection> {
+    fn recount(&mut self, id: ProposalId, electorate: &Electorate) -> Result<Standing, Rejection> {
         let open = self.state.open.get(&id).ok_or_else(|| self.closed(id))?;
         let count = Count::of(self.ledger()?, open, electorate);
         let is_lost = count.tally.is_lost();
@@ -186,8 +183,8 @@ impl Step<'_> {
         let (Some(ledger), Some(open)) = (&self.state.ledger, self.state.open.get(&id)) else {
             return;
         };
-        let electorate = judge::electorate(ledger, open.proposal());
-        let is_won = electorate.is_some_and(|it| Count::of(ledger, open, it).tally.is_won());
+        let electorate = open.electorate(ledger);
+        let is_won = electorate.is_some_and(|it| Count::of(ledger, open, &it).tally.is_won());
         self.set_approved(id, is_won);
     }
 
@@ -196,8 +193,8 @@ impl Step<'_> {
     fn set_approved(&mut self, id: ProposalId, is_won: bool) {
         let now = self.now();
         let changes = self.state.open.get(&id).is_some_and(|it| it.approved().is_some() != is_won);
-        if changes && let Some(open) = self.state.open.get_mut(&id) {
-            open.set_approved(is_won.then_some(now));
+        if changes {
+            self.state.open.change(id, |open| open.set_approved(is_won.then_some(now)));
         }
     }
 

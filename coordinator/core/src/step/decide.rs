@@ -57,13 +57,8 @@ impl Step<'_> {
     /// it frees a slot.
     fn ripe(&self, left_alone: &BTreeSet<ProposalId>) -> Option<(ProposalId, Ripe)> {
         let ledger = self.state.ledger.as_ref()?;
-        let mut approved: Vec<&OpenProposal> = self
-            .state
-            .open
-            .iter()
-            .filter(|(id, open)| open.approved().is_some() && !left_alone.contains(*id))
-            .map(|(_, open)| &**open)
-            .collect();
+        let mut approved: Vec<&OpenProposal> =
+            self.state.open.approved().filter(|open| !left_alone.contains(&open.id())).collect();
         approved.sort_by_key(|open| {
             (open.proposal().kind != Kind::Abandon, open.approved(), open.opened(), open.order)
         });

@@ -242,15 +242,7 @@ impl Step<'_> {
 
     /// Ends what has run out of time, before anything else is looked at (*veto-final*).
     pub(crate) fn expire(&mut self) {
-        let now = self.now();
-        let over: Vec<ProposalId> = self
-            .state
-            .open
-            .iter()
-            .filter(|(_, open)| open.proposal().expires <= now)
-            .map(|(id, _)| *id)
-            .collect();
-        for id in over {
+        for id in self.state.open.expired(self.now()) {
             // A void by expiry needs nothing but the time, which has come.
             let ended = self.end(id, VoidCause::Expired, "-", None);
             debug_assert!(ended.is_ok(), "{ended:?}");

@@ -173,6 +173,10 @@ impl World {
         let command = Command::decode(&bytes).expect("a command reads back");
         let considered = (self.checked == Checked::Everything && command.request.is_none())
             .then(|| self.machine.consider(self.time(), &command.body));
+        if self.machine.is_new_vote(&command.body) {
+            let considered = self.machine.consider(self.machine.state().time(), &command.body);
+            assert!(considered.is_worth_an_entry(), "a new vote: {considered:?}");
+        }
         let at = LogId { term: 1, index: self.index };
         let mut idle = command.request.is_none().then(|| self.machine.clone());
         let tick = Command { request: None, body: Body::Tick, ..command.clone() };
@@ -216,6 +220,10 @@ impl World {
             assert_eq!(restored, self.machine);
             assert_eq!(restored.snapshot(), bytes);
             assert_eq!(restored.state_hash(), self.machine.state_hash());
+            for id in restored.state().open().keys() {
+                let standing = |machine: &Machine| machine.standing(self.time(), id);
+                assert_eq!(standing(&restored), standing(&self.machine), "a stale electorate");
+            }
             self.machine = restored;
         }
     }

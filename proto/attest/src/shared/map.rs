@@ -83,6 +83,13 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.pieces.get(at)?.get(place.ok()?).map(|(_, value)| value)
     }
 
+    /// The entries whose keys are not below `key`, in their order.
+    pub fn iter_from(&self, key: &K) -> impl Iterator<Item = (&K, &V)> + use<'_, K, V> {
+        let (at, Ok(place) | Err(place)) = self.find(key);
+        let entries = self.pieces.iter().skip(at).flat_map(|piece| piece.iter());
+        entries.skip(place).map(|(key, value)| (key, value))
+    }
+
     /// The value of `key`, to be changed: copies its piece if somebody else holds it.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let (at, place) = self.find(key);
@@ -255,6 +262,7 @@ mod tests {
                     prop_assert_eq!(map.remove(&key), plain.remove(&key));
                 }
                 prop_assert_eq!(map.get(&key), plain.get(&key));
+                prop_assert!(map.iter_from(&key).take(3).eq(plain.range(key..).take(3)));
                 if let Some(found) = map.get_mut(&(key / 2)) {
                     *found ^= value;
                     *plain.get_mut(&(key / 2)).unwrap() ^= value;

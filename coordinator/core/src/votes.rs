@@ -1,0 +1,125 @@
+//! The votes on one proposal. Nearly every new vote copies those before it, since a reader holds the
+//! state: so they lie flat, and a copy follows no pointer to a signature.
+
+use std::ops::Range;
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use quorate_attest::id::KeyName;
+use quorate_attest::key::KeyId;
+use quorate_attest::note::SignatureLine;
+use quorate_attest::vote::Verdict;
+
+/// The payload of a line that was verified.
+const SIGNATURE_BYTES: usize = 64;
+
+/// What each key has said. Neither bytes nor equality tell the order of arrival.
+#[derive(Debug, Default)]
+pub(crate) struct Votes {
+    /// Rises strictly by name.
+    said: Vec<(KeyName, Verdict)>,
+    /// For each of these, its key id and its part of `payloads`.
+    signatures: Vec<(KeyId, Range<usize>)>,
+    payloads: Vec<u8>,
+}
+
+impl Votes {
+    /// Who said what, rising by name.
+    pub(crate) fn said(&self) -> &[(KeyName, Verdict)] {
+        &self.said
+    }
+
+    /// The keys that said so, rising.
+    pub(crate) fn voters(&self, verdict: Verdict) -> impl Iterator<Item = &KeyName> {
+        self.said.iter().filter(move |(_, said)| *said == verdict).map(|(name, _)| name)
+    }
+
+    /// What a key has said.
+    pub(crate) fn of(&self, name: &KeyName) -> Option<(Verdict, SignatureLine)> {
+        let entry = self.entries().nth(self.find(name).ok()?)?;
+        Some((entry.1, line(entry)))
+    }
+
+    /// The lines of the keys that said so.
+    pub(crate) fn lines(&self, verdict: Verdict) -> Vec<SignatureLine> {
+        self.entries().filter(|(_, said, ..)| *said == verdict).map(line).collect()
+    }
+
+    /// Counts a key, unless it has said something already.
+    pub(crate) fn insert(&mut self, name: KeyName, verdict: Verdict, id: KeyId, payload: &[u8]) {
+        let Err(at) = self.find(&name) else { return };
+        let start = self.payloads.len();
+        self.payloads.extend_from_slice(payload);
+        self.signatures.insert(at, (id, start..self.payloads.len()));
+        self.said.insert(at, (name, verdict));
+    }
+
+    /// Takes a key's vote out. Its payload stays behind, unused: a key is struck only once.
+    pub(crate) fn remove(&mut self, name: &KeyName) {
+        if let Ok(at) = self.find(name) {
+            self.said.remove(at);
+            self.signatures.remove(at);
+        }
+    }
+
+    fn find(&self, name: &KeyName) -> Result<usize, usize> {
+        self.said.binary_search_by(|(voter, _)| voter.cmp(name))
+    }
+
+    fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+        self.said.iter().zip(&self.signatures).map(|((name, verdict), (id, part))| {
+            (name, *verdict, id.to_bytes(), &self.payloads[part.clone()])
+        })
+    }
+}
+
+/// One vote as a snapshot has it: name, verdict, key id, payload.
+type Entry<'a> = (&'a KeyName, Verdict, [u8; 4], &'a [u8]);
+
+fn line((name, _, id, payload): Entry<'_>) -> SignatureLine {
+    let (name, key_id) = (name.as_str().to_owned(), KeyId::from_bytes(id));
+    SignatureLine { name, key_id, payload: payload.to_vec() }
+}
+
+/// A copy is made to take one more vote: without room for it, everything would be copied twice.
+impl Clone for Votes {
+    fn clone(&self) -> Self {
+        Self {
+            said: with_room(&self.said, 1),
+            signatures: with_room(&self.signatures, 1),
+            payloads: with_room(&self.payloads, SIGNATURE_BYTES),
+        }
+    }
+}
+
+fn with_room<T: Clone>(items: &[T], room: usize) -> Vec<T> {
+    let mut copy = Vec::with_capacity(items.len() + room);
+    copy.extend_from_slice(items);
+    copy
+}
+
+impl PartialEq for Votes {
+    fn eq(&self, other: &Self) -> bool {
+        self.entries().eq(other.entries())
+    }
+}
+
+impl Eq for Votes {}
+
+impl BorshSerialize for Votes {
+    fn serialize<W: borsh::io::Write>(&self, writer: &mut W) -> borsh::io::Result<()> {
+        self.entries().collect::<Vec<_>>().serialize(writer)
+    }
+}
+
+impl BorshDeserialize for Votes {
+    fn deserialize_reader<R: borsh::io::Read>(reader: &mut R) -> borsh::io::Result<Self> {
+        let mut entries = Vec::<(KeyName, Verdict, [u8; 4], Vec<u8>)>::deserialize_reader(reader)?;
+        // Hostile bytes must not have every entry inserted at the front.
+        entries.sort_unstable();
+        let mut votes = Self::default();
+        for (name, verdict, id, payload) in entries {
+            votes.insert(name, verdict, KeyId::from_bytes(id), &payload);
+        }
+        Ok(votes)
+    }
+}
