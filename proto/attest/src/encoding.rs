@@ -4,11 +4,22 @@
 //! spelling only: lower-case hex, and RFC 4648 base64 with padding and with unused bits zero. Nothing
 //! secret passes through here: they take no constant time.
 
-use data_encoding::{BASE64, HEXLOWER};
+use std::fmt;
+
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use data_encoding::HEXLOWER;
 
 /// Lower-case hex, two digits a byte.
 pub(crate) fn hex(bytes: &[u8]) -> String {
     HEXLOWER.encode(bytes)
+}
+
+/// Writes what [`hex`] gives, without the heap.
+pub(crate) fn write_hex<const N: usize>(
+    f: &mut fmt::Formatter<'_>,
+    bytes: &[u8; N],
+) -> fmt::Result {
+    f.write_str(HEXLOWER.encode_mut_str(bytes, [[0; 2]; N].as_flattened_mut()))
 }
 
 /// Exactly `N` bytes of lower-case hex, or `None`.
@@ -23,13 +34,12 @@ pub(crate) fn from_hex<const N: usize>(text: &str) -> Option<[u8; N]> {
 
 /// Canonical base64.
 pub(crate) fn base64(bytes: &[u8]) -> String {
-    BASE64.encode(bytes)
+    BASE64_STANDARD.encode(bytes)
 }
 
 /// Bytes of canonical base64, or `None` for any other spelling.
-pub(crate) fn from_base64(text: &str) -> Option<Vec<u8>> {
-    // The decoder also takes several texts in a row, each with its padding.
-    BASE64.decode(text.as_bytes()).ok().filter(|bytes| base64(bytes) == text)
+pub(crate) fn from_base64(text: impl AsRef<[u8]>) -> Option<Vec<u8>> {
+    BASE64_STANDARD.decode(text).ok()
 }
 
 #[cfg(test)]
@@ -42,6 +52,21 @@ mod tests {
         assert_eq!(from_hex::<3>("00af10"), Some([0x00, 0xaf, 0x10]));
         for text in ["00AF10", "00af1", "00af100", "00af1g", "00af1é", ""] {
             assert_eq!(from_hex::<3>(text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn base64_is_accepted_exactly_if_another_library_writes_it_so() {
+        let other = data_encoding::BASE64;
+        let symbols = b"AEQ/=\n";
+        for length in 0..=8 {
+            for number in 0..6_usize.pow(length) {
+                let text: Vec<u8> =
+                    (0..length).map(|at| symbols[number / 6_usize.pow(at) % 6]).collect();
+                let expected =
+                    other.decode(&text).ok().filter(|bytes| other.encode(bytes).as_bytes() == text);
+                assert_eq!(from_base64(&text), expected, "{text:?}");
+            }
         }
     }
 

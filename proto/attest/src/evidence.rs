@@ -231,7 +231,7 @@ impl Evidence {
         let a = blocks.note("note A")?;
         let b = blocks.note("note B")?;
         blocks.finish()?;
-        let mut reader = TextReader::start(&header, Self::FIRST_LINE)?;
+        let mut reader = TextReader::start(header, Self::FIRST_LINE)?;
         let evidence = Self {
             origin: reader.value("origin")?,
             epoch: reader.value("epoch")?,

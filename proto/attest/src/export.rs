@@ -11,6 +11,7 @@
 //! a root says that something is wrong and not where. Nothing is kept but what the log determines,
 //! so a log of any length is verified in bounded memory.
 
+use memchr::memchr;
 use thiserror::Error;
 
 use crate::encoding::{base64, from_base64};
@@ -217,21 +218,27 @@ impl ExportVerifier {
     /// The first thing that is wrong. Nothing after it may be believed.
     pub fn push(
         &mut self,
-        bytes: &[u8],
+        mut bytes: &[u8],
         mut on_leaf: impl FnMut(LeafIndex, &CanonicalLeaf),
     ) -> Result<(), ExportRefused> {
-        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+        while !bytes.is_empty() {
+            let (piece, rest) =
+                bytes.split_at(memchr(b'\n', bytes).map_or(bytes.len(), |at| at + 1));
+            bytes = rest;
             if let Some(head) = &mut self.head {
                 head.extend_from_slice(piece);
                 self.check_head_length()?;
                 continue;
             }
-            self.line.extend_from_slice(piece);
-            if self.line.len() > LINE_BYTES_MAX {
+            if self.line.len() + piece.len() > LINE_BYTES_MAX {
                 return Err(ExportRefused::Line { index: self.next_index() });
             }
-            if self.line.last() == Some(&b'\n') {
-                let line = std::mem::take(&mut self.line);
+            if !piece.ends_with(b"\n") {
+                self.line.extend_from_slice(piece);
+            } else if self.line.is_empty() {
+                self.read_line(piece, &mut on_leaf)?;
+            } else {
+                let line = [&std::mem::take(&mut self.line), piece].concat();
                 self.read_line(&line, &mut on_leaf)?;
             }
         }
@@ -305,36 +312,31 @@ impl ExportVerifier {
         }
         let index = self.next_index();
         // The head begins with its origin, which a key of ours and no `leaf` line is.
-        let is_head = self
-            .history
-            .as_ref()
-            .is_some_and(|history| line == format!("{}\n", history.origin()).as_bytes());
+        let is_head = !line.starts_with(b"leaf ")
+            && self
+                .history
+                .as_ref()
+                .is_some_and(|history| line == format!("{}\n", history.origin()).as_bytes());
         if is_head {
             self.head = Some(line.to_vec());
             return Ok(());
         }
-        let unreadable = ExportRefused::Line { index };
-        let text = std::str::from_utf8(line).ok().and_then(|line| line.strip_suffix('\n'));
-        let words: Vec<&str> = text.map(|text| text.split(' ').collect()).unwrap_or_default();
-        let [key, number, hash, leaf] = words.as_slice() else { return Err(unreadable) };
-        let (Ok(number), Ok(written), Some(bytes)) =
-            (number.parse::<LeafIndex>(), hash.parse::<Hash>(), from_base64(leaf))
-        else {
-            return Err(unreadable);
-        };
-        if *key != "leaf" || number != index {
-            return Err(unreadable);
-        }
+        let (written, bytes) = parse_line(index, line).ok_or(ExportRefused::Line { index })?;
         let computed = leaf_hash(&bytes);
         if computed != written {
             return Err(ExportRefused::Hash { index, computed, written });
         }
-        let leaf = self.append(index, &bytes)?;
+        let leaf = self.append(index, &bytes, computed)?;
         on_leaf(index, &leaf);
         Ok(())
     }
 
-    fn append(&mut self, index: LeafIndex, bytes: &[u8]) -> Result<CanonicalLeaf, ExportRefused> {
+    fn append(
+        &mut self,
+        index: LeafIndex,
+        bytes: &[u8],
+        hash: Hash,
+    ) -> Result<CanonicalLeaf, ExportRefused> {
         let later = Deferred::default();
         let signatures = match self.deferred {
             Some(_) => Signatures::Defer(&later),
@@ -343,7 +345,7 @@ impl ExportVerifier {
         let refused = |source| ExportRefused::Leaf { index, source: Box::new(source) };
         let leaf = CanonicalLeaf::parse(bytes).map_err(|error| refused(error.into()))?;
         match &mut self.history {
-            Some(history) => drop(history.append_canonical(&leaf, signatures).map_err(refused)?),
+            Some(history) => drop(history.append_hashed(&leaf, hash, signatures).map_err(refused)?),
             None => self.found(&leaf, signatures, refused)?,
         }
         if let Some(EntrySignatures(lines)) = &mut self.deferred {
@@ -369,6 +371,15 @@ impl ExportVerifier {
         self.history = Some(history);
         Ok(())
     }
+}
+
+/// The hash and the leaf, if [`export_leaf`] could have written the line for this index.
+fn parse_line(index: LeafIndex, line: &[u8]) -> Option<(Hash, Vec<u8>)> {
+    let mut words =
+        line.strip_prefix(b"leaf ")?.strip_suffix(b"\n")?.splitn(3, |byte| *byte == b' ');
+    let number: LeafIndex = std::str::from_utf8(words.next()?).ok()?.parse().ok()?;
+    let hash = Hash::from_slice(&from_base64(words.next()?)?).ok()?;
+    (number == index).then_some((hash, from_base64(words.next()?)?))
 }
 
 fn shorten(line: &[u8]) -> String {

@@ -58,6 +58,7 @@ pub mod proposal;
 pub mod quorum;
 pub mod refusal;
 pub mod remediation;
+mod scan;
 pub mod shared;
 pub mod signed;
 pub mod terms;

@@ -5,15 +5,14 @@
 //! who signed is known only from their answer.
 
 use std::cell::{LazyCell, RefCell};
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use thiserror::Error;
 
 use crate::key::{KeyId, KeyType, NoteSigner, VerifierKey};
 use crate::mutant;
-use crate::note::{KeyRing, Note, NoteError, SignatureLine};
-use crate::text::{Statement, TextError};
+use crate::note::{self, KeyRing, Note, NoteError, SignatureLine};
+use crate::text::{Statement, TextError, TextWriter};
 
 /// A statement and its signature lines, well formed but not verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -139,8 +138,8 @@ impl<S: Statement> Signed<S> {
     /// # Errors
     /// Not a note, or the note of another text.
     pub fn parse(bytes: &[u8]) -> Result<Self, SignedError> {
-        let Note { text, lines } = Note::parse(bytes)?;
-        Ok(Self { statement: S::parse(&text)?, lines })
+        let (text, lines) = note::split(bytes)?;
+        Ok(Self { statement: S::parse(text)?, lines })
     }
 
     /// The note.
@@ -150,7 +149,11 @@ impl<S: Statement> Signed<S> {
 
     /// The bytes of the note.
     pub fn to_bytes(&self) -> Vec<u8> {
-        self.note().to_bytes()
+        let mut writer = TextWriter::start(S::FIRST_LINE);
+        self.statement.write(&mut writer);
+        writer.signatures(&self.lines);
+        // Notes are kept, the room that the writer has to spare is not.
+        writer.finish().as_bytes().to_vec()
     }
 
     /// Verifies by the rules of a note that travels alone: lines of unknown keys are ignored, one
@@ -159,7 +162,7 @@ impl<S: Statement> Signed<S> {
     /// # Errors
     /// A false line, or no line of a known key.
     pub fn verify<'k>(&self, ring: &'k KeyRing) -> Result<Vec<&'k VerifierKey>, NoteError> {
-        self.note().open(ring)
+        note::open(&self.statement.text(), &self.lines, ring)
     }
 
     /// Verifies by the stricter rules of a note inside a leaf (R3): every line known, good, of type
@@ -174,23 +177,26 @@ impl<S: Statement> Signed<S> {
     ) -> Result<Vec<&'k VerifierKey>, LinesRefused> {
         // Whoever trusts the signatures needs no text: `apply` does.
         let text = LazyCell::new(|| Arc::<str>::from(self.statement.text()));
-        let mut signers = Vec::with_capacity(self.lines.len());
-        let mut publics = BTreeSet::new();
+        let mut signers: Vec<&VerifierKey> = Vec::with_capacity(self.lines.len());
         let mut last: Option<&SignatureLine> = None;
         for line in &self.lines {
-            let (name, key_id) = (line.name.clone(), line.key_id);
+            let (name, key_id) = (|| line.name.clone(), line.key_id);
             if last.is_some_and(|last| (&last.name, last.key_id) >= (&line.name, line.key_id)) {
-                return Err(LinesRefused::NotAscending { name, key_id });
+                return Err(LinesRefused::NotAscending { name: name(), key_id });
             }
             last = Some(line);
             let Some(key) = lookup(line) else {
-                return Err(LinesRefused::UnknownKey { name, key_id });
+                return Err(LinesRefused::UnknownKey { name: name(), key_id });
             };
             if key.key_type() != KeyType::Note {
-                return Err(LinesRefused::WrongKeyType { name, key_id, found: key.key_type() });
+                return Err(LinesRefused::WrongKeyType {
+                    name: name(),
+                    key_id,
+                    found: key.key_type(),
+                });
             }
-            if !publics.insert(key.public().clone()) {
-                return Err(LinesRefused::SameKeyTwice { name });
+            if signers.iter().any(|signer| signer.public() == key.public()) {
+                return Err(LinesRefused::SameKeyTwice { name: name() });
             }
             let is_false = match signatures {
                 Signatures::Verify => !line.signs_text(key, &text),
@@ -202,7 +208,7 @@ impl<S: Statement> Signed<S> {
                 }
             };
             if is_false && !mutant::is("forged-votes-count") {
-                return Err(LinesRefused::BadSignature { name, key_id });
+                return Err(LinesRefused::BadSignature { name: name(), key_id });
             }
             signers.push(key);
         }

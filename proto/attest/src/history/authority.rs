@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use super::LeafRefused;
 use crate::charter::Charter;
 use crate::declaration::{Declaration, Readmission};
-use crate::id::{CharterId, KeyName, MemberId, Origin};
+use crate::id::{CharterId, KeyName, MemberId, Origin, ProposalId};
 use crate::ladder::Rung;
 use crate::leaf::{Decision, VoidCause};
 use crate::number::Epoch;
@@ -164,6 +164,19 @@ pub fn judge_authority(
     equivocators: &BTreeSet<KeyName>,
     signatures: Signatures,
 ) -> Result<Tally, LeafRefused> {
+    let known = (decision, decision.proposal.id());
+    judge_authority_known(charter, charter_id, known, silenced, equivocators, signatures)
+}
+
+/// The same, for who knows the proposal's id: that is a digest of its whole text.
+pub(super) fn judge_authority_known(
+    charter: &Charter,
+    charter_id: CharterId,
+    (decision, id): (&Decision, ProposalId),
+    silenced: Silenced<'_>,
+    equivocators: &BTreeSet<KeyName>,
+    signatures: Signatures,
+) -> Result<Tally, LeafRefused> {
     check_in_force(charter, &decision.origin, decision.epoch)?;
     let proposal = &decision.proposal;
     if proposal.cluster != decision.cluster {
@@ -171,7 +184,8 @@ pub fn judge_authority(
         return Err(LeafRefused::OtherCluster { leaf, inner });
     }
     judge_proposal(charter, charter_id, proposal)?;
-    let approvers = judge_votes(charter, proposal, &decision.votes, Verdict::Approve, signatures)?;
+    let approvers =
+        judge_votes(charter, (proposal, id), &decision.votes, Verdict::Approve, signatures)?;
     let Some(electorate) = Electorate::of_proposal(charter, proposal, silenced) else {
         return Err(LeafRefused::UnknownCluster { cluster: decision.cluster.clone() });
     };
@@ -196,12 +210,12 @@ pub fn judge_authority(
 /// R2 and R3: one text on this proposal, and who signed it.
 pub(super) fn judge_votes(
     charter: &Charter,
-    proposal: &Proposal,
+    (proposal, id): (&Proposal, ProposalId),
     votes: &Signed<Vote>,
     verdict: Verdict,
     signatures: Signatures,
 ) -> Result<BTreeSet<KeyName>, LeafRefused> {
-    if votes.statement != Vote::on(proposal, verdict) {
+    if votes.statement != Vote::on_known(id, proposal, verdict) {
         return Err(LeafRefused::OtherVote { verdict });
     }
     let what = match verdict {

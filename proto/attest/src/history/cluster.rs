@@ -140,7 +140,7 @@ pub(super) struct Discounted {
 
 impl Slot {
     pub(super) fn of(
-        decision: &Decision,
+        (decision, proposal): (&Decision, ProposalId),
         continued: Option<&Self>,
         (leaf, hash): (LeafIndex, Hash),
         discounted: Discounted,
@@ -151,7 +151,7 @@ impl Slot {
             continued.is_some_and(|slot| slot.orders == Orders::Rollback || slot.is_rollback_due());
         Self {
             token: decision.token(),
-            proposal: decision.proposal.id(),
+            proposal,
             epoch: decision.epoch,
             kind: decision.proposal.kind,
             target: decision.proposal.target.clone(),

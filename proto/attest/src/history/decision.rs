@@ -1,6 +1,6 @@
 //! What of a decision only the log can judge: its number, its slot, its dead (R5, R7 to R9, R12).
 
-use super::authority::judge_authority;
+use super::authority::judge_authority_known;
 use super::cluster::{ClusterHistory, Discounted, Refusable, Slot, Standing};
 use super::{Change, End, History, LeafRefused};
 use crate::declaration::{Declaration, Readmission};
@@ -24,10 +24,10 @@ impl History {
         let silenced = self.tombstoned(&decision.cluster);
         let proposal = decision.proposal.id();
         let equivocators = self.equivocators(&proposal);
-        judge_authority(
+        judge_authority_known(
             &self.charter,
             self.charter_id,
-            decision,
+            (decision, proposal),
             Silenced { tombstoned: &silenced },
             &equivocators,
             signatures,
@@ -56,7 +56,7 @@ impl History {
         history.standing.slot = decision.proposal.kind.takes_slot().then(|| {
             let leaf = (self.size().next_index(), hash);
             let discounted = Discounted { silenced, equivocators };
-            Slot::of(decision, history.standing.slot.as_ref(), leaf, discounted)
+            Slot::of((decision, proposal), history.standing.slot.as_ref(), leaf, discounted)
         });
         if decision.proposal.kind != Kind::Abandon || !mutant::is("abandon-takes-no-number") {
             history.number = Some(decision.number);

@@ -227,7 +227,16 @@ impl History {
         leaf: &CanonicalLeaf,
         signatures: Signatures,
     ) -> Result<Recorded, LeafRefused> {
-        let hash = leaf_hash(leaf.bytes());
+        self.append_hashed(leaf, leaf_hash(leaf.bytes()), signatures)
+    }
+
+    /// The same, for who has computed the hash of its bytes already.
+    pub(crate) fn append_hashed(
+        &mut self,
+        leaf: &CanonicalLeaf,
+        hash: Hash,
+        signatures: Signatures,
+    ) -> Result<Recorded, LeafRefused> {
         let change = self.change(leaf, hash, signatures)?;
         let index = self.frontier.size().next_index();
         let freed = self.freed_by(&change);

@@ -98,7 +98,9 @@ impl History {
     ) -> Result<Said, LeafRefused> {
         let proposal = &void.proposal;
         let votes = |votes: &Option<_>, verdict| match votes {
-            Some(votes) => judge_votes(charter, proposal, votes, verdict, signatures),
+            Some(votes) => {
+                judge_votes(charter, (proposal, proposal.id()), votes, verdict, signatures)
+            }
             None => Ok(BTreeSet::new()),
         };
         let approvers = votes(&void.approve, Verdict::Approve)?;

@@ -8,7 +8,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use sha2::{Digest as _, Sha256};
 
 use super::IdError;
-use crate::encoding::{from_hex, hex};
+use crate::encoding::{from_hex, hex, write_hex};
 
 const PREFIX: &str = "sha256:";
 
@@ -38,7 +38,8 @@ impl Digest {
 
 impl fmt::Display for Digest {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{PREFIX}{}", hex(&self.0))
+        f.write_str(PREFIX)?;
+        write_hex(f, &self.0)
     }
 }
 

@@ -6,7 +6,7 @@ use std::str::FromStr;
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::{IdError, KeyName, NetworkName};
-use crate::encoding::{from_hex, hex};
+use crate::encoding::{from_hex, write_hex};
 use crate::number::Incarnation;
 
 /// `<network>/<incarnation>-<32 hex>`, the first line of every checkpoint and in every text.
@@ -34,7 +34,8 @@ impl Origin {
 
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}-{}", self.network, self.incarnation, hex(&self.salt))
+        write!(f, "{}/{}-", self.network, self.incarnation)?;
+        write_hex(f, &self.salt)
     }
 }
 
@@ -46,7 +47,7 @@ impl FromStr for Origin {
         let (network, life) = text.rsplit_once('/').ok_or_else(shape)?;
         let (counter, salt) = life.split_once('-').ok_or_else(shape)?;
         Ok(Self {
-            network: NetworkName::new(network)?,
+            network: network.parse()?,
             incarnation: counter.parse().map_err(IdError::OriginCounter)?,
             salt: from_hex(salt).ok_or_else(shape)?,
         })

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::IdError;
-use crate::encoding::{from_hex, hex};
+use crate::encoding::{from_hex, write_hex};
 
 macro_rules! random_type {
     ($(#[$doc:meta])* $name:ident, $what:literal) => {
@@ -31,7 +31,7 @@ macro_rules! random_type {
 
         impl fmt::Display for $name {
             fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&hex(&self.0))
+                write_hex(f, &self.0)
             }
         }
 

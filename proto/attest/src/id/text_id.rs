@@ -46,6 +46,11 @@ fn check(
     if text.len() > max {
         return Err(IdError::TooLong { what, len: text.len(), max });
     }
+    // Every alphabet is ASCII: characters are decoded only to name a bad one.
+    if text.bytes().zip(0..text.len()).fold(true, |all, (byte, at)| all & allowed(byte.into(), at))
+    {
+        return Ok(());
+    }
     match text.char_indices().find(|(at, character)| !allowed(*character, *at)) {
         Some((at, character)) => Err(IdError::BadCharacter { what, character, at }),
         None => Ok(()),
@@ -66,10 +71,7 @@ macro_rules! text_type {
             /// # Errors
             /// The text is empty, too long, or has a character that the type does not allow.
             pub fn new(text: impl Into<String>) -> Result<Self, IdError> {
-                let text = text.into();
-                let check: fn(&'static str, &str) -> Result<(), IdError> = $check;
-                check($what, &text)?;
-                Ok(Self(text.into()))
+                text.into().parse()
             }
 
             /// The text as it was given.
@@ -107,7 +109,9 @@ macro_rules! text_type {
             type Err = IdError;
 
             fn from_str(text: &str) -> Result<Self, IdError> {
-                Self::new(text)
+                let check: fn(&'static str, &str) -> Result<(), IdError> = $check;
+                check($what, text)?;
+                Ok(Self(text.into()))
             }
         }
 
@@ -115,7 +119,7 @@ macro_rules! text_type {
             type Error = IdError;
 
             fn try_from(text: &str) -> Result<Self, IdError> {
-                Self::new(text)
+                text.parse()
             }
         }
 

@@ -7,7 +7,7 @@ use crate::log_time::LogTime;
 use crate::number::{DecisionNumber, Epoch, FencingToken};
 use crate::proposal::Proposal;
 use crate::signed::Signed;
-use crate::text::{Statement, TextReader, TextWriter, or_word, zero_or};
+use crate::text::{TextReader, TextWriter, or_word, zero_or};
 use crate::vote::Vote;
 
 /// `quorate-decision/v1`.
@@ -46,7 +46,7 @@ impl Decision {
         let proposal = blocks.statement("the proposal")?;
         let votes = blocks.signed("the approve note")?;
         blocks.finish()?;
-        let mut reader = TextReader::start(&header, Self::FIRST_LINE)?;
+        let mut reader = TextReader::start(header, Self::FIRST_LINE)?;
         let decision = Self {
             origin: reader.value("origin")?,
             epoch: reader.value("epoch")?,
@@ -75,7 +75,10 @@ impl Decision {
             .line("continues", or_word(self.continues.as_ref(), "0"))
             .line("approved", self.approved)
             .line("not-before", self.not_before)
-            .line("expires", self.expires);
-        format!("{}\n{}\n{}", writer.finish(), self.proposal.text(), self.votes.note())
+            .line("expires", self.expires)
+            .block(&self.proposal)
+            .block(&self.votes.statement)
+            .signatures(&self.votes.lines);
+        writer.finish()
     }
 }

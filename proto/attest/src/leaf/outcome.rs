@@ -35,7 +35,7 @@ impl Outcome {
         if report.lines.len() != 1 {
             return Err(LeafError::ReportLines { lines: report.lines.len() });
         }
-        let mut reader = TextReader::start(&header, Self::FIRST_LINE)?;
+        let mut reader = TextReader::start(header, Self::FIRST_LINE)?;
         let outcome = Self {
             origin: reader.value("origin")?,
             epoch: reader.value("epoch")?,
@@ -57,7 +57,9 @@ impl Outcome {
             .line("time", self.time)
             .line("cluster", &self.cluster)
             .line("number", self.number)
-            .line("agent", &self.agent);
-        format!("{}\n{}", writer.finish(), self.report.note())
+            .line("agent", &self.agent)
+            .block(&self.report.statement)
+            .signatures(&self.report.lines);
+        writer.finish()
     }
 }

@@ -86,7 +86,7 @@ impl Void {
             None => None,
         };
         blocks.finish()?;
-        let mut reader = TextReader::start(&header, Self::FIRST_LINE)?;
+        let mut reader = TextReader::start(header, Self::FIRST_LINE)?;
         let void = Self {
             origin: reader.value("origin")?,
             epoch: reader.value("epoch")?,

@@ -6,6 +6,7 @@ use std::str::FromStr;
 use super::{NoteError, check_characters};
 use crate::encoding::{base64, from_base64};
 use crate::key::{KeyId, KeyType, VerifierKey};
+use crate::scan::first_bad;
 
 /// What every signature line begins with.
 const DASH: &str = "\u{2014} ";
@@ -30,7 +31,10 @@ impl SignatureLine {
         if name.is_empty() || signature.is_empty() || signature.contains(' ') {
             return Err(bad_line);
         }
-        if name.chars().any(|character| character.is_whitespace() || character == '+') {
+        let is_plain =
+            first_bad(name.as_bytes(), |byte| !byte.is_ascii_graphic() || byte == b'+').is_none();
+        if !is_plain && name.chars().any(|character| character.is_whitespace() || character == '+')
+        {
             return Err(NoteError::BadName { line: number });
         }
         let bytes = from_base64(signature).ok_or(NoteError::BadBase64 { line: number })?;
@@ -58,8 +62,7 @@ impl SignatureLine {
 impl fmt::Display for SignatureLine {
     /// The line without its line feed.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut bytes = self.key_id.to_bytes().to_vec();
-        bytes.extend_from_slice(&self.payload);
+        let bytes = [&self.key_id.to_bytes(), self.payload.as_slice()].concat();
         write!(f, "{DASH}{} {}", self.name, base64(&bytes))
     }
 }

@@ -18,9 +18,11 @@ pub use ring::{KeyRing, KeyRingError};
 use std::collections::BTreeSet;
 use std::fmt;
 
+use memchr::memrchr_iter;
 use thiserror::Error;
 
 use crate::key::{KeyId, KeyType, VerifierKey};
+use crate::scan::{ended_lines, first_bad};
 
 /// Signature lines a note may have. The standard wants at least 16 accepted.
 pub const MAX_LINES: usize = 64;
@@ -130,27 +132,7 @@ impl Note {
     /// # Errors
     /// Every variant of [`NoteError`] but the last three.
     pub fn parse(bytes: &[u8]) -> Result<Self, NoteError> {
-        if bytes.len() > MAX_NOTE_BYTES {
-            return Err(NoteError::TooLarge { len: bytes.len() });
-        }
-        let note = check_characters(bytes)?;
-        if !note.ends_with('\n') {
-            return Err(NoteError::NoFinalNewline);
-        }
-        let split = note.rfind("\n\n").ok_or(NoteError::NoEmptyLine)?;
-        let (text, lines) = (&note[..=split], &note[split + 2..]);
-        if lines.is_empty() {
-            return Err(NoteError::NoSignature);
-        }
-        let count = lines.bytes().filter(|byte| *byte == b'\n').count();
-        if count > MAX_LINES {
-            return Err(NoteError::TooManyLines { count });
-        }
-        let lines = lines
-            .split_terminator('\n')
-            .enumerate()
-            .map(|(at, line)| SignatureLine::parse(at + 1, line))
-            .collect::<Result<_, _>>()?;
+        let (text, lines) = split(bytes)?;
         Ok(Self { text: text.to_owned(), lines })
     }
 
@@ -166,26 +148,7 @@ impl Note {
     /// # Errors
     /// A line of a known key is false, or of a key that signs no texts; or no line is known.
     pub fn open<'k>(&self, keys: &'k KeyRing) -> Result<Vec<&'k VerifierKey>, NoteError> {
-        let mut signers = Vec::new();
-        let mut seen = BTreeSet::new();
-        for line in &self.lines {
-            let Some(key) = keys.of_line(line) else { continue };
-            if key.key_type() != KeyType::Note {
-                return Err(NoteError::WrongKeyType {
-                    name: line.name.clone(),
-                    key_id: line.key_id,
-                    found: key.key_type(),
-                });
-            }
-            if !line.signs_text(key, &self.text) {
-                let name = line.name.clone();
-                return Err(NoteError::BadSignature { name, key_id: line.key_id });
-            }
-            if seen.insert(key.public()) {
-                signers.push(key);
-            }
-        }
-        if signers.is_empty() { Err(NoteError::NoKnownSignature) } else { Ok(signers) }
+        open(&self.text, &self.lines, keys)
     }
 }
 
@@ -196,11 +159,67 @@ impl fmt::Display for Note {
     }
 }
 
+/// [`Note::parse`] without a copy of the text.
+pub(crate) fn split(bytes: &[u8]) -> Result<(&str, Vec<SignatureLine>), NoteError> {
+    if bytes.len() > MAX_NOTE_BYTES {
+        return Err(NoteError::TooLarge { len: bytes.len() });
+    }
+    let note = check_characters(bytes)?;
+    if !note.ends_with('\n') {
+        return Err(NoteError::NoFinalNewline);
+    }
+    let split = memrchr_iter(b'\n', bytes)
+        .find(|at| bytes[*at..].starts_with(b"\n\n"))
+        .ok_or(NoteError::NoEmptyLine)?;
+    let (text, lines) = (&note[..=split], ended_lines(&note[split + 2..]));
+    if lines.is_empty() {
+        return Err(NoteError::NoSignature);
+    }
+    let count = lines.len();
+    if count > MAX_LINES {
+        return Err(NoteError::TooManyLines { count });
+    }
+    let lines = lines
+        .iter()
+        .enumerate()
+        .map(|(at, line)| SignatureLine::parse(at + 1, line))
+        .collect::<Result<_, _>>()?;
+    Ok((text, lines))
+}
+
+/// [`Note::open`] for who has text and lines apart.
+pub(crate) fn open<'k>(
+    text: &str,
+    lines: &[SignatureLine],
+    keys: &'k KeyRing,
+) -> Result<Vec<&'k VerifierKey>, NoteError> {
+    let mut signers = Vec::new();
+    let mut seen = BTreeSet::new();
+    for line in lines {
+        let Some(key) = keys.of_line(line) else { continue };
+        if key.key_type() != KeyType::Note {
+            return Err(NoteError::WrongKeyType {
+                name: line.name.clone(),
+                key_id: line.key_id,
+                found: key.key_type(),
+            });
+        }
+        if !line.signs_text(key, text) {
+            let name = line.name.clone();
+            return Err(NoteError::BadSignature { name, key_id: line.key_id });
+        }
+        if seen.insert(key.public()) {
+            signers.push(key);
+        }
+    }
+    if signers.is_empty() { Err(NoteError::NoKnownSignature) } else { Ok(signers) }
+}
+
 /// UTF-8 without control characters other than the line feed.
 pub(crate) fn check_characters(bytes: &[u8]) -> Result<&str, NoteError> {
     let text = std::str::from_utf8(bytes)
         .map_err(|refused| NoteError::BadUtf8 { at: refused.valid_up_to() })?;
-    match bytes.iter().position(|byte| *byte < 0x20 && *byte != b'\n') {
+    match first_bad(bytes, |byte| byte < 0x20 && byte != b'\n') {
         Some(at) => Err(NoteError::ControlCharacter { byte: bytes[at], at }),
         None => Ok(text),
     }

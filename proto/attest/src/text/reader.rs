@@ -3,6 +3,7 @@
 use std::str::FromStr;
 
 use super::{LINE_BYTES_MAX, TextError};
+use crate::scan::{ended_lines, first_bad};
 
 /// How often a line may be repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,13 +36,17 @@ pub struct TextReader<'a> {
 impl<'a> TextReader<'a> {
     /// Checks the bytes of every line, and the first line.
     pub fn start(text: &'a str, first_line: &'static str) -> Result<Self, TextError> {
-        let body = text.strip_suffix('\n').ok_or(TextError::NoFinalLineFeed)?;
-        let lines: Vec<&str> = body.split('\n').collect();
+        if !text.ends_with('\n') {
+            return Err(TextError::NoFinalLineFeed);
+        }
+        let lines = ended_lines(text);
+        let is_foreign = |byte| byte != b'\n' && !(0x20..=0x7e).contains(&byte);
+        let foreign = first_bad(text.as_bytes(), is_foreign).map(|at| text.as_bytes()[at]);
         for (index, line) in lines.iter().enumerate() {
             if line.len() > LINE_BYTES_MAX {
                 return Err(TextError::LineTooLong { line: index + 1, length: line.len() });
             }
-            if let Some(byte) = line.bytes().find(|byte| !(0x20..=0x7e).contains(byte)) {
+            if let Some(byte) = foreign.filter(|byte| line.as_bytes().contains(byte)) {
                 return Err(TextError::ForeignByte { line: index + 1, byte });
             }
         }
@@ -64,13 +69,14 @@ impl<'a> TextReader<'a> {
         key: &'static str,
         read: impl Fn(&'a str) -> Option<V>,
     ) -> Result<V, TextError> {
-        let line = self.lines.get(self.next).ok_or(TextError::MissingLine { expected: key })?;
+        let Some(line) = self.lines.get(self.next) else {
+            return Err(TextError::MissingLine { expected: key });
+        };
         let number = self.next + 1;
-        let (found, value) = line.split_once(' ').unwrap_or((line, ""));
-        if found != key {
-            let found = found.chars().take(64).collect();
+        let Some(value) = value_of(line, key) else {
+            let found = line.chars().take_while(|character| *character != ' ').take(64).collect();
             return Err(TextError::WrongKey { line: number, expected: key, found });
-        }
+        };
         self.next += 1;
         if value.is_empty() {
             return Err(TextError::BadValue { line: number, key, value: String::new() });
@@ -153,9 +159,12 @@ impl<'a> TextReader<'a> {
     }
 
     fn comes_next(&self, key: &str) -> bool {
-        self.lines
-            .get(self.next)
-            .and_then(|line| line.strip_prefix(key))
-            .is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+        self.lines.get(self.next).is_some_and(|line| value_of(line, key).is_some())
     }
+}
+
+/// What follows `key`, if that is the first word of the line.
+fn value_of<'a>(line: &'a str, key: &str) -> Option<&'a str> {
+    let rest = line.strip_prefix(key)?;
+    if rest.is_empty() { Some(rest) } else { rest.strip_prefix(' ') }
 }

@@ -2,6 +2,9 @@
 
 use std::fmt::{Display, Result, Write as _};
 
+use super::Statement;
+use crate::note::SignatureLine;
+
 /// Writes `key value` lines.
 #[derive(Debug)]
 pub struct TextWriter {
@@ -19,9 +22,9 @@ impl TextWriter {
 
     /// Writes one line.
     pub fn line(&mut self, key: &str, value: impl Display) -> &mut Self {
-        // Writing to a String cannot fail.
-        let _written: Result = writeln!(self.text, "{key} {value}");
-        self
+        self.text.push_str(key);
+        self.text.push(' ');
+        self.end_line(value)
     }
 
     /// Writes repeated lines, sorted bytewise and without duplicates.
@@ -30,12 +33,38 @@ impl TextWriter {
         key: &str,
         values: impl IntoIterator<Item = V>,
     ) -> &mut Self {
-        let mut written: Vec<String> = values.into_iter().map(|value| value.to_string()).collect();
+        let mut values = values.into_iter().peekable();
+        let Some(first) = values.next() else { return self };
+        if values.peek().is_none() {
+            return self.line(key, first);
+        }
+        let mut written: Vec<String> =
+            std::iter::once(first).chain(values).map(|value| value.to_string()).collect();
         written.sort_unstable();
         written.dedup();
         for value in written {
             self.line(key, value);
         }
+        self
+    }
+
+    /// Writes an empty line and a whole statement: the next block of a leaf.
+    pub(crate) fn block<S: Statement>(&mut self, statement: &S) -> &mut Self {
+        self.text.extend(["\n", S::FIRST_LINE, "\n"]);
+        statement.write(self);
+        self
+    }
+
+    /// Writes an empty line and signature lines, which make a note of the statement before them.
+    pub(crate) fn signatures(&mut self, lines: &[SignatureLine]) -> &mut Self {
+        self.text.push('\n');
+        lines.iter().fold(self, Self::end_line)
+    }
+
+    fn end_line(&mut self, rest: impl Display) -> &mut Self {
+        // Writing to a String cannot fail.
+        let _written: Result = write!(self.text, "{rest}");
+        self.text.push('\n');
         self
     }
 
