@@ -16,13 +16,11 @@ pub struct Timing {
 }
 
 impl Timing {
-    /// A coordinator's least and greatest election timeout. It waits for the greatest, which is the
-    /// leader's lease, and then for a sample between both: least and greatest together are the least
-    /// silence. (etcd's one figure is the least silence itself, and it waits for up to twice that.)
+    /// A coordinator's least and greatest election timeout. etcd's one figure is the least, and it waits
+    /// for up to twice that.
     #[must_use]
     pub const fn elections_ms(self) -> (u64, u64) {
-        let least = self.silence_ms * 2 / 5;
-        (least, self.silence_ms - least)
+        (self.silence_ms, self.silence_ms * 2)
     }
 }
 

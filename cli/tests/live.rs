@@ -54,8 +54,8 @@ impl Deployment {
         for id in 1..=3 {
             let file = prod.join(format!("coordinator-{id}/coordinator.toml"));
             let config = fs::read_to_string(&file).expect("a configuration");
-            let raft = "[raft]\nheartbeat_ms = 150\nelection_min_ms = 600\n\
-                        election_max_ms = 1000\n\n[peers]";
+            let raft = "[raft]\nheartbeat_ms = 150\nelection_min_ms = 1200\n\
+                        election_max_ms = 1600\n\n[peers]";
             fs::write(&file, config.replace("[peers]", raft)).expect("written");
         }
         let mut deployment = Self { directory, coordinators: Vec::new() };

@@ -100,19 +100,18 @@ pub struct TlsFiles {
     pub ca: PathBuf,
 }
 
-/// Raft's timeouts, in milliseconds. A failover takes the greatest election timeout, which is the
-/// leader's lease, and a sample between least and greatest. Nobody is elected on a disk whose fsync
-/// takes longer than the least. What an idle quorum costs falls with the heartbeat: openraft wakes up
-/// five times for each. The defaults fail over in two to three seconds, and keep an idle coordinator
-/// under one percent of a core.
+/// Raft's timeouts, in milliseconds. A failover takes a sample between the least and the greatest
+/// election timeout. The way to a peer and back, with two fsyncs there, has to take less than half of
+/// the least. What an idle quorum costs falls with the heartbeat. The defaults fail over in about half
+/// a second, and keep an idle coordinator under one percent of a core.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RaftConfig {
     /// Between two heartbeats of the leader.
     pub heartbeat_ms: u64,
-    /// The least election timeout; also the deadline of a vote, hence of one fsync.
+    /// The least election timeout; also the leader's lease, and the deadline of a vote.
     pub election_min_ms: u64,
-    /// The greatest election timeout; also the leader's lease.
+    /// The greatest election timeout.
     pub election_max_ms: u64,
     /// A snapshot is taken each time this many entries were applied.
     pub snapshot_entries: u64,
@@ -121,9 +120,9 @@ pub struct RaftConfig {
 impl Default for RaftConfig {
     fn default() -> Self {
         Self {
-            heartbeat_ms: 500,
-            election_min_ms: 1_000,
-            election_max_ms: 1_500,
+            heartbeat_ms: 150,
+            election_min_ms: 450,
+            election_max_ms: 550,
             snapshot_entries: 10_000,
         }
     }
@@ -320,7 +319,18 @@ impl RaftConfig {
         Duration::from_millis(self.heartbeat_ms)
     }
 
-    /// The leader's lease and the greatest election timeout.
+    /// The least election timeout.
+    pub fn election_min(&self) -> Duration {
+        Duration::from_millis(self.election_min_ms)
+    }
+
+    /// How long a silent peer is waited for before it is given up: two elections, and no less than a
+    /// disk that works may stall.
+    pub fn patience(&self) -> Duration {
+        (self.election_max() * 2).max(Duration::from_secs(2))
+    }
+
+    /// The greatest election timeout.
     pub fn election_max(&self) -> Duration {
         Duration::from_millis(self.election_max_ms)
     }

@@ -300,9 +300,9 @@ const PATIENT: Patience = Patience {
     stable_ms: 2_000,
 };
 
-/// Three times the fsync of a busy machine, and still a new leader within about two seconds.
+/// Four times the fsync of a busy machine, and still a new leader within about two seconds.
 const RAFT: RaftTimes =
-    RaftTimes { heartbeat_ms: 150, election_min_ms: 600, election_max_ms: 1_000 };
+    RaftTimes { heartbeat_ms: 150, election_min_ms: 1_200, election_max_ms: 1_600 };
 
 fn deployment(wishes: &Wishes, ports: &Ports, path: &Path) -> Result<Deployment, IdError> {
     let local = |port: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, port));

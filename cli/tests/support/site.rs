@@ -75,7 +75,7 @@ impl Site {
             // Patient elections: a test machine is busy.
             let file = prod.join(format!("coordinator-{id}/coordinator.toml"));
             let raft =
-                "[raft]\nheartbeat_ms = 150\nelection_min_ms = 600\nelection_max_ms = 1000\n";
+                "[raft]\nheartbeat_ms = 150\nelection_min_ms = 1200\nelection_max_ms = 1600\n";
             edit(&file, "[peers]", &format!("{raft}\n[peers]"));
             let run = ["coordinator", "run", "--config", text(&file)];
             let child = site.start(&format!("coordinator-{id}"), &run);

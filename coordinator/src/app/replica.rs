@@ -54,7 +54,7 @@ impl Replica {
         let desk =
             Desk::new(files.charter.statement.origin.clone(), config.id, ground.clock.clone());
         let peers = Peers::new(desk, &config.peers, files.tls.client_config()?, &ground.dial);
-        let network = Network::new(peers.clone(), config.raft.election_max() * 2);
+        let network = Network::new(peers.clone(), config.raft.patience(), store.leaves.watch());
         let raft_config = raft::config(files.identity.network().as_str(), &config.raft)
             .map_err(|error| StartError::Raft(error.to_string()))?;
         let raft = Raft::build(config.id, raft_config, network, store.log, store.state_machine)
@@ -70,6 +70,7 @@ impl Replica {
             network: files.identity.network().clone(),
             clients: config.clients.clone(),
             places: Places::new(config.limits.queued_writes),
+            patience: config.raft.patience(),
         });
         Ok(Self {
             handle,
@@ -97,7 +98,8 @@ async fn measure(config: &Config) -> Result<(), StartError> {
         .and_then(|times| times)
         .map_err(|source| io_error(format!("{}", directory.display()), source))?;
     // The slowest of a few may be a hiccup of a busy machine: that is a warning, the half is not.
-    let (median, slow) = (times.percentile(50) * 3, times.percentile(99) * 3);
+    // A heartbeat may wait behind two fsyncs, and has half of the timeout.
+    let (median, slow) = (times.percentile(50) * 4, times.percentile(99) * 4);
     let have_ms = config.raft.election_min_ms;
     if median.as_millis() > u128::from(have_ms) {
         return Err(StartError::SlowDisk {

@@ -1,12 +1,21 @@
 //! The coordinator as its services see it: propose, read, watch.
 //!
-//! `propose`: a write goes to the leader, once. `read`: a read that must be current asks the
-//! leader first. Here is what both stand on, and what services may know of Raft.
+//! `propose`: a write goes to the leader, once, and there into a `batch`. `read`: a read that must
+//! be current asks the leader first. Here is what both stand on, and what services may know of
+//! Raft.
 
+mod batch;
 pub(crate) mod propose;
 pub(crate) mod read;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
+    time::Duration,
+};
 
 use openraft::async_runtime::WatchReceiver;
 use quorate_attest::{charter::Charter, id::NetworkName, log_time::LogTime};
@@ -46,7 +55,11 @@ struct Inner {
     in_force: watch::Sender<Option<Arc<InForce>>>,
     /// Who led when this replica last took a message of a leader, and when that was.
     heard: watch::Sender<Option<(u64, Instant)>>,
+    /// Whether this leader keeps from renewing the leases of its followers.
+    is_quiet: AtomicBool,
+    patience: Duration,
     places: Places,
+    batches: batch::Batches,
 }
 
 /// What a [`Handle`] is made of.
@@ -69,15 +82,31 @@ pub struct Parts {
     pub clients: BTreeMap<u64, String>,
     /// How many calls may be under way at once.
     pub places: Places,
+    /// How long a silent leader, or a silent majority, is still believed to be there.
+    pub patience: Duration,
 }
 
 impl Handle {
-    /// A handle over `parts`.
+    /// A handle over `parts`. Call it inside a tokio runtime.
     pub fn new(parts: Parts) -> Self {
-        let Parts { raft, machine, leaves, peers, clock, fault, network, clients, places } = parts;
+        let Parts {
+            raft,
+            machine,
+            leaves,
+            peers,
+            clock,
+            fault,
+            network,
+            clients,
+            places,
+            patience,
+        } = parts;
         let in_force = watch::Sender::new(None);
         Self {
             inner: Arc::new(Inner {
+                batches: batch::Batches::start(raft.clone()),
+                is_quiet: AtomicBool::new(false),
+                patience,
                 raft,
                 machine,
                 leaves,
@@ -176,23 +205,24 @@ impl Handle {
     }
 
     /// The leader this replica knows, itself included. With pre-votes Raft goes on naming one that has
-    /// died until another is elected, so who is silent for two election timeouts leads nobody here.
+    /// died until another is elected, so who is silent for too long leads nobody here.
     pub fn leader(&self) -> Option<u64> {
         let known = self.inner.raft.metrics().borrow_watched().current_leader?;
         let heard = *self.inner.heard.borrow();
         let is_heard =
-            heard.is_some_and(|(from, at)| from == known && at.elapsed() <= self.silence_max());
+            heard.is_some_and(|(from, at)| from == known && at.elapsed() <= self.inner.patience);
         (known == self.own() || is_heard).then_some(known)
     }
 
-    fn silence_max(&self) -> Duration {
-        Duration::from_millis(self.inner.raft.config().election_timeout_max) * 2
+    /// A leader that is quiet confirms no reads: that would renew the leases of its followers.
+    pub(crate) fn set_quiet(&self, is_quiet: bool) {
+        self.inner.is_quiet.store(is_quiet, Ordering::Relaxed);
     }
 
     /// Whether others may know more by now: this replica hears of no leader, or it leads and hears of no
     /// majority.
     pub(crate) fn may_be_behind(&self) -> bool {
-        self.leader().is_none() || self.age() > self.silence_max()
+        self.leader().is_none() || self.age() > self.inner.patience
     }
 
     /// Whether this replica leads, as far as it knows.
@@ -243,6 +273,12 @@ impl Handle {
             None => true,
             Some(flushed) => applied.is_none_or(|applied| applied <= flushed),
         }
+    }
+
+    /// Resolves once [that](Self::is_flushed) is so, or Raft has ended.
+    pub(crate) async fn flushed(&self) {
+        let mut progress = self.inner.raft.watch_log_progress();
+        while !self.is_flushed() && progress.changed().await.is_ok() {}
     }
 
     /// Entries that are committed and not applied here yet.

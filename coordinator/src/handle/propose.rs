@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use openraft::errors::{ClientWriteError, ForwardToLeader, RaftError};
+use openraft::errors::{ClientWriteError, ForwardToLeader};
 use prost::bytes::Bytes;
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::id::{Digest, KeyName};
@@ -133,7 +133,8 @@ impl Handle {
             Some(leader) => return Err(WriteError::ForwardTo(leader)),
             None => return Err(ProposeError::NoQuorum.into()),
         }
-        if let Some(answered) = self.answer_without_entry(asked).await {
+        let request = asked.request();
+        if let Some(answered) = self.answer_without_entry(asked, request.as_ref()).await {
             return Ok(answered);
         }
         let version = self
@@ -142,42 +143,55 @@ impl Handle {
         let command = Command {
             version,
             time: self.stamp().ok_or(ProposeError::ClockAhead)?,
-            request: asked.request(),
+            request,
             body: asked.body.clone(),
         };
         let proposed = Proposed::new(command).map_err(ProposeError::TooLarge)?;
         Failpoint::CommandAsked.reach();
-        let written = timeout_at(deadline, self.inner.raft.client_write(proposed)).await;
+        let written = timeout_at(deadline, self.inner.batches.write(proposed)).await;
         let response = written
             .map_err(|_| ProposeError::OutcomeUnknown { why: "no answer in time".to_owned() })?
+            .ok_or_else(|| ProposeError::Faulted {
+                fault: self.faulted().unwrap_or_else(|| "Raft has ended".to_owned()),
+            })?
             .map_err(refused)?;
         Failpoint::CommandApplied.reach();
-        let log_id = *response.log_id();
-        answer(response.response().clone(), log_id)
+        answer(response.response, response.log_id)
     }
 
     /// The answer to a client's command that would change nothing: a refusal, or what was said
     /// before. It needs no entry, so that bad input leaves no trace; but it must be current, so a
     /// quorum confirms first that this replica leads.
-    async fn answer_without_entry(&self, asked: &Asked) -> Option<Written> {
+    async fn answer_without_entry(
+        &self,
+        asked: &Asked,
+        request: Option<&Request>,
+    ) -> Option<Written> {
         asked.caller.as_ref()?;
         // Twice: most commands are worth an entry, and only the others wait for the quorum.
-        let _provisional = self.consider(asked)?;
+        let _provisional = self.consider(&asked.body, request)?;
         self.current().await.ok()?;
-        let outcome = self.consider(asked)?;
+        let outcome = self.consider(&asked.body, request)?;
         let view = self.raft_view();
         Some(Written { outcome, leaves: 0..0, term: view.term, index: view.applied_index })
     }
 
     /// The answer to a command that is not worth an entry.
-    fn consider(&self, asked: &Asked) -> Option<Result<Outcome, Rejection>> {
-        let (body, now) = (&asked.body, self.clock().now());
+    fn consider(
+        &self,
+        body: &Body,
+        request: Option<&Request>,
+    ) -> Option<Result<Outcome, Rejection>> {
+        let now = self.clock().now();
         let considered = self.machine(|machine| {
-            if let Some(answered) = asked.request().and_then(|request| machine.answered(&request)) {
+            if let Some(answered) = request.and_then(|request| machine.answered(request)) {
                 return Some(answered);
             }
             // Before the first charter everything is refused, and that says nothing about it.
             machine.state().ledger()?;
+            if machine.is_new_vote(body) {
+                return None;
+            }
             let considered = machine.consider(now, body);
             // A wrong clock of ours must refuse nothing alone: log time has to agree.
             let is_worth = considered.is_worth_an_entry()
@@ -336,27 +350,23 @@ fn forward_failed(status: Status) -> ProposeError {
 }
 
 /// openraft's answers to a write, each with its meaning.
-fn refused(error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> WriteError {
+fn refused(error: ClientWriteError<TypeConfig>) -> WriteError {
     match error {
-        RaftError::APIError(ClientWriteError::ForwardToLeader(ForwardToLeader {
-            leader_id: Some(leader),
-            ..
-        })) => WriteError::ForwardTo(leader),
+        ClientWriteError::ForwardToLeader(ForwardToLeader { leader_id: Some(leader), .. }) => {
+            WriteError::ForwardTo(leader)
+        }
         // No leader known, or a leader whose lease ran out.
-        RaftError::APIError(ClientWriteError::ForwardToLeader(ForwardToLeader {
-            leader_id: None,
-            ..
-        })) => ProposeError::NoQuorum.into(),
-        RaftError::APIError(ClientWriteError::LogEntryDiscarded(_)) => {
+        ClientWriteError::ForwardToLeader(ForwardToLeader { leader_id: None, .. }) => {
+            ProposeError::NoQuorum.into()
+        }
+        ClientWriteError::LogEntryDiscarded(_) => {
             let why = "the leader changed while it was being replicated".to_owned();
             ProposeError::OutcomeUnknown { why }.into()
         }
         // Neither is an answer to a command of ours.
-        RaftError::APIError(
-            unexpected @ (ClientWriteError::ChangeMembershipError(_)
-            | ClientWriteError::PreconditionFailed(_)),
-        ) => ProposeError::OutcomeUnknown { why: unexpected.to_string() }.into(),
-        RaftError::Fatal(fatal) => ProposeError::Faulted { fault: fatal.to_string() }.into(),
+        ClientWriteError::ChangeMembershipError(_) | ClientWriteError::PreconditionFailed(_) => {
+            ProposeError::OutcomeUnknown { why: error.to_string() }.into()
+        }
     }
 }
 

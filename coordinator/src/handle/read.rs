@@ -4,12 +4,12 @@
 //! waits until it has applied that. Nothing relies on a lease: a restarted follower has forgotten
 //! what it promised.
 
-use std::time::Duration;
+use std::{sync::atomic::Ordering, time::Duration};
 
 use openraft::{
     ReadPolicy,
     errors::{LinearizableReadError, RaftError},
-    raft::linearizable_read::Linearizer,
+    raft::linearizable_read::{Linearizer, LinearizerOption},
 };
 use quorate_store::{TypeConfig, codec::ReadLogId};
 use tokio::time::{Instant, timeout_at};
@@ -21,6 +21,8 @@ use quorate_attest::mutant;
 
 /// A linearizable read has to be confirmed within this time.
 pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(3);
+/// Of that, a leader waits so long for its majority.
+const CONFIRM_WITHIN: Duration = Duration::from_millis(1_500);
 
 /// Why a read cannot be shown to be current.
 #[derive(Debug, thiserror::Error)]
@@ -73,11 +75,19 @@ impl Handle {
     async fn read_index(&self) -> Result<ReadLogId, ReadError> {
         // Asking the followers renews their leases: one question a second, and a leader that can write
         // nothing would lead for ever.
-        if self.stamp().is_none() {
+        if self.stamp().is_none() || self.inner.is_quiet.load(Ordering::Relaxed) {
             return Err(ReadError::NoQuorum);
         }
-        match self.inner.raft.get_read_linearizer(ReadPolicy::ReadIndex).await {
-            Ok(linearizer) => Ok(*linearizer.read_log_id()),
+        let confirmed = self.peers().confirmed();
+        let (begun, deadline) = (confirmed.now(), Instant::now() + CONFIRM_WITHIN);
+        let option =
+            LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(CONFIRM_WITHIN);
+        match self.inner.raft.get_read_linearizer(option).await {
+            Ok(linearizer) => {
+                let (index, voters) = (*linearizer.read_log_id(), self.raft_view().voters);
+                let by = confirmed.by(&voters, self.own(), index.log_id().leader_id.term, begun);
+                timeout_at(deadline, by).await.map(|()| index).map_err(|_| ReadError::NoQuorum)
+            }
             Err(RaftError::APIError(
                 LinearizableReadError::ForwardToLeader(_)
                 | LinearizableReadError::QuorumNotEnough(_),

@@ -1,11 +1,11 @@
 //! What only the leader does: found the log, tick when something is due, pass on facts; and when it
 //! must be silent.
 //!
-//! The leader stamps log time, so a wrong clock is its fault first. Three fences stand here: after a
-//! jump of the wall clock it proposes nothing automatic for 30 s; while a majority would refuse its
-//! times it writes nothing, and stops its heartbeats so that somebody else leads; and when its
-//! clock is far behind the log's time it hands leadership over. (The other fences are the followers'
-//! door and the cosigners.)
+//! The leader stamps log time, so a wrong clock is its fault first. Three fences stand here: after
+//! a jump of the wall clock it proposes nothing automatic for 30 s; while a majority would refuse
+//! its times it writes nothing, and [stops its heartbeats](crate::raft::timer) so that somebody
+//! else leads; and when its clock is far behind the log's time it hands leadership over. (The other
+//! fences are the followers' door and the cosigners.)
 
 mod clock;
 
@@ -26,7 +26,7 @@ use quorate_attest::{
 use quorate_core::{Body, Machine, MachineVersion};
 use tokio::{
     sync::Notify,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -40,7 +40,7 @@ use crate::{
 const COMPARE_EVERY: Duration = Duration::from_millis(500);
 /// Without an event the leader looks this often.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Between two ticks, whatever is due.
+/// Between two ticks, whatever is due; and between two looks, however many entries are applied.
 const TICK_PAUSE: Duration = Duration::from_millis(20);
 /// No further behind the log's time than this. A majority took that time, so their clocks show it,
 /// but for the 2 s that followers allow; the rest is what a decision's date may be behind (ADR 5).
@@ -70,7 +70,6 @@ pub async fn lead(parts: Parts, stop: CancellationToken) {
     let mut guard = ClockGuard::new(parts.handle.clock());
     let mut applied = parts.handle.applied();
     let mut compare_at = Instant::now() + COMPARE_EVERY;
-    let mut silenced = false;
     let mut memory = Memory::default();
     loop {
         let mut wake = Instant::now() + LOOK_EVERY;
@@ -78,7 +77,6 @@ pub async fn lead(parts: Parts, stop: CancellationToken) {
             guard.compare(parts.handle.clock());
             compare_at = Instant::now() + COMPARE_EVERY;
         }
-        parts.heed_other_clocks(&mut silenced);
         if !parts.handle.leads() {
             memory.rejected.clear();
             // Whoever begins to lead while it is behind lets the others' elections settle.
@@ -86,9 +84,15 @@ pub async fn lead(parts: Parts, stop: CancellationToken) {
         } else if let Some(next) = parts.tend(&guard, &mut memory).await {
             wake = wake.min(next);
         }
+        let changed = async {
+            let changed = applied.changed().await;
+            sleep(TICK_PAUSE).await;
+            applied.mark_unchanged();
+            changed
+        };
         tokio::select! {
             () = stop.cancelled() => return,
-            changed = applied.changed() => if changed.is_err() { return },
+            changed = changed => if changed.is_err() { return },
             () = parts.news.notified() => {}
             () = sleep_until(wake.min(compare_at)) => {}
         }
@@ -218,30 +222,6 @@ impl Parts {
         if let Err(error) = self.handle.transfer_leader(to).await {
             tracing::warn!(%error, to, "leadership was not handed over");
         }
-    }
-
-    /// A leader whose times a majority would refuse goes silent, so that somebody with a better clock
-    /// is elected. It speaks again once somebody else leads, or its clock is right: its log may be the
-    /// longest, and then nobody else can.
-    fn heed_other_clocks(&self, silenced: &mut bool) {
-        let leader = self.handle.leader();
-        // Once silent it stays so until it hears of another leader, not only while it still leads.
-        let is_its_turn = leader == Some(self.handle.own()) || (*silenced && leader.is_none());
-        let is_silent = is_its_turn && self.handle.stamp().is_none();
-        if is_silent == *silenced {
-            return;
-        }
-        if is_silent {
-            let now = SystemTime::now();
-            tracing::error!(
-                ?now,
-                "a majority's clocks are behind this leader's: it stops its heartbeats"
-            );
-        }
-        let raft = self.handle.raft();
-        raft.runtime_config().heartbeat(!is_silent);
-        raft.runtime_config().elect(!is_silent);
-        *silenced = is_silent;
     }
 }
 

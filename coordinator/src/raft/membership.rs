@@ -21,6 +21,7 @@ use openraft::{
     ChangeMembers, Membership, Precondition, RaftMetrics, ServerState,
     async_runtime::WatchReceiver,
     errors::{ClientWriteError, InitializeError, RaftError},
+    metrics::RaftServerMetrics,
     type_config::alias::CommittedLeaderIdOf,
 };
 use quorate_attest::charter::Charter;
@@ -35,6 +36,8 @@ use crate::handle::Handle;
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// After a step that failed or has to be repeated.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
+/// Raft's metrics change several times for each entry: so long they are left to it.
+const GATHER: Duration = Duration::from_millis(50);
 /// A learner that trails the leader's log by no more than this holds up no commit as a voter.
 const TRAILS_MAX: u64 = 100;
 
@@ -128,11 +131,15 @@ fn is_caught_up(matched: Option<LogId>, last_index: u64) -> bool {
 
 /// Resolves once the replica sees something else than `sight`, or Raft has ended.
 async fn changes(raft: &Raft, sight: &Sight) {
+    // Only a leader takes steps: nobody else is woken by every heartbeat.
+    let leads = |now: &RaftServerMetrics<TypeConfig>| now.state == ServerState::Leader;
+    drop(raft.server_metrics().wait_until(leads).await);
     let mut metrics = raft.metrics();
     while Sight::of(&metrics.borrow_watched()) == *sight {
         if metrics.changed().await.is_err() {
             return std::future::pending().await;
         }
+        sleep(GATHER).await;
     }
 }
 

@@ -2,20 +2,25 @@
 //!
 //! This folder, `handle` and the crate `quorate-store` are the only places that name an openraft
 //! type. Reading order: [`peers`] (who is where, one channel per lane), [`envelope`] (who speaks to
-//! whom, in which log), [`network`] (what we send), `heartbeat` (on one open stream), [`server`]
-//! (what we accept), [`clock_door`] (entries from the future are lost messages), [`peer_clocks`] (so
-//! none is written), [`membership`] (the charter is the only source), [`rollback`] (what is asked before the first message).
+//! whom, in which log), [`network`] (what we send), `heartbeat` (on one open stream), `confirmed`
+//! (whose answer lets a leader serve a read), `piggyback` (commits travel with entries), [`timer`]
+//! (when to beat, when to stand for election), [`server`] (what we accept), [`clock_door`] (entries
+//! from the future are lost messages), [`peer_clocks`] (so none is written), [`membership`] (the
+//! charter is the only source), [`rollback`] (what is asked before the first message).
 
 pub mod clock_door;
+mod confirmed;
 pub mod envelope;
 mod heartbeat;
 pub mod membership;
 pub mod network;
 pub mod peer_clocks;
 pub mod peers;
+mod piggyback;
 pub mod rollback;
 pub mod server;
 mod snapshot;
+pub mod timer;
 pub mod view;
 
 use std::sync::Arc;
@@ -34,13 +39,13 @@ pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
 pub fn config(network: &str, raft: &RaftConfig) -> Result<Arc<openraft::Config>, ConfigError> {
     openraft::Config {
         cluster_name: network.to_owned(),
-        heartbeat_interval: raft.heartbeat_ms,
-        election_timeout_min: raft.election_min_ms,
-        election_timeout_max: raft.election_max_ms,
-        // A returning node must not depose the leader.
+        // The timers are ours. That leaves three numbers one meaning each: how long the answer to a
+        // heartbeat may take, how long that to a candidate, and the leader's lease.
+        enable_tick: false,
+        heartbeat_interval: raft.election_min_ms / 2,
+        election_timeout_min: raft.election_min_ms - 1,
+        election_timeout_max: raft.election_min_ms,
         enable_pre_vote: Some(true),
-        // A leader that reaches one member of a healthy majority must not block its election.
-        quorum_loss_probe_interval: Some((raft.election_max_ms * 2).max(1_000)),
         max_payload_entries: 300,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(raft.snapshot_entries),
         max_in_snapshot_log_to_keep: raft.snapshot_entries / 5,
@@ -60,25 +65,20 @@ pub fn config(network: &str, raft: &RaftConfig) -> Result<Arc<openraft::Config>,
 
 /// A Raft core that ended is a fault: otherwise a process without Raft would go on answering.
 pub async fn watch_core(raft: Raft, fault: FaultCell, stop: CancellationToken) {
-    let mut metrics = raft.metrics();
+    let mut metrics = raft.server_metrics();
     let mut leader = None;
     let ended = async {
         loop {
-            let (state, now_leads) = {
-                let metrics = metrics.borrow_and_update();
-                (metrics.running_state.clone(), metrics.current_leader)
-            };
+            let now_leads = metrics.borrow_and_update().current_leader;
             if now_leads.is_some() && now_leads != leader {
                 if leader.is_some() {
                     counter!("quorate_raft_leader_changes_total").increment(1);
                 }
                 leader = now_leads;
             }
-            if let Err(fatal) = state {
-                return fatal.to_string();
-            }
             if metrics.changed().await.is_err() {
-                return "its core has gone".to_owned();
+                let fatal = raft.metrics().borrow_watched().running_state.clone().err();
+                return fatal.map_or("its core has gone".to_owned(), |fatal| fatal.to_string());
             }
         }
     };

@@ -22,8 +22,8 @@ use openraft::{
     errors::{NetworkError, RPCError, Unreachable},
     network::{Backoff, NetBackoff, NetStreamAppend, NetTransferLeader, NetVote, RPCOption},
     raft::{
-        AppendEntriesRequest, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse,
-        VoteRequest, VoteResponse,
+        AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
+        TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
 use quorate_attest::failpoint::Failpoint;
@@ -32,13 +32,14 @@ use quorate_store::{
     PeerNode, TypeConfig,
     codec::{Record, StreamAppendAnswer, TransferLeaderAnswer},
 };
-use tokio::time::timeout;
+use tokio::{sync::watch, time::timeout};
 use tonic::{Code, Response, Status, transport::Channel};
 
 use super::{
     envelope::EnvelopeRefused,
     heartbeat::Line,
     peers::{Lane, Peers},
+    piggyback,
 };
 
 pub(super) type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
@@ -48,15 +49,17 @@ type Answers = BoxStream<'static, RpcResult<StreamAppendResult<TypeConfig>>>;
 #[derive(Clone)]
 pub struct Network {
     peers: Peers,
-    /// The least time an answer on the log lane may take: the lease, not one heartbeat, because a
+    /// The least time an answer on the log lane may take: more than a heartbeat, because a
     /// follower answers only after its fsync.
     answer_within: Duration,
+    /// The size of the decision log.
+    leaves: watch::Receiver<u64>,
 }
 
 impl Network {
     /// A network over `peers`.
-    pub fn new(peers: Peers, answer_within: Duration) -> Self {
-        Self { peers, answer_within }
+    pub fn new(peers: Peers, answer_within: Duration, leaves: watch::Receiver<u64>) -> Self {
+        Self { peers, answer_within, leaves }
     }
 
     fn lane(&self, to: u64, lane: Lane) -> PeerLane {
@@ -189,7 +192,11 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
                 return Ok(none);
             };
             if self.lane == Lane::Heartbeat {
+                let sent = self.network.peers.confirmed().now();
                 let answer = within(option.hard_ttl(), self.beat(&first)).await??;
+                if matches!(answer, Ok(_) | Err(StreamAppendError::Conflict(_))) {
+                    self.network.peers.confirmed().note(self.to, first.vote.leader_id().term, sent);
+                }
                 let answers: Answers = Box::pin(stream::iter([Ok(answer)]));
                 return Ok(answers);
             }
@@ -197,6 +204,7 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
             let sent = Arc::new(AtomicU64::new(0));
             let (desk, to) = (self.network.peers.desk().clone(), self.to);
             let count = sent.clone();
+            let input = piggyback::commits(input, self.network.leaves.clone());
             let requests = stream::once(async move { first }).chain(input).map(move |request| {
                 count.fetch_add(1, Ordering::Relaxed);
                 if !request.entries.is_empty() {

@@ -27,7 +27,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
-use super::envelope::Desk;
+use super::{confirmed::Confirmed, envelope::Desk};
 
 /// Dialing and the TLS handshake together have to end within this time.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -77,6 +77,7 @@ struct Inner {
     dials: BTreeMap<u64, Arc<AtomicU64>>,
     /// The highest term in which each peer granted us its Raft vote, since our start.
     voted: BTreeMap<u64, AtomicU64>,
+    confirmed: Confirmed,
 }
 
 impl Peers {
@@ -99,12 +100,18 @@ impl Peers {
             dials.insert(*id, count);
         }
         let voted = dials.keys().map(|id| (*id, AtomicU64::new(0))).collect();
-        Self { inner: Arc::new(Inner { desk, channels, dials, voted }) }
+        let confirmed = Confirmed::default();
+        Self { inner: Arc::new(Inner { desk, channels, dials, voted, confirmed }) }
     }
 
     /// This end of the conversations.
     pub fn desk(&self) -> &Desk {
         &self.inner.desk
+    }
+
+    /// Which of our heartbeats they have answered.
+    pub(crate) fn confirmed(&self) -> &Confirmed {
+        &self.inner.confirmed
     }
 
     /// The ids with an address, ascending, without our own.

@@ -1,17 +1,19 @@
 //! What openraft runs on: tokio, with a seed for what it leaves to chance.
 //!
-//! openraft draws election timeouts at random. In a simulation they come from the seed of the run, or
+//! Election timeouts are drawn at random. In a simulation they come from the seed of the run, or
 //! no run could be repeated; everywhere else from the system.
 
 use std::cell::RefCell;
 use std::future::Future;
 use std::io;
+use std::ops::Range;
 use std::time::Duration;
 
 use openraft_rt::{AsyncRuntime, OptionalSend};
 use openraft_rt_tokio::TokioRuntime;
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
+use tokio::runtime::{Handle, RuntimeFlavor};
 
 thread_local! {
     static SEEDED: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
@@ -20,6 +22,18 @@ thread_local! {
 /// From now on everything that openraft draws on this thread follows from `seed`.
 pub fn seed(seed: u64) {
     SEEDED.with_borrow_mut(|seeded| *seeded = Some(SmallRng::seed_from_u64(seed)));
+}
+
+/// A time within `range`, which is not empty; from the seed if there is one.
+pub fn draw(range: Range<Duration>) -> Duration {
+    Runtime::thread_rng().random_range(range)
+}
+
+/// Computes for long, and leaves this thread's tasks to another meanwhile, so that no heartbeat waits. A
+/// simulation has no other.
+pub(crate) fn in_place<T>(work: impl FnOnce() -> T) -> T {
+    let is_alone = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
+    if is_alone { work() } else { tokio::task::block_in_place(work) }
 }
 
 /// Tokio, and randomness that can be seeded.

@@ -34,7 +34,7 @@ fn the_file_of_init_is_read_with_defaults_and_paths_beside_it() {
     assert_eq!(config.id, 1);
     assert_eq!(config.peers[&2], "coordinator-2.example:7701");
     assert!(config.charter.ends_with("charter.leaf") && config.charter.is_absolute());
-    assert_eq!(config.raft.election_max_ms, 1_500);
+    assert_eq!(config.raft.election_max_ms, 550);
 }
 
 #[test]

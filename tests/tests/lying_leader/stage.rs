@@ -336,7 +336,7 @@ fn be_patient(config: &std::path::Path) {
     settings::edit(config, |table| {
         let raft = settings::sub(table, "raft");
         for (key, ms) in
-            [("heartbeat_ms", 100), ("election_min_ms", 2_000), ("election_max_ms", 3_000)]
+            [("heartbeat_ms", 100), ("election_min_ms", 5_000), ("election_max_ms", 6_000)]
         {
             raft.insert(key.to_owned(), Value::Integer(ms));
         }

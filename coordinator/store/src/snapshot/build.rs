@@ -16,6 +16,7 @@ use crate::leaves::Leaves;
 use crate::leaves_file::LeafOperation;
 use crate::owner::head_of;
 use crate::raft_file::RaftOperation;
+use crate::runtime::in_place;
 use crate::table::meta::{self, META};
 use crate::table::snapshot::SNAPSHOT;
 use crate::type_config::{Snapshot, SnapshotMeta, TypeConfig};
@@ -62,11 +63,14 @@ impl SnapshotBuilder {
                 machine: head.root,
             }));
         }
-        let state = Arc::new(frozen.machine.snapshot());
+        let (state_digest, state) = in_place(|| {
+            let state = frozen.machine.snapshot();
+            (digest(&state), Arc::new(state))
+        });
         let header = SnapshotHeader {
             meta: frozen.meta.clone(),
             state_bytes: state.len() as u64,
-            state_digest: digest(&state),
+            state_digest,
             leaves: head.size.get(),
             root: head.root,
         };

@@ -164,7 +164,7 @@ impl Deployment {
              charter = \"charter.leaf\"\ncosign_key = \"cosign.pem\"\n\
              [tls]\ncertificate = \"tls.pem\"\nkey = \"tls.key\"\nca = \"ca.pem\"\n\
              [peers]\n{}[clients]\n{}\
-             [raft]\nheartbeat_ms = 100\nelection_min_ms = 400\nelection_max_ms = 700\n\
+             [raft]\nheartbeat_ms = 100\nelection_min_ms = 900\nelection_max_ms = 1200\n\
              snapshot_entries = 1000\n\
              [limits]\nconnections_per_address = 256\n",
             self.clients[&id],

@@ -1,0 +1,70 @@
+//! That an entry is committed travels with the next entries, if they follow at once.
+//!
+//! openraft tells each commit in a message of its own, which doubles the messages of a busy quorum. Such
+//! a message is held for a moment, and left out if another follows, which says the same and more: to
+//! Raft it is lost, and that is always safe. It is not held once the decision log has grown, since
+//! followers have to cosign then.
+
+use std::time::Duration;
+
+use futures::{Stream, StreamExt, stream};
+use openraft::raft::AppendEntriesRequest;
+use quorate_store::TypeConfig;
+use tokio::{sync::watch, time::sleep};
+
+/// How long a message without entries is held.
+const HOLD: Duration = Duration::from_millis(1);
+
+type Append = AppendEntriesRequest<TypeConfig>;
+
+/// The `requests` that are worth sending. `leaves` is the size of the decision log.
+pub(super) fn commits(
+    requests: impl Stream<Item = Append> + Unpin,
+    leaves: watch::Receiver<u64>,
+) -> impl Stream<Item = Append> {
+    stream::unfold((requests.fuse(), leaves), |(mut requests, mut leaves)| async move {
+        let mut request = requests.next().await?;
+        if request.entries.is_empty() {
+            tokio::select! {
+                biased;
+                next = requests.next() => request = next.unwrap_or(request),
+                _grown = leaves.changed() => {}
+                () = sleep(HOLD) => {}
+            }
+        }
+        Some((request, (requests, leaves)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::{entry::RaftEntry, testing::log_id};
+    use quorate_store::{Entry, Vote};
+    use tokio::time::Instant;
+
+    use super::*;
+
+    fn append(entries: u64) -> Append {
+        let blank = |index| Entry::new_blank(log_id::<TypeConfig>(1, 1, index));
+        let (vote, entries) = (Vote::new_committed(1, 1), (0..entries).map(blank).collect());
+        Append { vote, prev_log_id: None, leader_commit: None, entries }
+    }
+
+    /// The entries in the first message that is sent, and after how long.
+    async fn first(asked: &[u64], has_grown: bool) -> (usize, Duration) {
+        let (size, leaves) = watch::channel(0);
+        size.send_if_modified(|_| has_grown);
+        let requests = stream::iter(asked.iter().copied().map(append)).chain(stream::pending());
+        let begun = Instant::now();
+        let sent = Box::pin(commits(requests, leaves)).next().await.unwrap();
+        (sent.entries.len(), begun.elapsed())
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_a_commit_that_no_cosigner_waits_for_is_held_and_no_entry_is_left_out() {
+        assert_eq!(first(&[1, 2], false).await, (1, Duration::ZERO));
+        assert_eq!(first(&[0, 2], false).await, (2, Duration::ZERO));
+        assert_eq!(first(&[0], false).await, (0, HOLD));
+        assert_eq!(first(&[0], true).await, (0, Duration::ZERO));
+    }
+}
