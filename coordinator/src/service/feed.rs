@@ -2,9 +2,17 @@
 //!
 //! A thousand agents may watch each coordinator. A leaf waits here for the head that certifies it, so that
 //! both travel together, and whoever decides is answered before everybody hears of it. Each coordinator
-//! begins with other watchers, and an agent watches them all: it hears from the quickest.
+//! tells another share of the watchers at once, and an agent watches them all. The rest have most likely
+//! heard it elsewhere: where they are many, they are told one after the other, and hold nobody up.
 
-use std::{collections::VecDeque, sync::Arc, time::Duration};
+use std::{
+    collections::VecDeque,
+    sync::{
+        Arc,
+        atomic::{AtomicU32, Ordering},
+    },
+    time::Duration,
+};
 
 use quorate_attest::id::KeyName;
 use quorate_proto::{
@@ -14,7 +22,7 @@ use quorate_proto::{
 use quorate_store::LeavesError;
 use tokio::{
     sync::watch,
-    time::{Instant, sleep_until},
+    time::{Instant, sleep, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -26,6 +34,12 @@ use crate::{
 
 /// How long a leaf waits for its head.
 const TOGETHER: Duration = Duration::from_millis(50);
+/// Of those who are another coordinator's share, so many are told together,
+const WAVE: u32 = 16;
+/// so long after one another,
+const WAVE_EVERY: Duration = Duration::from_millis(6);
+/// in no more waves than this: a quarter of a second.
+const WAVES_MAX: u32 = 42;
 /// Leaves kept as messages. Who is further behind reads the store.
 const RECENT_MAX: usize = 16;
 
@@ -60,7 +74,45 @@ impl Newest {
 
 /// Where watchers listen. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Feed(Arc<[watch::Receiver<Arc<Newest>>]>);
+pub struct Feed {
+    /// For each coordinator's share.
+    shares: Arc<[watch::Receiver<Arc<Told>>]>,
+    /// Which of them is ours.
+    place: usize,
+}
+
+/// One piece of news.
+#[derive(Debug, Default)]
+struct Told {
+    newest: Arc<Newest>,
+    /// How many have lined up for it.
+    waiting: AtomicU32,
+}
+
+/// Where one watcher listens.
+pub(super) struct Listener {
+    told: watch::Receiver<Arc<Told>>,
+    is_our_share: bool,
+}
+
+impl Listener {
+    pub(super) fn newest(&mut self) -> Arc<Newest> {
+        Arc::clone(&self.told.borrow_and_update().newest)
+    }
+
+    /// Waits for news, and for this watcher's turn; `None` once the feed has ended.
+    pub(super) async fn changed(&mut self) -> Option<()> {
+        self.told.changed().await.ok()?;
+        if !self.is_our_share {
+            let before = self.told.borrow().waiting.fetch_add(1, Ordering::Relaxed);
+            let wave = before / WAVE % WAVES_MAX;
+            if wave > 0 {
+                sleep(WAVE_EVERY * wave).await;
+            }
+        }
+        Some(())
+    }
+}
 
 impl Feed {
     /// Follows the log until `stop`. With `coordinators` of them, this is the one at `place`.
@@ -73,8 +125,8 @@ impl Feed {
         let groups: Vec<_> =
             (0..coordinators.max(1)).map(|_| watch::channel(Arc::default())).collect();
         let (mut tell, hear): (Vec<_>, Vec<_>) = groups.into_iter().unzip();
-        let places = tell.len();
-        tell.rotate_left(place % places);
+        let place = place % tell.len();
+        tell.rotate_left(place);
         let teller = Teller { handle, tell, newest: Newest::default(), waits: None };
         let certified = signer.certified();
         tokio::spawn(async move {
@@ -85,20 +137,21 @@ impl Feed {
                 },
             }
         });
-        Self(hear.into())
+        Self { shares: hear.into(), place }
     }
 
     /// Where `watcher` listens: at each coordinator with the same others.
-    pub(super) fn of(&self, watcher: &KeyName) -> watch::Receiver<Arc<Newest>> {
+    pub(super) fn of(&self, watcher: &KeyName) -> Listener {
         let sum: usize = watcher.as_str().bytes().map(usize::from).sum();
-        self.0[sum % self.0.len()].clone()
+        let share = sum % self.shares.len();
+        Listener { told: self.shares[share].clone(), is_our_share: share == self.place }
     }
 }
 
 struct Teller {
     handle: Handle,
     /// Whoever hears first comes first.
-    tell: Vec<watch::Sender<Arc<Newest>>>,
+    tell: Vec<watch::Sender<Arc<Told>>>,
     newest: Newest,
     /// Since when a leaf waits for its head.
     waits: Option<Instant>,
@@ -116,15 +169,17 @@ impl Teller {
             let size = *sizes.borrow_and_update();
             if size > self.newest.size {
                 self.waits.get_or_insert_with(Instant::now);
+                // While their head is being signed, not after.
+                self.read(size).await?;
             }
             if head.is_some() || self.waits.is_some_and(|since| since.elapsed() >= TOGETHER) {
                 if let Some(head) = head {
                     self.newest.head = Some(Arc::new(show::head(&head)));
                 }
-                self.read(size).await?;
                 self.waits = (self.newest.size < size).then(Instant::now);
-                let newest = Arc::new(self.newest.clone());
-                self.tell.iter().for_each(|group| drop(group.send_replace(Arc::clone(&newest))));
+                let told =
+                    Arc::new(Told { newest: Arc::new(self.newest.clone()), ..Told::default() });
+                self.tell.iter().for_each(|group| drop(group.send_replace(Arc::clone(&told))));
             }
             let due = self.waits.map(|since| since + TOGETHER);
             tokio::select! {
@@ -163,6 +218,21 @@ impl Teller {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn our_share_hears_at_once_and_a_crowd_of_others_within_a_quarter_of_a_second() {
+        let (tell, told) = watch::channel(Arc::default());
+        tell.send_replace(Arc::default());
+        let begun = Instant::now();
+        let hears = async |is_our_share| {
+            Listener { told: told.clone(), is_our_share }.changed().await.unwrap();
+            begun.elapsed().as_millis()
+        };
+        let after = futures::future::join_all((0..3_000).map(|nth| hears(nth >= 2_000))).await;
+        assert!(after[2_000..].iter().all(|ms| *ms == 0));
+        assert!(after[..16].contains(&0));
+        assert_eq!(after.iter().max(), Some(&246));
+    }
 
     #[test]
     fn whoever_is_close_behind_needs_no_store() {

@@ -8,12 +8,12 @@ use quorate_proto::{
     identity::Identity,
     pb::v1::{self as pb, View, WatchLogResponse, watch_log_response::Event},
 };
-use tokio::{sync::watch, time::sleep};
+use tokio::time::sleep;
 use tonic::Status;
 
 use super::{
     Context,
-    feed::Newest,
+    feed::Listener,
     leaves,
     log::{BYTES_MAX, unread},
     watch::HEARTBEAT,
@@ -25,7 +25,7 @@ pub(super) struct LogWatch {
     context: Context,
     /// Its place among the caller's watches.
     _watching: Watching,
-    feed: watch::Receiver<Arc<Newest>>,
+    feed: Listener,
     /// The next leaf.
     next: u64,
     view: View,
@@ -70,7 +70,7 @@ impl LogWatch {
             }
             tokio::select! {
                 () = self.context.stop.cancelled() => {}
-                changed = self.feed.changed() => if changed.is_err() { return Ok(None) },
+                changed = self.feed.changed() => if changed.is_none() { return Ok(None) },
                 () = sleep(HEARTBEAT) => {
                     return Ok(Some(Event::Heartbeat(self.context.heartbeat().await?)));
                 }
@@ -81,7 +81,7 @@ impl LogWatch {
 
     /// Makes ready what the feed has and this watcher has not.
     async fn look(&mut self) -> Result<(), Status> {
-        let newest = Arc::clone(&self.feed.borrow_and_update());
+        let newest = self.feed.newest();
         if self.next < newest.size {
             let leaves = match newest.since(self.next, self.view) {
                 Some(leaves) => leaves,

@@ -11,8 +11,7 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use quorate_attest::{
-    cosignature::Cosignature,
-    head::{CosignedHead, HeadPolicy},
+    head::{CosignedHead, HeadPolicy, VerifiedLine},
     id::KeyName,
     log_time::CosignTime,
     merkle::Hash,
@@ -21,12 +20,11 @@ use quorate_attest::{
 
 use super::{
     foreign::Foreign,
-    line::{Line, assemble},
     taken::{Divergence, Taken},
     whole::Whole,
 };
 
-pub use super::line::Certified;
+pub use super::certified::Certified;
 
 /// Heads remembered for each key: the newest ones.
 const HEADS_PER_KEY: usize = 32;
@@ -36,7 +34,7 @@ const HEADS_PER_KEY: usize = 32;
 pub struct Book {
     /// From which tree size on which charter counts; ascending, the first one from 0.
     policies: Vec<(u64, HeadPolicy)>,
-    lines: BTreeMap<KeyName, BTreeMap<u64, Line>>,
+    lines: BTreeMap<KeyName, BTreeMap<u64, VerifiedLine>>,
     foreign: Foreign,
     whole: Whole,
     certified: Option<Arc<Certified>>,
@@ -78,7 +76,10 @@ impl Book {
     /// The largest head of `key` that is known.
     pub fn newest_of(&self, key: &KeyName) -> Option<CosignedHead> {
         let line = self.lines.get(key)?.values().next_back()?;
-        Some(CosignedHead { checkpoint: line.checkpoint.clone(), lines: vec![line.line.clone()] })
+        Some(CosignedHead {
+            checkpoint: line.checkpoint().clone(),
+            lines: vec![line.line().clone()],
+        })
     }
 
     /// The size of that head.
@@ -94,10 +95,9 @@ impl Book {
 
     /// All lines known for a size, as one note; `None` if there is none.
     pub fn head_at(&self, size: u64) -> Option<CosignedHead> {
-        let known: Vec<&Line> = self.lines.values().filter_map(|lines| lines.get(&size)).collect();
-        let checkpoint = known.first()?.checkpoint.clone();
-        let same = known.into_iter().filter(|line| line.checkpoint == checkpoint);
-        assemble(same, self.policy(size))
+        let known: Vec<&VerifiedLine> =
+            self.lines.values().filter_map(|lines| lines.get(&size)).collect();
+        VerifiedLine::assemble(&known, self.policy(size))
     }
 
     /// Sizes above `above` that somebody else than `own` has cosigned, with the roots signed there.
@@ -105,7 +105,7 @@ impl Book {
         let mut wanted: BTreeMap<u64, Vec<Hash>> = BTreeMap::new();
         let others = self.lines.iter().filter(|(key, _)| *key != own);
         for (size, line) in others.flat_map(|(_, lines)| lines.range(above.saturating_add(1)..)) {
-            wanted.entry(*size).or_default().push(line.checkpoint.root);
+            wanted.entry(*size).or_default().push(line.checkpoint().root);
         }
         wanted
     }
@@ -117,7 +117,8 @@ impl Book {
         own: &KeyName,
         own_root: impl Fn(u64) -> Option<Hash>,
     ) -> usize {
-        let is_ours = |(size, line): (&u64, &Line)| own_root(*size) == Some(line.checkpoint.root);
+        let is_ours =
+            |(size, line): (&u64, &VerifiedLine)| own_root(*size) == Some(line.checkpoint().root);
         let others = self.lines.iter().filter(|(key, _)| *key != own);
         others.filter(|(_, lines)| lines.range(sizes.clone()).any(is_ours)).count()
     }
@@ -143,25 +144,26 @@ impl Book {
         if checkpoint.origin != *policy.origin() {
             return Taken::Nothing;
         }
-        let Ok(cosignature) = Cosignature::from_line(line) else { return Taken::Nothing };
         let signer = policy
             .coordinators()
             .find(|key| key.name().as_str() == line.name && key.id() == line.key_id);
         let Some(signer) = signer else { return Taken::Nothing };
-        if cosignature.verify(signer, checkpoint).is_err() {
+        // Peers repeat their newest line with everything they say.
+        let known = self.lines.get(signer.name()).and_then(|lines| lines.get(&size));
+        let same = known.filter(|it| it.line() == line && it.checkpoint() == checkpoint).cloned();
+        let Some(line) = same.or_else(|| VerifiedLine::new(signer, checkpoint, line)) else {
             return Taken::Nothing;
-        }
+        };
         let key = signer.name().clone();
-        let line =
-            Line { checkpoint: checkpoint.clone(), time: cosignature.time, line: line.clone() };
         if own_root.is_some_and(|own| own != checkpoint.root) {
             self.foreign.note(&key, &line);
         }
         let lines = self.lines.entry(key.clone()).or_default();
         let known = lines.get(&size);
-        let expected = known.map(|line| line.checkpoint.root).or(own_root);
+        let expected = known.map(|line| line.checkpoint().root).or(own_root);
         if let Some(expected) = expected.filter(|expected| *expected != checkpoint.root) {
-            let note = CosignedHead { checkpoint: checkpoint.clone(), lines: vec![line.line] };
+            let note =
+                CosignedHead { checkpoint: checkpoint.clone(), lines: vec![line.line().clone()] };
             return Taken::Divergent(Box::new(Divergence {
                 key,
                 size,
@@ -170,7 +172,7 @@ impl Book {
                 note: note.to_bytes(),
             }));
         }
-        if known.is_some_and(|known| known.time >= cosignature.time) {
+        if known.is_some_and(|known| known.time() >= line.time()) {
             return Taken::Nothing;
         }
         lines.insert(size, line);
@@ -188,13 +190,15 @@ impl Book {
     /// Lines that came before our own tree was as large: it contradicts them now.
     fn compare(&mut self, own_root: &impl Fn(u64) -> Option<Hash>) {
         let from = self.certified_size();
-        let above = |(key, lines): (&KeyName, &BTreeMap<u64, Line>)| {
+        let above = |(key, lines): (&KeyName, &BTreeMap<u64, VerifiedLine>)| {
             let above = lines.range(from.saturating_add(1)..);
             above.map(|(_, line)| (key.clone(), line.clone())).collect::<Vec<_>>()
         };
         let lines: Vec<_> = self.lines.iter().flat_map(above).collect();
         for (key, line) in lines {
-            if own_root(line.checkpoint.size.get()).is_some_and(|own| own != line.checkpoint.root) {
+            if own_root(line.checkpoint().size.get())
+                .is_some_and(|own| own != line.checkpoint().root)
+            {
                 self.foreign.note(&key, &line);
             }
         }
@@ -241,14 +245,15 @@ impl Book {
         if lines.len() < policy.threshold() {
             return None;
         }
-        // Asked at every step: what is certified already is not verified again.
+        // Asked at every step: what is certified already is no news.
         let is_known = |known: &Arc<Certified>| {
-            known.size == size && lines.iter().all(|line| known.head.lines.contains(&line.line))
+            known.size == size && lines.iter().all(|line| known.head.lines.contains(line.line()))
         };
         if self.certified.as_ref().is_some_and(is_known) {
             return None;
         }
-        self.verify(assemble(lines, policy)?, latest)
+        let (head, verified) = VerifiedLine::certify(&lines, policy, latest)?;
+        Some(Certified { head, verified, size, threshold: policy.threshold() })
     }
 
     /// The head, if enough coordinators of its charter signed it.
@@ -259,9 +264,9 @@ impl Book {
         Some(Certified { head, verified, size, threshold: policy.threshold() })
     }
 
-    fn lines_over(&self, size: u64, root: Hash, latest: CosignTime) -> Vec<&Line> {
+    fn lines_over(&self, size: u64, root: Hash, latest: CosignTime) -> Vec<&VerifiedLine> {
         let of_size = self.lines.values().filter_map(|lines| lines.get(&size));
-        of_size.filter(|line| line.checkpoint.root == root && line.time <= latest).collect()
+        of_size.filter(|line| line.checkpoint().root == root && line.time() <= latest).collect()
     }
 }
 

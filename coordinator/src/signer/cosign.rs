@@ -2,7 +2,7 @@
 //!
 //! Coordinators converge because everybody follows the largest head that somebody else signed, and
 //! nobody ever signs a smaller one. Only when nothing is pending does somebody begin: the leader at
-//! once, anybody else after a while.
+//! once, anybody else if a single leaf is new, or after a while.
 
 use std::time::Duration;
 
@@ -43,10 +43,9 @@ pub(super) fn next_size(now: &Situation) -> Option<u64> {
     }
     let grown = now.signable > now.signed.max(now.certified);
     let pending = now.signed > now.certified || !now.wanted.is_empty();
-    let begins = match (now.leads, pending) {
-        (true, false) => true,
-        (true, true) | (false, _) => now.uncertified >= PATIENCE,
-    };
+    // Where only one leaf is new, the leader cannot have begun with fewer.
+    let is_next = now.signable == now.certified + 1;
+    let begins = !pending && (now.leads || is_next) || now.uncertified >= PATIENCE;
     if grown && begins {
         return Some(now.signable);
     }
@@ -81,6 +80,7 @@ mod tests {
     fn the_leader_begins_at_once_and_others_after_a_while() {
         let grown = Situation { signable: 13, ..calm() };
         assert_eq!(next_size(&grown), None);
+        assert_eq!(next_size(&Situation { signable: 11, ..calm() }), Some(11), "one leaf is new");
         assert_eq!(next_size(&Situation { leads: true, ..grown.clone() }), Some(13));
         assert_eq!(next_size(&Situation { uncertified: PATIENCE, ..grown }), Some(13));
     }

@@ -195,6 +195,8 @@ impl exchange_server::Exchange for ExchangeServer {
             if let Ok(veto) = verified_veto(&self.handle, &self.verifiers, note).await {
                 self.signer.hold_veto(veto).await;
             }
+            // Forged ones wait for nothing, and must not keep this thread from a heartbeat.
+            tokio::task::yield_now().await;
         }
         let applied_size = self.handle.leaves().size().get();
         let head = self.own_newest().await;

@@ -4,11 +4,12 @@
 //! own state machine applied it and every new leaf was judged again here (`verify`), and only
 //! through the sign-once store, which makes it durable before it is released. Reading order:
 //! `verify` (the second judge, with `pinned`, `suspect` and `lie`), `held` (vetoes and facts a leader cannot
-//! withhold), `liveness` (a leader that dates back), `book` (whose line under which head, with `line`, `taken`,
+//! withhold), `liveness` (a leader that dates back), `book` (whose line under which head, with `certified`, `taken`,
 //! `whole` and `foreign`), `clocks` (a date that nobody believes is not signed), `cosign` (which size next, and
 //! what stands against it), `exchange` (straight to the other coordinators).
 
 pub mod book;
+mod certified;
 mod clocks;
 mod cosign;
 pub mod exchange;
@@ -18,7 +19,6 @@ mod foreign;
 pub mod held;
 mod judge;
 mod lie;
-mod line;
 mod liveness;
 mod pinned;
 mod refusals;

@@ -12,6 +12,7 @@ use std::{
 };
 
 use quorate_attest::{failpoint::Failpoint, head::CosignedHead};
+use quorate_proto::blocking;
 
 /// The largest file that is read: 64 lines and a checkpoint are far below.
 const HEAD_BYTES_MAX: u64 = 64 * 1024;
@@ -57,16 +58,22 @@ impl Shelf {
     }
 
     /// Replaces what differs from what was written last.
-    pub(super) fn keep(&mut self, heads: BTreeMap<String, Vec<u8>>) -> io::Result<()> {
+    pub(super) async fn keep(&mut self, heads: BTreeMap<String, Vec<u8>>) -> io::Result<()> {
         for (name, bytes) in heads {
             if self.written.get(&name) == Some(&bytes) {
                 continue;
             }
-            let temporary = self.folder.join(format!("{name}.new"));
-            fs::write(&temporary, &bytes)?;
-            Failpoint::HeadToKeep.reach();
-            fs::rename(&temporary, self.folder.join(format!("{name}.head")))?;
-            Failpoint::HeadKept.reach();
+            let [temporary, kept] =
+                ["new", "head"].map(|end| self.folder.join(format!("{name}.{end}")));
+            // A rename may wait for the file system's journal, and no heartbeat must wait with it.
+            let written = blocking::run(move || {
+                fs::write(&temporary, &bytes)?;
+                Failpoint::HeadToKeep.reach();
+                fs::rename(&temporary, kept)?;
+                Failpoint::HeadKept.reach();
+                io::Result::Ok(bytes)
+            });
+            let bytes = written.await??;
             self.written.insert(name, bytes);
         }
         Ok(())

@@ -76,7 +76,7 @@ impl Task {
     }
 
     /// Writes what changed on the shelf, not too often.
-    pub(super) fn keep(&mut self, now: KeepNow) {
+    pub(super) async fn keep(&mut self, now: KeepNow) {
         if matches!(now, KeepNow::IfDue) && self.kept.elapsed() < KEEP_EVERY {
             return;
         }
@@ -91,7 +91,7 @@ impl Task {
                 heads.insert(format!("coordinator-{id}"), head.to_bytes());
             }
         }
-        if let Err(error) = self.shelf.keep(heads) {
+        if let Err(error) = self.shelf.keep(heads).await {
             tracing::warn!(%error, "known heads could not be kept");
         }
     }

@@ -21,7 +21,7 @@ use quorate_attest::{
 use quorate_store::{SignOnce, SignRefused};
 use tokio::{
     sync::{mpsc, watch},
-    time::{Instant, sleep_until},
+    time::{Instant, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -47,6 +47,8 @@ use crate::{handle::Handle, raft::clock_door::Calm};
 const LOOK_SOON: Duration = Duration::from_millis(50);
 /// Otherwise.
 const LOOK_LATER: Duration = Duration::from_secs(1);
+/// Nothing is signed that this disk has not got, and the others may commit it a moment sooner.
+const FLUSH_WAIT: Duration = Duration::from_millis(5);
 
 /// What the signer is made of.
 pub struct Parts {
@@ -213,12 +215,15 @@ impl Task {
                 changed = leaves.changed() => if changed.is_err() { break },
                 () = sleep_until(wake) => {}
             }
+            if self.handle.leaves().size().get() > self.signed {
+                let _waited = timeout(FLUSH_WAIT, self.handle.flushed()).await;
+            }
             // What else has come is taken in one go: one signature covers all of it.
             while let Ok(message) = messages.try_recv() {
                 self.receive(message);
             }
         }
-        self.keep(KeepNow::Always);
+        self.keep(KeepNow::Always).await;
     }
 
     /// One round; answers whether more leaves wait to be judged.
@@ -250,7 +255,7 @@ impl Task {
             self.propose_refusals();
         }
         self.publish();
-        self.keep(KeepNow::IfDue);
+        self.keep(KeepNow::IfDue).await;
         more
     }
 

@@ -5,7 +5,9 @@
 //! from the charter in force; two sets of k share an honest coordinator, who signs one root per size.
 
 mod policy;
+mod verified_line;
 
+pub use self::verified_line::VerifiedLine;
 pub use policy::{HeadPolicy, HeadPolicyError};
 
 use std::collections::BTreeMap;
@@ -113,12 +115,7 @@ impl CosignedHead {
         policy: &HeadPolicy,
         latest: CosignTime,
     ) -> Result<VerifiedHead, HeadRefused> {
-        if self.checkpoint.origin != *policy.origin() {
-            return Err(HeadRefused::OriginMismatch {
-                expected: policy.origin().clone(),
-                found: self.checkpoint.origin.clone(),
-            });
-        }
+        self.check_origin(policy)?;
         let body = self.checkpoint.body();
         let mut cosigned: BTreeMap<KeyName, CosignTime> = BTreeMap::new();
         for line in &self.lines {
@@ -131,6 +128,24 @@ impl CosignedHead {
                 Line::Log | Line::Unknown => {}
             }
         }
+        self.count(cosigned, policy, latest)
+    }
+
+    fn check_origin(&self, policy: &HeadPolicy) -> Result<(), HeadRefused> {
+        let (expected, found) = (policy.origin(), &self.checkpoint.origin);
+        if found == expected {
+            return Ok(());
+        }
+        Err(HeadRefused::OriginMismatch { expected: expected.clone(), found: found.clone() })
+    }
+
+    /// Whether those whose lines were found good are enough, and none is from the future.
+    fn count(
+        &self,
+        cosigned: BTreeMap<KeyName, CosignTime>,
+        policy: &HeadPolicy,
+        latest: CosignTime,
+    ) -> Result<VerifiedHead, HeadRefused> {
         let threshold =
             if mutant::is("one-cosignature-is-enough") { 1 } else { policy.threshold() };
         let found = cosigned.len();
@@ -276,6 +291,37 @@ mod tests {
         assert_eq!(assembled.lines, [line(0, 30), line(1, 20)]);
         // The older of two lines is checked like any other.
         assert!(verify(vec![line(0, 30), line(1, 20), line(1, 101)]).is_err());
+    }
+
+    #[test]
+    fn lines_verified_one_by_one_certify_exactly_what_their_head_does() {
+        let (one, two) = (coordinator(1), coordinator(2));
+        let namesake = CosignSigner::new(two.vkey().name().clone(), secret(9));
+        let vkeys = [one.vkey().clone(), two.vkey().clone()];
+        let policy = HeadPolicy::new(origin(1), vkeys, [], 2).unwrap();
+        let (ours, other) = (checkpoint(), Checkpoint { origin: origin(2), ..checkpoint() });
+        let at = |second| CosignTime::new(second).unwrap();
+        let all = [
+            (&two, &ours, 20),
+            (&one, &ours, 30),
+            (&one, &ours, 10),
+            (&two, &ours, 101),
+            (&namesake, &ours, 40),
+            (&one, &other, 50),
+            (&two, &other, 50),
+        ]
+        .map(|(key, under, second)| {
+            VerifiedLine::new(key.vkey(), under, &key.cosign(under, at(second)).to_line()).unwrap()
+        });
+        assert_eq!(VerifiedLine::new(one.vkey(), &other, all[1].line()), None);
+        for set in 1..1_u32 << all.len() {
+            let some: Vec<_> =
+                (0..all.len()).filter(|n| set >> n & 1 == 1).map(|n| &all[n]).collect();
+            let lines = some.iter().map(|it| it.line().clone());
+            let head = CosignedHead::assemble(some[0].checkpoint().clone(), lines, &policy);
+            let expected = head.verify(&policy, at(100)).ok().map(|verified| (head, verified));
+            assert_eq!(VerifiedLine::certify(&some, &policy, at(100)), expected, "{set:b}");
+        }
     }
 
     #[test]
