@@ -144,7 +144,7 @@ fn work() -> Section {
         ),
         row("questions under way", QUESTIONS_MAX, "`OVERLOADED`, with a time"),
         row(
-            "texts whose signatures wait to be verified",
+            "texts of several signatures that wait to be verified",
             VERIFICATIONS_WAITING_MAX,
             "`OVERLOADED`, with a time",
         ),

@@ -193,8 +193,11 @@ impl Quorum for Link {
     }
 
     async fn vote(&self, vote: &Signed<Vote>) -> Result<(), Asked> {
-        let request =
-            pb::SubmitVoteRequest { note: vote.to_bytes(), ..pb::SubmitVoteRequest::default() };
+        let request = pb::SubmitVoteRequest {
+            note: vote.to_bytes(),
+            view: pb::View::Basic.into(),
+            ..pb::SubmitVoteRequest::default()
+        };
         self.client.submit_vote(request).await.map(drop).map_err(asked)
     }
 

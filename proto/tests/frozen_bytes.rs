@@ -129,6 +129,7 @@ fn what_callers_send() {
             validate_only: true,
             request_id: request_id.clone(),
             expect: Some(expect),
+            view: pb::View::Unspecified.into(),
         },
     );
     check("observe_request", &pb::ObserveRequest { note: b"fact".to_vec() });

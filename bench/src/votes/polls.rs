@@ -22,7 +22,7 @@ use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_proto::client::{Client, request_id};
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::pb::v1::{OpenProposalRequest, SubmitVoteRequest, VetoProposalRequest};
+use quorate_proto::pb::v1::{OpenProposalRequest, SubmitVoteRequest, VetoProposalRequest, View};
 use tonic::transport::Channel;
 
 use super::CONNECTIONS_MAX;
@@ -157,8 +157,9 @@ impl Polls {
             for some in signers.chunks(together) {
                 let lines = some.iter().map(|signer| signer.sign(&vote)).collect();
                 let note = Signed::new(vote.clone(), lines).to_bytes();
-                let request =
-                    SubmitVoteRequest { note, request_id: request_id(), ..Default::default() };
+                // As agents ask.
+                let (request_id, view) = (request_id(), View::Basic.into());
+                let request = SubmitVoteRequest { note, request_id, view, ..Default::default() };
                 ballots.push(Ballot { request, votes: u32::try_from(some.len())? });
             }
         }

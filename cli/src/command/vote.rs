@@ -166,6 +166,7 @@ async fn cast(args: CastArgs, verdict: Verdict, env: &Env) -> Done {
         validate_only: args.mutation.dry_run,
         request_id: args.mutation.request_id(),
         expect: Some(args.expect.message(Some(&args.confirmation))),
+        ..SubmitVoteRequest::default()
     };
     let response = session.client.submit_vote(request).await?;
     env.printer.print(&response)?;

@@ -176,7 +176,7 @@ pub(crate) fn refusal(problem: Problem, is_grpc: bool) -> Response<Body> {
 }
 
 /// Signatures are verified before the Raft log, few at a time: a flood of forged votes costs its share
-/// and no more.
+/// and no more. A single signature is verified by its call, and costs less than that did.
 #[derive(Debug, Clone)]
 pub struct Verifiers {
     /// One permit for each check that waits or runs.

@@ -54,6 +54,17 @@ pub(crate) fn tally(
     let voters = |names: &[KeyName]| names.iter().map(|name| voter(charter, name, "")).collect();
     let said_both = |name| voter(charter, name, "signed two verdicts");
     pb::Tally {
+        approved: voters(&standing.approved_by),
+        rejected: voters(&standing.rejected_by),
+        missing: voters(&standing.may_vote),
+        excluded: equivocators.iter().map(said_both).collect(),
+        ..basic_tally(standing)
+    }
+}
+
+/// The same without names.
+pub(crate) fn basic_tally(standing: &Standing) -> pb::Tally {
+    pb::Tally {
         state: match standing.tally.result {
             TallyResult::Pending => TallyState::Pending,
             TallyResult::Won => TallyState::Won,
@@ -65,10 +76,7 @@ pub(crate) fn tally(
         voices: standing.tally.voices,
         operators_have: standing.tally.operators_have,
         operators_need: standing.tally.operators_need,
-        approved: voters(&standing.approved_by),
-        rejected: voters(&standing.rejected_by),
-        missing: voters(&standing.may_vote),
-        excluded: equivocators.iter().map(said_both).collect(),
+        ..pb::Tally::default()
     }
 }
 

@@ -116,11 +116,13 @@ pub(crate) async fn verified_text<S: Bound>(
 ) -> Result<Signed<S>, Status> {
     let in_force = in_force(handle)?;
     belongs(&signed.statement, &in_force.charter).map_err(|no| unless_behind(handle, *no))?;
-    let checked = verifiers.run(move || {
+    let is_single = signed.lines.len() == 1;
+    let checked = move || {
         let answer = check(&signed, &in_force);
         (signed, answer)
-    });
-    let (signed, answer) = checked.await?;
+    };
+    // One signature takes less than its call did, and than the way to another thread and back.
+    let (signed, answer) = if is_single { checked() } else { verifiers.run(checked).await? };
     let word = if answer.is_ok() { "good" } else { "refused" };
     counter!("quorate_votes_verified_total", "answer" => word).increment(1);
     answer.map(|()| signed).map_err(|refused| unless_behind(handle, *refused).into())

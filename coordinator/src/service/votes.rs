@@ -3,7 +3,7 @@
 use quorate_attest::{signed::Signed, vote::Vote};
 use quorate_core::{Body, Novelty, Outcome};
 use quorate_proto::pb::v1::{
-    ProposalState, SubmitVoteRequest, SubmitVoteResponse, votes_server::Votes,
+    ProposalState, SubmitVoteRequest, SubmitVoteResponse, View, votes_server::Votes,
 };
 use tonic::{Request, Response, Status};
 
@@ -17,6 +17,7 @@ impl Votes for Context {
     ) -> Result<Response<SubmitVoteResponse>, Status> {
         let caller = caller(&request)?;
         let request = request.into_inner();
+        let view = request.view();
         let vote: Signed<Vote> =
             verify::verified(&self.handle, &self.verifiers, &request.note).await?;
         let id = vote.statement.proposal;
@@ -36,12 +37,15 @@ impl Votes for Context {
             return Err(Status::internal("a vote was answered like something else"));
         };
         let now = self.now();
-        let shown = standing.clone();
         let (tally, found) = self
-            .machine(move |machine| {
+            .machine(|machine| {
                 let ledger = machine.state().ledger()?;
-                let equivocators = ledger.history().equivocators(&proposal);
-                let tally = show::tally(ledger.charter(), &shown, &equivocators);
+                let tally = if view == View::Basic {
+                    show::basic_tally(&standing)
+                } else {
+                    let equivocators = ledger.history().equivocators(&proposal);
+                    show::tally(ledger.charter(), &standing, &equivocators)
+                };
                 let decided = match ledger.history().ended(&proposal) {
                     Some(ended) => Some(ended.cluster.clone()),
                     None => machine
