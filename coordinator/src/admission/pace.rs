@@ -69,8 +69,9 @@ impl Pace {
         if mean > SOON {
             self.limit = (self.limit - self.limit / 4).max(LEAST.min(self.most));
         } else if self.was_full && mean < SOON / 4 * 3 {
-            // Only a limit that was felt is worth raising.
-            self.limit = (self.limit + self.limit / 8 + 1).min(self.most);
+            // Only a limit that was felt is worth raising; at once, if twice the wait would still be short.
+            let more = if mean < SOON / 4 { self.limit } else { self.limit / 8 + 1 };
+            self.limit = (self.limit + more).min(self.most);
         }
         (self.answers, self.took, self.was_full, self.before) = (0, Duration::ZERO, false, mean);
     }

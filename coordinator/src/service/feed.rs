@@ -37,8 +37,8 @@ const TOGETHER: Duration = Duration::from_millis(50);
 /// Of those who are another coordinator's share, so many are told together,
 const WAVE: u32 = 16;
 /// so long after one another,
-const WAVE_EVERY: Duration = Duration::from_millis(6);
-/// in no more waves than this: a quarter of a second.
+const WAVE_EVERY: Duration = Duration::from_millis(12);
+/// in no more waves than this: half a second, which the loss of a coordinator may cost anyway.
 const WAVES_MAX: u32 = 42;
 /// Leaves kept as messages. Who is further behind reads the store.
 const RECENT_MAX: usize = 16;
@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn our_share_hears_at_once_and_a_crowd_of_others_within_a_quarter_of_a_second() {
+    async fn our_share_hears_at_once_and_a_crowd_of_others_within_half_a_second() {
         let (tell, told) = watch::channel(Arc::default());
         tell.send_replace(Arc::default());
         let begun = Instant::now();
@@ -231,7 +231,7 @@ mod tests {
         let after = futures::future::join_all((0..3_000).map(|nth| hears(nth >= 2_000))).await;
         assert!(after[2_000..].iter().all(|ms| *ms == 0));
         assert!(after[..16].contains(&0));
-        assert_eq!(after.iter().max(), Some(&246));
+        assert_eq!(after.iter().max(), Some(&492));
     }
 
     #[test]

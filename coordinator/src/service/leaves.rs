@@ -114,6 +114,12 @@ pub(crate) fn not_certified(context: &Context, index: u64) -> Status {
         .into()
 }
 
+/// How many leaves are read next, after so many were `looked` at: what is sought is mostly near, and each
+/// leaf that is read is hashed.
+fn step(looked: u64) -> u64 {
+    looked.clamp(4, STEP)
+}
+
 /// Reads leaves backwards from `before` until `look` answers, at most `max` of them.
 pub(crate) fn backwards<T>(
     view: &LeavesView,
@@ -122,9 +128,10 @@ pub(crate) fn backwards<T>(
     mut look: impl FnMut(u64, &[u8]) -> Option<T>,
 ) -> Option<T> {
     let floor = before.saturating_sub(max);
-    let mut end = before.min(view.size().get());
+    let before = before.min(view.size().get());
+    let mut end = before;
     while end > floor {
-        let start = end.saturating_sub(STEP).max(floor);
+        let start = end.saturating_sub(step(before - end)).max(floor);
         let leaves = whole(view, start, end)?;
         for (index, bytes) in leaves.iter().rev() {
             if let Some(found) = look(*index, bytes) {
@@ -146,7 +153,7 @@ pub(crate) fn forwards<T>(
     let end = view.size().get().min(from.saturating_add(max));
     let mut start = from;
     while start < end {
-        let leaves = view.range(start..end.min(start + STEP), STEP_BYTES).ok()?;
+        let leaves = view.range(start..end.min(start + step(start - from)), STEP_BYTES).ok()?;
         for (index, bytes) in &leaves {
             if let Some(found) = look(*index, bytes) {
                 return Some(found);

@@ -6,6 +6,7 @@ use quorate_attest::{
     log_time::LogTime,
 };
 use quorate_core::Machine;
+use quorate_proto::blocking;
 use quorate_proto::pb::v1::{
     self as pb, GetStatusRequest, GetStatusResponse, status_server::Status as StatusService,
 };
@@ -29,8 +30,10 @@ impl StatusService for Context {
         let leader_id = view.leader.unwrap_or(0);
         let usage = self.store.usage();
         let now = self.now();
-        let mut status =
-            self.machine(move |machine| of_machine(machine, now, request.with_hashes))?;
+        let machine = self.machine(Machine::clone)?;
+        // Its hashes take as long as a snapshot, and no heartbeat must wait for them.
+        let status = blocking::run(move || of_machine(&machine, now, request.with_hashes)).await;
+        let mut status = status.map_err(|error| Status::internal(error.to_string()))?;
         let actions = self.actions(None).await?;
         for cluster in &mut status.clusters {
             let action = actions.iter().find(|action| action.cluster == cluster.name);

@@ -82,8 +82,12 @@ async fn life(n: u64, faults: u32) {
         .unwrap();
     assert_eq!(shown.decision.unwrap().token, "1.1");
     let vote = deployment.vote(&other, Verdict::Approve, "n3");
-    let voted = client.submit_vote(SubmitVoteRequest { note: vote, ..Default::default() }).await;
-    assert_eq!(voted.unwrap().tally.unwrap().have, 1);
+    for (view, names) in [(pb::View::Basic, 0), (pb::View::Unspecified, 1)] {
+        let (note, view) = (vote.clone(), view.into());
+        let voted = client.submit_vote(SubmitVoteRequest { note, view, ..Default::default() });
+        let tally = voted.await.unwrap().tally.unwrap();
+        assert_eq!((tally.have, tally.approved.len()), (1, names));
+    }
 
     // It comes back under its id and catches up.
     let returned = deployment.start(old).await;
