@@ -27,6 +27,12 @@ fn no_scene_breaks_a_guarantee() {
 }
 
 #[test]
+fn a_refused_reissue_keeps_no_member_out() {
+    let debate = Scene::named("debate").expect("a scene");
+    assert_eq!(debate.play(261_722_934), Vec::<String>::new());
+}
+
+#[test]
 fn a_budget_counts_each_class_and_no_clock_that_is_ahead_opens_it() {
     let mut court = Court::of("budget");
     let charter = "quorate-charter/v1\nskew 2000\nbudget * cluster 1 60000 0\n";

@@ -34,8 +34,10 @@ pub(super) struct Floor {
     /// Whoever was listed as dead is no part of the majority.
     dead: BTreeSet<String>,
     deeds: BTreeMap<u64, Deed>,
-    /// Members that are out: by which decision, and until when.
-    out: BTreeMap<String, (u64, u64)>,
+    /// Until when members may be out.
+    out: BTreeMap<String, u64>,
+    /// The same before the newest decision: only that one can be void.
+    out_before: BTreeMap<String, u64>,
     /// When the last action on a member ended badly.
     setbacks: BTreeMap<String, u64>,
 }
@@ -54,11 +56,9 @@ impl Guarantee for Floor {
                     let effect = leaf.part("report").map_or("", |report| report.word("effect"));
                     self.ended(leaf.number("number"), effect == "effective", leaf.number("time"));
                 }
-                // A decision that nobody may carry out takes nobody out. Who was out before stays so.
-                "void" => {
-                    let refused = leaf.word("detail").strip_prefix("refused ");
-                    let refused: Option<u64> = refused.and_then(|number| number.parse().ok());
-                    self.out.retain(|_, (by, _)| Some(*by) != refused);
+                // A decision that nobody may carry out takes nobody out, and keeps nobody out for longer.
+                "void" if leaf.word("detail").starts_with("refused ") => {
+                    self.out.clone_from(&self.out_before);
                 }
                 _ => {}
             },
@@ -78,6 +78,7 @@ impl Floor {
     fn decided(&mut self, leaf: &Leaf) -> Result<(), String> {
         let (number, continues, time) =
             (leaf.number("number"), leaf.number("continues"), leaf.number("time"));
+        self.out_before.clone_from(&self.out);
         if continues != 0 {
             // It goes on with what was started.
             let deed = self.deeds.get(&continues).cloned().unwrap_or_default();
@@ -94,10 +95,10 @@ impl Floor {
         }
         let kind = proposal.word("kind");
         let target = proposal.word("target").strip_prefix("member:").unwrap_or_default().to_owned();
-        // Who does not work anyway, as far as anybody knows, is not taken away.
+        // Who does not work anyway, as far as anybody knows, is not taken away. Who is out for a while may
+        // be back, or never have left.
         let is_away = self.down.contains_key(&target)
-            || self.back.get(&target).is_some_and(|back| time < back + self.rule("freshness"))
-            || self.is_out(&target, time);
+            || self.back.get(&target).is_some_and(|back| time < back + self.rule("freshness"));
         let judged = if DISTURBING.contains(&kind) && !is_away {
             self.enough(number, &target, time)
         } else {
@@ -113,10 +114,7 @@ impl Floor {
     fn take_out(&mut self, decision: &Leaf, deed: Deed) {
         let number = decision.number("number");
         if let Some(lasts) = deed.takes_out_ms {
-            let known = self.out.get(&deed.member).filter(|_| decision.number("continues") != 0);
-            let begun_by = known.map_or(number, |(by, _)| *by);
-            let until = decision.number("expires") + lasts;
-            self.out.insert(deed.member.clone(), (begun_by, until));
+            self.out.insert(deed.member.clone(), decision.number("expires") + lasts);
         }
         self.deeds.insert(number, deed);
     }
@@ -129,13 +127,13 @@ impl Floor {
             self.setbacks.insert(deed.member.clone(), time);
         }
         let out = self.out.get_mut(&deed.member);
-        if let (Some(lasts), Some((_, until))) = (deed.takes_out_ms, out) {
+        if let (Some(lasts), Some(until)) = (deed.takes_out_ms, out) {
             *until = (*until).min(time + lasts);
         }
     }
 
     fn is_out(&self, member: &str, time: u64) -> bool {
-        self.out.get(member).is_some_and(|(_, until)| *until > time)
+        self.out.get(member).is_some_and(|until| *until > time)
     }
 
     /// Whom a declaration lists as dead that has not been gone for long: not to answer is not death.

@@ -3,6 +3,9 @@
 //! The floor and the ban cap count them although nobody reports them: what we took away is away
 //! until we brought it back, or its TTL ran out, whatever a health page says.
 //!
+//! That is the most that can be out, and good for refusing. An action may have failed, or its TTL have run out
+//! sooner: whatever is *allowed* because somebody is out asks for [`Outage::is_certain`] (*floor*).
+//!
 //! A TTL runs from the start of the action, which only its agent knows. Counted is therefore from
 //! the latest start there can be: the decision's expiry, or its end in the log if that is earlier.
 //! An agent that brings the target back waits while another action is under way, so the count can end
@@ -79,6 +82,15 @@ pub struct Outage {
     pub number: DecisionNumber,
     /// When its TTL has brought it back, however late it was taken out.
     pub until: Option<LogTime>,
+    /// Its effect was verified, it has no TTL, and no decision has tried to bring it back.
+    pub is_certain: bool,
+}
+
+impl Outage {
+    /// Whether it may not be so, and no TTL will settle that: then the action may be repeated.
+    pub(crate) fn stays_in_doubt(&self) -> bool {
+        !self.is_certain && self.until.is_none()
+    }
 }
 
 /// All targets that are out.
@@ -91,13 +103,22 @@ impl Outages {
     /// A decision was made, or goes on under a later token, by which it may still be started. What
     /// it takes out counts at once; what it brings back, when it is done.
     pub(crate) fn decide(&mut self, decision: &Decision) {
-        let proposal = &decision.proposal;
-        if place(proposal.kind) != Place::TakenOut {
+        match place(decision.proposal.kind) {
+            Place::TakenOut => self.take_out(decision),
+            Place::BroughtBack => self.set_certain(&decision.proposal, false),
+            Place::Disturbed | Place::Untouched => {}
+        }
+    }
+
+    fn take_out(&mut self, decision: &Decision) {
+        let (proposal, number) = (&decision.proposal, decision.number);
+        let key = key(proposal);
+        // Neither the void nor the TTL of another attempt ends what the first may have done.
+        if self.of.get(&key).is_some_and(Outage::stays_in_doubt) {
             return;
         }
         let until = proposal.ttl().map(|ttl| decision.expires.saturating_add(ttl));
-        let mut outage = Outage { kind: proposal.kind, number: decision.number, until };
-        let key = key(proposal);
+        let mut outage = Outage { kind: proposal.kind, number, until, is_certain: false };
         if let Some(known) = self.of.get(&key).filter(|_| decision.continues.is_some()) {
             outage.number = known.number;
         }
@@ -117,8 +138,16 @@ impl Outages {
 
     /// A decision was carried out with its effect verified.
     pub(crate) fn succeed(&mut self, proposal: &Proposal) {
-        if place(proposal.kind) == Place::BroughtBack {
-            self.of.remove(&key(proposal));
+        match place(proposal.kind) {
+            Place::TakenOut => self.set_certain(proposal, proposal.ttl().is_none()),
+            Place::BroughtBack => drop(self.of.remove(&key(proposal))),
+            Place::Disturbed | Place::Untouched => {}
+        }
+    }
+
+    fn set_certain(&mut self, proposal: &Proposal, is_certain: bool) {
+        if let Some(outage) = self.of.get_mut(&key(proposal)) {
+            outage.is_certain = is_certain;
         }
     }
 

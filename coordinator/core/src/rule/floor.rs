@@ -10,7 +10,7 @@ use crate::rule::Scene;
 /// The members that count now, and after the action.
 pub(super) struct Floor {
     pub(super) target: MemberId,
-    /// Members of the roster that no decision removed.
+    /// Members of the roster that no decision removed for certain.
     pub(super) voters: usize,
     /// Of these, healthy ones without the target.
     pub(super) left: usize,
@@ -34,20 +34,14 @@ pub(super) fn of(scene: &Scene<'_>) -> Option<Floor> {
         Place::BroughtBack | Place::Untouched => return None,
     }
     let target = scene.proposal.target_member()?;
+    let certain = |member: &MemberId| scene.outage(member).filter(|outage| outage.is_certain);
+    let is_removed = |member: &_| certain(member).is_some_and(|it| it.kind == Kind::RemoveMember);
     let members: Vec<MemberId> =
-        scene.roster().into_iter().filter(|member| !is_removed(scene, member)).collect();
+        scene.roster().into_iter().filter(|member| !is_removed(member)).collect();
     let left = members.iter().filter(|m| **m != target && scene.counts(m)).count();
     let takes = match scene.health(&target) {
-        Health::Healthy | Health::Unknown if !scene.is_out(&target) => Takes::Something,
+        Health::Healthy | Health::Unknown if certain(&target).is_none() => Takes::Something,
         Health::Healthy | Health::Unknown | Health::Down | Health::Unreachable => Takes::Nothing,
     };
     Some(Floor { target, voters: members.len(), left, takes })
-}
-
-fn is_removed(scene: &Scene<'_>, member: &MemberId) -> bool {
-    let word = format!("member:{member}");
-    scene
-        .outages
-        .of(&scene.proposal.cluster, scene.now)
-        .any(|(target, outage)| target.as_str() == word && outage.kind == Kind::RemoveMember)
 }

@@ -10,7 +10,7 @@ use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::vote::Verdict;
 
-use crate::ledger::{Ledger, Outages, Setbacks};
+use crate::ledger::{Ledger, Outage, Outages, Setbacks};
 use crate::observation::{Health, Observations, Observers, health};
 
 /// What a rule needs to know of the proposal's own way so far.
@@ -89,11 +89,12 @@ impl Scene<'_> {
         roster(self.ledger, &self.proposal.cluster)
     }
 
-    /// Whether a decision took this member out and nothing brought it back.
-    pub(crate) fn is_out(&self, member: &MemberId) -> bool {
+    /// How a decision may have taken this member out, if nothing brought it back.
+    pub(crate) fn outage(&self, member: &MemberId) -> Option<&Outage> {
         let word = format!("member:{member}");
         let mut out = self.outages.of(&self.proposal.cluster, self.now);
-        out.any(|(target, _)| target.as_str() == word) && !mutant::is("outages-not-counted")
+        let (_, outage) = out.find(|(target, _)| target.as_str() == word)?;
+        (!mutant::is("outages-not-counted")).then_some(outage)
     }
 
     /// Whether a member counts towards the floor: it is healthy, and no decision took it out. After an action on
@@ -104,7 +105,7 @@ impl Scene<'_> {
             self.setbacks.of(cluster, member).filter(|_| !mutant::is("setback-forgotten"));
         let since = setback.map_or(LogTime::MIN, |at| at.saturating_add(self.charter().skew));
         let health = believed_since(since, ledger, self.observations, cluster, member, self.now);
-        health == Health::Healthy && !self.is_out(member)
+        health == Health::Healthy && self.outage(member).is_none()
     }
 }
 

@@ -3,7 +3,7 @@
 
 use quorate_attest::remediation::Kind;
 
-use crate::ledger::{Place, place};
+use crate::ledger::{Outage, Place, place};
 use crate::observation::Health;
 use crate::rule::Scene;
 
@@ -29,7 +29,8 @@ pub(crate) fn need(scene: &Scene<'_>) -> Need {
 pub(crate) fn already_so(scene: &Scene<'_>, need: Need) -> Option<String> {
     let (kind, target) = (scene.proposal.kind, &scene.proposal.target);
     let mut outages = scene.outages.of(&scene.proposal.cluster, scene.now);
-    let is_out = outages.any(|(out, _)| out == target);
+    let may_repeat = |outage: &Outage| outage.kind == kind && outage.stays_in_doubt();
+    let is_out = outages.any(|(out, outage)| out == target && !may_repeat(outage));
     if place(kind) == Place::TakenOut && is_out {
         return Some(format!("{target} is already out"));
     }
