@@ -28,8 +28,29 @@ fn no_scene_breaks_a_guarantee() {
 
 #[test]
 fn a_refused_reissue_keeps_no_member_out() {
-    let debate = Scene::named("debate").expect("a scene");
-    assert_eq!(debate.play(261_722_934), Vec::<String>::new());
+    let decision = |head: &str, kind: &str, member: &str| {
+        format!(
+            "quorate-decision/v1\n{head}\n\n\
+             quorate-proposal/v1\nkind {kind}\ntarget member:{member}\nparam ttl-ms 20\n"
+        )
+    };
+    // With its reissue void, the isolation is reported under the first number.
+    let objections = |reported: u64| {
+        let leaves = [
+            "quorate-charter/v1\nmember east a\nmember east b\nmember east c\n".to_owned(),
+            decision("number 1\ntime 1\nexpires 10", "isolate-member", "a"),
+            decision("number 2\ncontinues 1\ntime 40\nexpires 100", "isolate-member", "a"),
+            format!("quorate-outcome/v1\nnumber {reported}\ntime 50\n"),
+            decision("number 3\ntime 60\nexpires 100", "restart", "b"),
+        ];
+        let mut court = Court::of("floor");
+        for (index, leaf) in (0..).zip(leaves) {
+            court.see(&Event::Leaf(&Leaf::read(index, leaf.as_bytes())));
+        }
+        court.verdict()
+    };
+    assert_eq!(objections(1), Vec::<String>::new());
+    assert_eq!(objections(2), ["floor: decision 3 leaves 1 members at work, 2 are needed"]);
 }
 
 #[test]

@@ -19,6 +19,11 @@ struct Deed {
     member: String,
     /// For how long it takes the member out.
     takes_out_ms: Option<u64>,
+    brings_back: bool,
+    /// The member was out when this began: no undo brings it back any more.
+    drops_undo: bool,
+    /// When it can start at the latest, under this number.
+    expires: u64,
     went_badly: bool,
 }
 
@@ -36,8 +41,6 @@ pub(super) struct Floor {
     deeds: BTreeMap<u64, Deed>,
     /// Until when members may be out.
     out: BTreeMap<String, u64>,
-    /// The same before the newest decision: only that one can be void.
-    out_before: BTreeMap<String, u64>,
     /// When the last action on a member ended badly.
     setbacks: BTreeMap<String, u64>,
 }
@@ -55,10 +58,6 @@ impl Guarantee for Floor {
                 "outcome" => {
                     let effect = leaf.part("report").map_or("", |report| report.word("effect"));
                     self.ended(leaf.number("number"), effect == "effective", leaf.number("time"));
-                }
-                // A decision that nobody may carry out takes nobody out, and keeps nobody out for longer.
-                "void" if leaf.word("detail").starts_with("refused ") => {
-                    self.out.clone_from(&self.out_before);
                 }
                 _ => {}
             },
@@ -78,11 +77,11 @@ impl Floor {
     fn decided(&mut self, leaf: &Leaf) -> Result<(), String> {
         let (number, continues, time) =
             (leaf.number("number"), leaf.number("continues"), leaf.number("time"));
-        self.out_before.clone_from(&self.out);
+        let expires = leaf.number("expires");
         if continues != 0 {
             // It goes on with what was started.
             let deed = self.deeds.get(&continues).cloned().unwrap_or_default();
-            self.take_out(leaf, deed);
+            self.deeds.insert(number, Deed { expires, ..deed });
             return Ok(());
         }
         let proposal = leaf.part("proposal").ok_or("a decision without a proposal")?;
@@ -107,16 +106,16 @@ impl Floor {
         let lasts = proposal.words("param").find_map(|param| param.strip_prefix("ttl-ms "));
         let takes_out_ms =
             (kind == "isolate-member").then(|| lasts.and_then(|ms| ms.parse().ok())).flatten();
-        self.take_out(leaf, Deed { member: target, takes_out_ms, went_badly: false });
-        judged
-    }
-
-    fn take_out(&mut self, decision: &Leaf, deed: Deed) {
-        let number = decision.number("number");
-        if let Some(lasts) = deed.takes_out_ms {
-            self.out.insert(deed.member.clone(), decision.number("expires") + lasts);
-        }
+        let deed = Deed {
+            brings_back: kind == "unisolate-member",
+            drops_undo: self.is_out(&target, time),
+            member: target,
+            takes_out_ms,
+            expires,
+            went_badly: false,
+        };
         self.deeds.insert(number, deed);
+        judged
     }
 
     /// Somebody has reported, or nobody expects that any more.
@@ -126,9 +125,12 @@ impl Floor {
         if deed.went_badly {
             self.setbacks.insert(deed.member.clone(), time);
         }
-        let out = self.out.get_mut(&deed.member);
-        if let (Some(lasts), Some(until)) = (deed.takes_out_ms, out) {
-            *until = (*until).min(time + lasts);
+        if deed.brings_back && !deed.went_badly {
+            self.out.remove(&deed.member);
+        } else if deed.drops_undo {
+            self.out.insert(deed.member.clone(), u64::MAX);
+        } else if let Some(lasts) = deed.takes_out_ms {
+            self.out.insert(deed.member.clone(), deed.expires.min(time) + lasts);
         }
     }
 

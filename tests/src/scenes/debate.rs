@@ -87,12 +87,13 @@ impl Debate {
         let by = self.pick(&OPERATORS).expect("operators");
         let target = format!("member:{member}");
         let two = if member == "n1" { ["n1", "n2"] } else { ["n1", member] };
-        let (kind, target, executors, params): (_, &str, &[&str], &[&str]) = match self.below(8) {
+        let (kind, target, executors, params): (_, &str, &[&str], &[&str]) = match self.below(9) {
             0 | 1 => (Kind::Restart, &target, &[member], &[]),
             2 => (Kind::CleanDisk, &target, &two, &[]),
             3 => (Kind::BanPeer, "peer:7", &MEMBERS[1..4], &["ttl-ms 5000"]),
             4 => (Kind::Halt, "service:s1", &two, &[]),
             5 => (Kind::IsolateMember, &target, &[member], &["ttl-ms 20000"]),
+            6 => (Kind::UnisolateMember, &target, &[member], &[]),
             _ => (Kind::Resync, &target, &[member], &[]),
         };
         let lasts = Span::from_secs(20 + self.below(60) as u64);

@@ -168,7 +168,6 @@ impl Ledger {
             let orders = self.slot(cluster).map_or(Orders::Action, |slot| slot.orders);
             if let Some(running) = self.running.get_mut(cluster) {
                 running.go_on(decision, orders);
-                self.outages.decide(decision);
             }
             return;
         }
@@ -177,18 +176,16 @@ impl Ledger {
         }
         let cap = retry_cap(self.history.charter(), cluster);
         self.retries.begin(cluster, &proposal.target, proposal.kind, cap, decision.time);
-        self.outages.decide(decision);
         self.last_decided.insert(cluster.clone(), decision.time);
         self.running.insert(cluster.clone(), Running::begin(decision));
     }
 
     fn record_void(&mut self, void: &Void) {
         if void.refused().is_some() {
-            // Nobody can have started: what ran before runs again, and nothing was taken out. The
-            // unit stays spent, so that refusals cannot be used to stretch a budget.
-            if let Some(refused) = self.running.remove(&void.cluster) {
-                self.outages.undo(refused.proposal(), refused.newest());
-            }
+            // Nobody can have started: what ran before runs again. The unit stays spent, so that
+            // refusals cannot be used to stretch a budget.
+            self.running.remove(&void.cluster);
+            self.outages.postpone(&void.cluster, void.time);
             if let Some(Some(before)) = self.before.remove(&void.cluster) {
                 self.running.insert(void.cluster.clone(), before);
             }
@@ -237,10 +234,12 @@ impl Ledger {
             }
         }
         self.retries.end(cluster, &proposal.target, end, now);
-        self.outages.end(proposal, now);
-        match end {
-            AttemptEnd::Well => self.outages.succeed(proposal),
-            AttemptEnd::Badly => self.setbacks.note(proposal, now),
+        if !running.did_nothing() {
+            self.outages.note(running.head(), end, now);
+        }
+        self.outages.postpone(cluster, now);
+        if end == AttemptEnd::Badly {
+            self.setbacks.note(proposal, now);
         }
     }
 
@@ -249,7 +248,7 @@ impl Ledger {
         let now = self.history.time();
         self.budgets.forget(now);
         self.cooldowns.forget(now);
-        self.outages.forget(now);
+        self.outages.forget(|cluster| self.running.get(cluster).map_or(now, Running::since));
         let charter = self.history.charter();
         // As long as a fact can be fresh, by a clock that is behind as far as the charter allows.
         let matters = |cluster: &ClusterId| {

@@ -3,32 +3,35 @@
 //! The floor and the ban cap count them although nobody reports them: what we took away is away
 //! until we brought it back, or its TTL ran out, whatever a health page says.
 //!
-//! That is the most that can be out, and good for refusing. An action may have failed, or its TTL have run out
-//! sooner: whatever is *allowed* because somebody is out asks for [`Outage::is_certain`] (*floor*).
+//! That is the most that can be out, and good for refusing. Whatever is *allowed* because somebody is out asks
+//! for [`Outage::Certain`] (*floor*). An action counts when it has ended: until then it holds the slot, and
+//! nothing else is decided.
 //!
 //! A TTL runs from the start of the action, which only its agent knows. Counted is therefore from
 //! the latest start there can be: the decision's expiry, or its end in the log if that is earlier.
-//! An agent that brings the target back waits while another action is under way, so the count can end
-//! earlier than the outage by as long as the slot was held then.
+//! An agent that brings the target back waits while the slot is held, and so does the count.
 
 use std::collections::BTreeMap;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::id::{ClusterId, Word};
 use quorate_attest::leaf::Decision;
-use quorate_attest::log_time::LogTime;
-use quorate_attest::number::DecisionNumber;
-use quorate_attest::proposal::Proposal;
+use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::remediation::Kind;
 use quorate_attest::shared::Shared;
+
+use super::retry::AttemptEnd;
+
+/// An undo that has waited for the slot is done within this time, by an agent that works.
+const UNDO_WITHIN: Span = Span::from_secs(5);
 
 /// What a kind does to its target's place in the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Place {
     /// It is out until it is brought back, or for its TTL.
     TakenOut,
-    /// It is back.
-    BroughtBack,
+    /// It is back from where this kind took it, and from nowhere else.
+    BroughtBack(Kind),
     /// It is away while the action runs.
     Disturbed,
     /// It stays where it is.
@@ -39,9 +42,9 @@ pub(crate) enum Place {
 pub(crate) const fn place(kind: Kind) -> Place {
     match kind {
         Kind::IsolateMember | Kind::RemoveMember | Kind::BanPeer => Place::TakenOut,
-        Kind::UnisolateMember | Kind::AddMember | Kind::UnbanPeer | Kind::Readmit => {
-            Place::BroughtBack
-        }
+        Kind::UnisolateMember => Place::BroughtBack(Kind::IsolateMember),
+        Kind::AddMember => Place::BroughtBack(Kind::RemoveMember),
+        Kind::UnbanPeer => Place::BroughtBack(Kind::BanPeer),
         Kind::Restart
         | Kind::RestartDependency
         | Kind::ResetPeers
@@ -66,6 +69,7 @@ pub(crate) const fn place(kind: Kind) -> Place {
         | Kind::Halt
         | Kind::Resume
         | Kind::DeclareDead
+        | Kind::Readmit
         | Kind::RevokeKey
         | Kind::ActivateRegion
         | Kind::PromoteReplay
@@ -73,119 +77,103 @@ pub(crate) const fn place(kind: Kind) -> Place {
     }
 }
 
-/// One target that is out.
-#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Outage {
-    /// The kind that took it out.
-    pub kind: Kind,
-    /// The decision that did, the first of its chain.
-    pub number: DecisionNumber,
-    /// When its TTL has brought it back, however late it was taken out.
-    pub until: Option<LogTime>,
-    /// Its effect was verified, it has no TTL, and no decision has tried to bring it back.
-    pub is_certain: bool,
+/// What is known of a target that was taken out.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub enum Outage {
+    /// It may be out, and by this time its TTL has brought it back.
+    Until(LogTime),
+    /// It may be out, and only another decision will settle that.
+    InDoubt,
+    /// The effect was verified, and no TTL ends it.
+    Certain,
 }
 
 impl Outage {
-    /// Whether it may not be so, and no TTL will settle that: then the action may be repeated.
-    pub(crate) fn stays_in_doubt(&self) -> bool {
-        !self.is_certain && self.until.is_none()
+    /// When it ends by itself.
+    #[must_use]
+    pub fn until(self) -> Option<LogTime> {
+        match self {
+            Self::Until(until) => Some(until),
+            Self::InDoubt | Self::Certain => None,
+        }
+    }
+
+    fn lasts_at(self, now: LogTime) -> bool {
+        self.until().is_none_or(|until| until > now)
     }
 }
 
-/// All targets that are out.
+/// All targets that may be out, by the kind that took them out.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Outages {
-    of: Shared<BTreeMap<(ClusterId, Word), Outage>>,
+    of: Shared<BTreeMap<(ClusterId, Word, Kind), Outage>>,
 }
 
 impl Outages {
-    /// A decision was made, or goes on under a later token, by which it may still be started. What
-    /// it takes out counts at once; what it brings back, when it is done.
-    pub(crate) fn decide(&mut self, decision: &Decision) {
-        match place(decision.proposal.kind) {
-            Place::TakenOut => self.take_out(decision),
-            Place::BroughtBack => self.set_certain(&decision.proposal, false),
-            Place::Disturbed | Place::Untouched => {}
+    /// An action has ended `now`, and may have changed its target. `newest` is the last of its chain.
+    pub(super) fn note(&mut self, newest: &Decision, end: AttemptEnd, now: LogTime) {
+        let proposal = &newest.proposal;
+        let key = |kind| (proposal.cluster.clone(), proposal.target.clone(), kind);
+        // Agents drop an armed undo once a later decision has changed its target (*single-effect*). And
+        // what kept a member out may not hold for the one that comes in its place.
+        let is_replaced = matches!(proposal.kind, Kind::AddMember | Kind::Readmit);
+        self.revise(&proposal.cluster, |target, outage| {
+            let is_unsettled = is_replaced || outage.until().is_some();
+            (*target == proposal.target && is_unsettled).then_some(Outage::InDoubt)
+        });
+        match (place(proposal.kind), end) {
+            (Place::TakenOut, _) => {
+                let key = key(proposal.kind);
+                let outage = match (proposal.ttl(), end) {
+                    // An undo takes back only what its own action did.
+                    (Some(_), _) if self.of.contains_key(&key) => Outage::InDoubt,
+                    (Some(ttl), _) => Outage::Until(newest.expires.min(now).saturating_add(ttl)),
+                    (None, AttemptEnd::Well) => Outage::Certain,
+                    (None, AttemptEnd::Badly) => Outage::InDoubt,
+                };
+                self.of.insert(key, outage);
+            }
+            (Place::BroughtBack(from), AttemptEnd::Well) => drop(self.of.remove(&key(from))),
+            (Place::BroughtBack(from), AttemptEnd::Badly) => {
+                self.of.entry(key(from)).and_modify(|outage| *outage = Outage::InDoubt);
+            }
+            (Place::Disturbed | Place::Untouched, _) => {}
         }
     }
 
-    fn take_out(&mut self, decision: &Decision) {
-        let (proposal, number) = (&decision.proposal, decision.number);
-        let key = key(proposal);
-        // Neither the void nor the TTL of another attempt ends what the first may have done.
-        if self.of.get(&key).is_some_and(Outage::stays_in_doubt) {
-            return;
-        }
-        let until = proposal.ttl().map(|ttl| decision.expires.saturating_add(ttl));
-        let mut outage = Outage { kind: proposal.kind, number, until, is_certain: false };
-        if let Some(known) = self.of.get(&key).filter(|_| decision.continues.is_some()) {
-            outage.number = known.number;
-        }
-        self.of.insert(key, outage);
+    /// The slot of `cluster` is free from `now` on: undos that became due meanwhile begin only now.
+    pub(super) fn postpone(&mut self, cluster: &ClusterId, now: LogTime) {
+        let soon = Outage::Until(now.saturating_add(UNDO_WITHIN));
+        self.revise(cluster, |_, outage| (!outage.lasts_at(now)).then_some(soon));
     }
 
-    /// A decision has ended by `now`, one way or another: nobody starts it later.
-    pub(crate) fn end(&mut self, proposal: &Proposal, now: LogTime) {
-        let Some(ttl) = proposal.ttl().filter(|_| place(proposal.kind) == Place::TakenOut) else {
-            return;
-        };
-        if let Some(outage) = self.of.get_mut(&key(proposal)) {
-            let at_most = now.saturating_add(ttl);
-            outage.until = outage.until.map(|until| until.min(at_most));
+    fn revise(&mut self, cluster: &ClusterId, revised: impl Fn(&Word, Outage) -> Option<Outage>) {
+        for ((_, target, _), outage) in self.of.iter_mut().filter(|((of, ..), _)| of == cluster) {
+            *outage = revised(target, *outage).unwrap_or(*outage);
         }
     }
 
-    /// A decision was carried out with its effect verified.
-    pub(crate) fn succeed(&mut self, proposal: &Proposal) {
-        match place(proposal.kind) {
-            Place::TakenOut => self.set_certain(proposal, proposal.ttl().is_none()),
-            Place::BroughtBack => drop(self.of.remove(&key(proposal))),
-            Place::Disturbed | Place::Untouched => {}
-        }
-    }
-
-    fn set_certain(&mut self, proposal: &Proposal, is_certain: bool) {
-        if let Some(outage) = self.of.get_mut(&key(proposal)) {
-            outage.is_certain = is_certain;
-        }
-    }
-
-    /// A decision was never certified: it took nothing out.
-    pub(crate) fn undo(&mut self, proposal: &Proposal, number: DecisionNumber) {
-        let key = key(proposal);
-        if self.of.get(&key).is_some_and(|outage| outage.number == number) {
-            self.of.remove(&key);
-        }
-    }
-
-    /// The targets of `cluster` that are out at `now`.
+    /// The targets of `cluster` that may be out at `now`, each with the kind that took it out.
     pub fn of<'a>(
         &'a self,
         cluster: &'a ClusterId,
         now: LogTime,
-    ) -> impl Iterator<Item = (&'a Word, &'a Outage)> {
+    ) -> impl Iterator<Item = (&'a Word, Kind, Outage)> {
         self.of
             .iter()
-            .filter(move |((of, _), outage)| {
-                of == cluster && outage.until.is_none_or(|until| until > now)
-            })
-            .map(|((_, target), outage)| (target, outage))
+            .filter(move |((of, ..), outage)| of == cluster && outage.lasts_at(now))
+            .map(|((_, target, kind), outage)| (target, *kind, *outage))
     }
 
     /// Only those of `cluster`.
     pub(crate) fn only(&self, cluster: &ClusterId) -> Self {
         let mut only = self.clone();
-        only.of.keep(|(of, _), _| of == cluster);
+        only.of.keep(|(of, ..), _| of == cluster);
         only
     }
 
-    /// Drops what time has brought back, while a leaf is recorded.
-    pub(crate) fn forget(&mut self, now: LogTime) {
-        self.of.keep(|_, outage| outage.until.is_none_or(|until| until > now));
+    /// Drops what time had brought back when its cluster's slot was `last_free`: since then undos wait.
+    pub(crate) fn forget(&mut self, last_free: impl Fn(&ClusterId) -> LogTime) {
+        self.of.keep(|(cluster, ..), outage| outage.lasts_at(last_free(cluster)));
     }
-}
-
-fn key(proposal: &Proposal) -> (ClusterId, Word) {
-    (proposal.cluster.clone(), proposal.target.clone())
 }

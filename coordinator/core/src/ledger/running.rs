@@ -27,6 +27,8 @@ pub struct Running {
     /// From which number on the chain orders the rollback.
     rolls_back_from: Option<DecisionNumber>,
     went_well: bool,
+    /// Executors that have reported no effect at all.
+    without_effect: u64,
 }
 
 impl Running {
@@ -37,6 +39,7 @@ impl Running {
             chain: BTreeSet::from([decision.number]),
             rolls_back_from: None,
             went_well: true,
+            without_effect: 0,
         }
     }
 
@@ -51,12 +54,20 @@ impl Running {
 
     /// Notes a report that became a leaf: one bad effect makes the whole attempt a bad one.
     pub(super) fn note(&mut self, report: &Report) {
+        self.without_effect =
+            self.without_effect.saturating_add((report.effect == Effect::None).into());
         match report.effect {
             Effect::Effective => {}
             Effect::Ineffective | Effect::Harmful | Effect::Inconclusive | Effect::None => {
                 self.went_well = false;
             }
         }
+    }
+
+    /// Whether every executor says that it has changed nothing. Under an earlier number it may have.
+    pub(super) fn did_nothing(&self) -> bool {
+        self.head.continues.is_none()
+            && self.without_effect == self.proposal().executor.len() as u64
     }
 
     pub(super) fn end(&self) -> AttemptEnd {

@@ -13,16 +13,17 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     let others: Vec<_> = scene
         .outages
         .of(&scene.proposal.cluster, scene.now)
-        .filter(|(target, outage)| {
-            outage.kind == Kind::BanPeer && **target != scene.proposal.target
-        })
+        .filter(|(target, kind, _)| *kind == Kind::BanPeer && **target != scene.proposal.target)
         .collect();
     if others.len() < cap {
         return Ok(());
     }
-    let refused = Refused::because("bans", others.len()).and("cap", cap);
+    let mut refused = Refused::because("bans", others.len()).and("cap", cap);
+    if let Some((target, ..)) = others.iter().find(|(.., outage)| outage.until().is_none()) {
+        refused = refused.and("needs_unban", target);
+    }
     // The ban whose end leaves room: all but `cap - 1` of them have to end.
-    let mut ends: Vec<_> = others.iter().filter_map(|(_, outage)| outage.until).collect();
+    let mut ends: Vec<_> = others.iter().filter_map(|(.., outage)| outage.until()).collect();
     ends.sort_unstable();
     let permanent = others.len() - ends.len();
     let room = cap.checked_sub(1 + permanent).and_then(|stay| ends.len().checked_sub(stay + 1));

@@ -3,7 +3,7 @@
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 
-use crate::ledger::{Place, place};
+use crate::ledger::{Outage, Place, place};
 use crate::observation::Health;
 use crate::rule::Scene;
 
@@ -23,7 +23,7 @@ pub(super) struct Floor {
 pub(super) enum Takes {
     /// A healthy member, or one that may be: unknown counts as healthy *for the target only*.
     Something,
-    /// A member that does not work anyway.
+    /// A member that does not work anyway, or is out for certain.
     Nothing,
 }
 
@@ -31,16 +31,17 @@ pub(super) enum Takes {
 pub(super) fn of(scene: &Scene<'_>) -> Option<Floor> {
     match place(scene.proposal.kind) {
         Place::Disturbed | Place::TakenOut => {}
-        Place::BroughtBack | Place::Untouched => return None,
+        Place::BroughtBack(_) | Place::Untouched => return None,
     }
     let target = scene.proposal.target_member()?;
-    let certain = |member: &MemberId| scene.outage(member).filter(|outage| outage.is_certain);
-    let is_removed = |member: &_| certain(member).is_some_and(|it| it.kind == Kind::RemoveMember);
+    let removed = (Kind::RemoveMember, Outage::Certain);
+    let is_removed = |member: &_| scene.outages_of(member).any(|outage| outage == removed);
+    let is_out = scene.outages_of(&target).any(|(_, outage)| outage == Outage::Certain);
     let members: Vec<MemberId> =
         scene.roster().into_iter().filter(|member| !is_removed(member)).collect();
     let left = members.iter().filter(|m| **m != target && scene.counts(m)).count();
     let takes = match scene.health(&target) {
-        Health::Healthy | Health::Unknown if certain(&target).is_none() => Takes::Something,
+        Health::Healthy | Health::Unknown if !is_out => Takes::Something,
         Health::Healthy | Health::Unknown | Health::Down | Health::Unreachable => Takes::Nothing,
     };
     Some(Floor { target, voters: members.len(), left, takes })

@@ -8,6 +8,7 @@ use quorate_attest::id::{ClusterId, KeyName, MemberId, ProposalId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
 use quorate_attest::vote::Verdict;
 
 use crate::ledger::{Ledger, Outage, Outages, Setbacks};
@@ -89,12 +90,14 @@ impl Scene<'_> {
         roster(self.ledger, &self.proposal.cluster)
     }
 
-    /// How a decision may have taken this member out, if nothing brought it back.
-    pub(crate) fn outage(&self, member: &MemberId) -> Option<&Outage> {
+    /// The ways in which decisions may have taken this member out, and nothing brought it back.
+    pub(crate) fn outages_of(&self, member: &MemberId) -> impl Iterator<Item = (Kind, Outage)> {
         let word = format!("member:{member}");
-        let mut out = self.outages.of(&self.proposal.cluster, self.now);
-        let (_, outage) = out.find(|(target, _)| target.as_str() == word)?;
-        (!mutant::is("outages-not-counted")).then_some(outage)
+        let out = self.outages.of(&self.proposal.cluster, self.now);
+        out.filter(move |(target, ..)| {
+            target.as_str() == word && !mutant::is("outages-not-counted")
+        })
+        .map(|(_, kind, outage)| (kind, outage))
     }
 
     /// Whether a member counts towards the floor: it is healthy, and no decision took it out. After an action on
@@ -105,7 +108,7 @@ impl Scene<'_> {
             self.setbacks.of(cluster, member).filter(|_| !mutant::is("setback-forgotten"));
         let since = setback.map_or(LogTime::MIN, |at| at.saturating_add(self.charter().skew));
         let health = believed_since(since, ledger, self.observations, cluster, member, self.now);
-        health == Health::Healthy && self.outage(member).is_none()
+        health == Health::Healthy && self.outages_of(member).next().is_none()
     }
 }
 

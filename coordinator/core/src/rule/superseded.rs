@@ -3,7 +3,7 @@
 
 use quorate_attest::remediation::Kind;
 
-use crate::ledger::{Outage, Place, place};
+use crate::ledger::Outage;
 use crate::observation::Health;
 use crate::rule::Scene;
 
@@ -29,9 +29,8 @@ pub(crate) fn need(scene: &Scene<'_>) -> Need {
 pub(crate) fn already_so(scene: &Scene<'_>, need: Need) -> Option<String> {
     let (kind, target) = (scene.proposal.kind, &scene.proposal.target);
     let mut outages = scene.outages.of(&scene.proposal.cluster, scene.now);
-    let may_repeat = |outage: &Outage| outage.kind == kind && outage.stays_in_doubt();
-    let is_out = outages.any(|(out, outage)| out == target && !may_repeat(outage));
-    if place(kind) == Place::TakenOut && is_out {
+    // What is in doubt may be tried again; not what has a TTL, whose undo would be dropped.
+    if outages.any(|(out, by, outage)| out == target && by == kind && outage != Outage::InDoubt) {
         return Some(format!("{target} is already out"));
     }
     // Bringing back is idempotent and never needless by the count alone: that ends with the TTL,
