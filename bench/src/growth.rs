@@ -129,8 +129,9 @@ async fn read(
         shortest.deployment.stop_all().await?;
     }
     let leader = operator.leader().await?;
-    let [list, newest, watch] = reads::measure(&deployment.client([leader])?, leaves).await?;
-    Ok(Reads { commit, commit_beside, list, newest, watch })
+    let [list, newest, older, watch] =
+        reads::measure(&deployment.client([leader])?, leaves).await?;
+    Ok(Reads { commit, commit_beside, list, newest, older, watch })
 }
 
 #[expect(clippy::cast_precision_loss, reason = "a ratio for people")]

@@ -5,7 +5,7 @@ use std::time::Instant;
 use anyhow::{Context as _, Result, ensure};
 use quorate_proto::client::Client;
 use quorate_proto::pb::v1::{
-    Consistency, ListDecisionsRequest, ListLeavesRequest, View, WatchLogRequest,
+    Consistency, DecisionState, ListDecisionsRequest, ListLeavesRequest, View, WatchLogRequest,
 };
 use serde::{Deserialize, Serialize};
 
@@ -39,6 +39,8 @@ pub struct Reads {
     pub list: Spread,
     /// One page of the newest decisions.
     pub newest: Spread,
+    /// One page of decisions after the other, back from there.
+    pub older: Spread,
     /// From the start of a watch in about the middle to its first leaf.
     pub watch: Spread,
 }
@@ -79,7 +81,7 @@ async fn some_commits(operator: &Operator, times: &mut Times) -> Result<()> {
 }
 
 /// Asks `reader`, which holds `size` leaves, for parts of its log.
-pub(super) async fn measure(reader: &Client, size: u64) -> Result<[Spread; 3]> {
+pub(super) async fn measure(reader: &Client, size: u64) -> Result<[Spread; 4]> {
     let stale = Consistency::Stale.into();
     let (mut list, mut newest, mut watch) = (Times::new(), Times::new(), Times::new());
     for at in 0..SAMPLES {
@@ -109,5 +111,22 @@ pub(super) async fn measure(reader: &Client, size: u64) -> Result<[Spread; 3]> {
         watching.next().await.context("a watch from the middle")?;
         watch.record(begun.elapsed());
     }
-    Ok([list, newest, watch].map(|times| times.spread()))
+    Ok([list, newest, older(reader).await?, watch].map(|times| times.spread()))
+}
+
+/// Pages back through the decisions: behind each lie more leaves that may tell what became of it.
+async fn older(reader: &Client) -> Result<Times> {
+    let (mut times, mut page_token) = (Times::new(), String::new());
+    for _ in 0..SAMPLES {
+        let consistency = Consistency::Stale.into();
+        let request =
+            ListDecisionsRequest { page_size: PAGE, page_token, consistency, ..Default::default() };
+        let begun = Instant::now();
+        let page = reader.list_decisions(request).await.context("older decisions")?;
+        times.record(begun.elapsed());
+        let mut states = page.decisions.iter().map(|decision| decision.state());
+        ensure!(states.all(|state| state == DecisionState::Effective), "an outcome is not shown");
+        page_token = page.next_page_token;
+    }
+    Ok(times)
 }

@@ -75,6 +75,7 @@ const ROWS: &[Row] = &[
     }),
     ("50 leaves from the middle, ms", |p| p.reads.list.cell()),
     ("50 decisions, newest first, ms", |p| p.reads.newest.cell()),
+    ("  page after page, ms", |p| p.reads.older.cell()),
     ("watch from the middle, first leaf, ms", |p| p.reads.watch.cell()),
     ("log export s", |p| format!("{:.1}", p.served.export_s)),
     ("log export MiB", |p| mib(p.served.export_bytes)),

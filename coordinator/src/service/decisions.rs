@@ -5,11 +5,8 @@ use std::{cmp::Ordering, collections::BTreeMap, ops::Range};
 use quorate_attest::{
     agent_statement::{Answer, Effect, Finality, Report, Rollback},
     id::ClusterId,
-    leaf::{Decision, Leaf, LeafKind as Kind},
-    number::{DecisionNumber, FencingToken},
-    operator_statement::{Act, Subject},
-    remediation::Kind as Remediation,
-    signed::Signed,
+    leaf::{Leaf, LeafKind as Kind},
+    number::DecisionNumber,
 };
 use quorate_core::Machine;
 use quorate_proto::{
@@ -19,20 +16,10 @@ use quorate_proto::{
 use quorate_store::LeavesView;
 use tonic::Status;
 
-use super::{Context, leaves};
-
-/// Leaves after a decision that are looked at for what became of it.
-const STORY_MAX: u64 = 4_096;
-
-/// What the leaves after a decision say of it.
-#[derive(Debug, Default)]
-struct Story {
-    outcomes: Vec<(u64, Report)>,
-    voided: bool,
-    abandoned: bool,
-    continued_by: Option<DecisionNumber>,
-    acknowledged: Option<(String, String)>,
-}
+use super::{
+    Context, leaves,
+    story::{Placed, place},
+};
 
 /// What only the live state knows of a decision.
 #[derive(Debug, Default)]
@@ -41,14 +28,6 @@ struct Live {
     instances: BTreeMap<String, String>,
     reports: Vec<Report>,
     holds_slot: bool,
-}
-
-/// A decision where it stands in the log.
-pub(crate) struct Placed {
-    pub(crate) index: u64,
-    pub(crate) decision: Decision,
-    bytes: Vec<u8>,
-    story: Story,
 }
 
 impl Context {
@@ -73,7 +52,7 @@ impl Context {
         let (view, cluster) = (self.view()?, cluster.to_owned());
         let found = blocking::run(move || {
             let index = find(&view, near, &cluster, number)?;
-            place(&view, index)
+            place(&view, &[index]).pop()
         });
         match found.await.map_err(|error| Status::internal(error.to_string()))? {
             Some(placed) => self.show_decision(placed, full).await.map(Some),
@@ -95,6 +74,25 @@ impl Context {
             return Ok(Some(decision));
         }
         self.decision(cluster, number, false).await
+    }
+
+    /// The last decisions `among` some leaves, at `most` so many, in the log's order.
+    pub(super) async fn last_decisions(
+        &self,
+        among: Range<u64>,
+        most: usize,
+    ) -> Result<Vec<Placed>, Status> {
+        let view = self.view()?;
+        let found = blocking::run(move || {
+            let mut indexes = Vec::new();
+            leaves::backwards(&view, among.end, among.end - among.start, |index, bytes| {
+                indexes.extend((leaves::kind_of(bytes) == Some(Kind::Decision)).then_some(index));
+                (indexes.len() >= most).then_some(())
+            });
+            indexes.reverse();
+            place(&view, &indexes)
+        });
+        found.await.map_err(|error| Status::internal(error.to_string()))
     }
 
     /// The leaf of a decision by name.
@@ -148,70 +146,6 @@ fn find(view: &LeavesView, near: u64, cluster: &str, number: u64) -> Option<u64>
         }
     })
     .flatten()
-}
-
-/// The decision at `index`, with what the leaves after it say.
-pub(crate) fn place(view: &LeavesView, index: u64) -> Option<Placed> {
-    let bytes = view.get(index).ok()??;
-    let Leaf::Decision(decision) = Leaf::parse(&bytes).ok()? else { return None };
-    let mut story = Story::default();
-    let token = decision.token();
-    leaves::forwards(view, index + 1, STORY_MAX, |at, bytes| {
-        match leaves::kind_of(bytes)? {
-            Kind::Decision | Kind::Void | Kind::Outcome | Kind::Act => {
-                story.read(at, &Leaf::parse(bytes).ok()?, &decision, token);
-            }
-            Kind::Charter | Kind::Evidence | Kind::Override | Kind::Pause | Kind::Incarnation => {}
-        }
-        None::<()>
-    });
-    Some(Placed { index, decision, bytes, story })
-}
-
-impl Story {
-    fn read(&mut self, at: u64, leaf: &Leaf, decision: &Decision, token: FencingToken) {
-        match leaf {
-            Leaf::Outcome(outcome)
-                if outcome.cluster == decision.cluster && outcome.number == decision.number =>
-            {
-                self.outcomes.push((at, outcome.report.statement.clone()));
-            }
-            Leaf::Void(void) if void.cluster == decision.cluster => {
-                let refused = void.refused();
-                self.voided |= refused == Some(decision.number);
-                // A continuation that was never certified: this decision holds the slot again.
-                self.continued_by = self.continued_by.filter(|number| Some(*number) != refused);
-            }
-            Leaf::Decision(later) if later.cluster == decision.cluster => {
-                if later.continues == Some(decision.number) {
-                    self.continued_by = Some(later.number);
-                }
-                // The first abandon after it is of the decision that held the slot then.
-                let is_settled =
-                    self.continued_by.is_some() || self.voided || !self.outcomes.is_empty();
-                self.abandoned |= later.proposal.kind == Remediation::Abandon && !is_settled;
-            }
-            Leaf::Act(act) => self.acknowledge(act, decision, token),
-            Leaf::Outcome(_)
-            | Leaf::Void(_)
-            | Leaf::Decision(_)
-            | Leaf::Charter(_)
-            | Leaf::Evidence(_)
-            | Leaf::Override(_)
-            | Leaf::Pause(_)
-            | Leaf::Incarnation(_) => {}
-        }
-    }
-
-    fn acknowledge(&mut self, act: &Signed<Act>, decision: &Decision, token: FencingToken) {
-        let statement = &act.statement;
-        if statement.cluster == decision.cluster
-            && statement.subject() == Some(Subject::Decision(token))
-        {
-            let by = act.lines.iter().map(|line| line.name.as_str()).collect::<Vec<_>>().join(" ");
-            self.acknowledged = Some((by, statement.reason.to_string()));
-        }
-    }
 }
 
 fn live(machine: &Machine, cluster: &ClusterId, number: DecisionNumber) -> Live {

@@ -2,7 +2,6 @@
 
 use futures::stream::BoxStream;
 use quorate_attest::{
-    leaf::LeafKind as Kind,
     merkle::{leaf_hash, prove_consistency, prove_inclusion, root_at},
     number::{LeafIndex, TreeSize},
 };
@@ -27,8 +26,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Context, caller, decisions, error::unless_behind, leaves, log_watch::LogWatch, malformed, show,
-    watch,
+    Context, caller, error::unless_behind, leaves, log_watch::LogWatch, malformed, show,
+    story::TOGETHER_MAX, watch,
 };
 use crate::signer::Certified;
 
@@ -225,8 +224,15 @@ impl Log for Context {
         };
         let floor = before.saturating_sub(leaves::SCAN_MAX);
         let mut decisions = Vec::new();
+        let mut older = Vec::new();
+        // Only a filter asks for more than a page.
+        let mut most = page.size().min(TOGETHER_MAX);
         while decisions.len() < page.size() && before > floor {
-            let Some(placed) = self.decision_before(before, floor).await? else {
+            if older.is_empty() {
+                older = self.last_decisions(floor..before, most).await?;
+                most = TOGETHER_MAX;
+            }
+            let Some(placed) = older.pop() else {
                 before = floor;
                 break;
             };
@@ -363,22 +369,6 @@ impl Context {
             Some(leaf)
         });
         unread(read.await)
-    }
-
-    /// The newest decision below `before` and at or above `floor`.
-    async fn decision_before(
-        &self,
-        before: u64,
-        floor: u64,
-    ) -> Result<Option<decisions::Placed>, Status> {
-        let view = self.view()?;
-        let found = blocking::run(move || {
-            let index = leaves::backwards(&view, before, before - floor, |index, bytes| {
-                (leaves::kind_of(bytes) == Some(Kind::Decision)).then_some(index)
-            })?;
-            decisions::place(&view, index)
-        });
-        found.await.map_err(|error| Status::internal(error.to_string()))
     }
 
     pub(super) async fn heartbeat(&self) -> Result<Heartbeat, Status> {

@@ -20,6 +20,7 @@ mod quorum;
 mod records;
 mod show;
 mod status;
+mod story;
 pub(crate) mod verify;
 mod votes;
 mod watch;

@@ -5,6 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
+use futures::future::try_join_all;
 use quorate_attest::{id::ProposalId, leaf::LeafKind as Kind};
 use quorate_proto::{
     blocking,
@@ -26,14 +27,14 @@ use tonic::Status;
 use super::{
     Context, leaves,
     log::{known_view, wanted},
-    parse,
+    parse, story,
 };
 use crate::admission::Watching;
 
 /// Without news a watch sends a heartbeat.
 pub(super) const HEARTBEAT: Duration = Duration::from_secs(10);
-/// Decisions a watch keeps an eye on after they were sent.
-const FOLLOWED_MAX: usize = 256;
+/// Decisions a watch keeps an eye on after they were sent: all are looked at before any is let go.
+const FOLLOWED_MAX: usize = story::TOGETHER_MAX;
 /// Between two looks of a watch at decisions under way.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// A watch of proposals looks again at most this often, whatever happens.
@@ -90,25 +91,25 @@ pub(super) async fn decisions(
         let fresh = fresh.await.map_err(|error| Status::internal(error.to_string()))?;
         next = size;
         let known: Vec<u64> = followed.keys().copied().chain(fresh).collect();
-        for index in known {
-            let view = context.view()?;
-            let placed = blocking::run(move || super::decisions::place(&view, index));
-            let Some(placed) = placed.await.map_err(|error| Status::internal(error.to_string()))?
-            else {
-                continue;
-            };
-            let shown = context.show_decision(placed, full).await?;
-            if !wanted(&shown, &filter) || followed.get(&index) == Some(&shown) {
-                continue;
+        for some in known.chunks(story::TOGETHER_MAX) {
+            let (view, some) = (context.view()?, some.to_vec());
+            let placed = blocking::run(move || story::place(&view, &some));
+            let placed = placed.await.map_err(|error| Status::internal(error.to_string()))?;
+            // All at once: while a slow watcher is waited for, the live state would outrun the stories.
+            let shown = placed.into_iter().map(|placed| context.show_decision(placed, full));
+            for shown in try_join_all(shown).await? {
+                if !wanted(&shown, &filter) || followed.get(&shown.leaf_index) == Some(&shown) {
+                    continue;
+                }
+                heard = Instant::now();
+                followed.insert(shown.leaf_index, shown.clone());
+                if !send_decision(&events, Event::Decision(shown), next).await {
+                    return Ok(());
+                }
             }
-            heard = Instant::now();
-            followed.insert(index, shown.clone());
-            if !send_decision(&events, Event::Decision(shown), next).await {
-                return Ok(());
+            while followed.len() > FOLLOWED_MAX {
+                followed.pop_first();
             }
-        }
-        while followed.len() > FOLLOWED_MAX {
-            followed.pop_first();
         }
         if heard.elapsed() >= HEARTBEAT {
             heard = Instant::now();
