@@ -1,17 +1,21 @@
 //! The signatures of an export, checked on every processor while its entries are judged.
+//!
+//! There is one thread for each processor, the judge's included: it checks signatures whenever it is ahead. So
+//! none of them pushes another one off its processor.
 
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::thread::{JoinHandle, available_parallelism, spawn};
 
 use quorate_attest::export::{EntrySignatures, ExportRefused};
 
 /// Batches that wait for one thread: what is read ahead of the signatures stays small.
-const WAITING: usize = 16;
+const WAITING: usize = 4;
 
-/// Threads that check signatures, each every n-th batch.
+/// Threads that check signatures, and the caller's own.
 pub(super) struct Checkers {
-    threads: Vec<Checker>,
-    given: usize,
+    others: Vec<Checker>,
+    /// What the caller's thread has found.
+    own: Result<(), ExportRefused>,
 }
 
 struct Checker {
@@ -20,24 +24,32 @@ struct Checker {
 }
 
 impl Checkers {
-    /// Starts one for each processor.
+    /// Starts one for each processor but the caller's.
     pub(super) fn start() -> Self {
         let processors = available_parallelism().map_or(1, usize::from);
-        Self { threads: (0..processors).map(|_| Checker::start()).collect(), given: 0 }
+        Self { others: (1..processors).map(|_| Checker::start()).collect(), own: Ok(()) }
     }
 
-    /// Has a batch checked; later batches have later entries. Answers whether it was taken: who has found a
-    /// false signature takes no more.
-    pub(super) fn give(&mut self, batch: EntrySignatures) -> bool {
-        let next = self.threads.get(self.given % self.threads.len());
-        self.given += 1;
-        next.is_some_and(|checker| checker.batches.send(batch).is_ok())
+    /// Has a batch checked, here if all others are busy; later batches have later entries. Answers whether
+    /// to go on: not once a false signature is known.
+    pub(super) fn give(&mut self, mut batch: EntrySignatures) -> bool {
+        for checker in &self.others {
+            match checker.batches.try_send(batch) {
+                Ok(()) => return true,
+                Err(TrySendError::Full(back)) => batch = back,
+                Err(TrySendError::Disconnected(_)) => return false,
+            }
+        }
+        if self.own.is_ok() {
+            self.own = batch.verify();
+        }
+        self.own.is_ok()
     }
 
     /// Waits for all: the first entry with a false signature.
     pub(super) fn first_false(self) -> Option<ExportRefused> {
-        let found = self.threads.into_iter().filter_map(Checker::end);
-        found.min_by_key(ExportRefused::entry)
+        let found = self.others.into_iter().filter_map(Checker::end);
+        found.chain(self.own.err()).min_by_key(ExportRefused::entry)
     }
 }
 
