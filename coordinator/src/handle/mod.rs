@@ -44,21 +44,12 @@ pub struct Handle {
 }
 
 struct Inner {
-    raft: Raft,
-    machine: MachineHandle,
-    leaves: Leaves,
-    peers: Peers,
-    clock: Clock,
-    fault: FaultWatch,
-    network: NetworkName,
-    clients: BTreeMap<u64, String>,
+    parts: Parts,
     in_force: watch::Sender<Option<Arc<InForce>>>,
     /// Who led when this replica last took a message of a leader, and when that was.
     heard: watch::Sender<Option<(u64, Instant)>>,
     /// Whether this leader keeps from renewing the leases of its followers.
     is_quiet: AtomicBool,
-    patience: Duration,
-    places: Places,
     batches: batch::Batches,
 }
 
@@ -89,77 +80,54 @@ pub struct Parts {
 impl Handle {
     /// A handle over `parts`. Call it inside a tokio runtime.
     pub fn new(parts: Parts) -> Self {
-        let Parts {
-            raft,
-            machine,
-            leaves,
-            peers,
-            clock,
-            fault,
-            network,
-            clients,
-            places,
-            patience,
-        } = parts;
-        let in_force = watch::Sender::new(None);
-        Self {
-            inner: Arc::new(Inner {
-                batches: batch::Batches::start(raft.clone()),
-                is_quiet: AtomicBool::new(false),
-                patience,
-                raft,
-                machine,
-                leaves,
-                peers,
-                clock,
-                fault,
-                network,
-                clients,
-                in_force,
-                heard: watch::Sender::new(None),
-                places,
-            }),
-        }
+        let inner = Inner {
+            in_force: watch::Sender::new(None),
+            heard: watch::Sender::new(None),
+            is_quiet: AtomicBool::new(false),
+            batches: batch::Batches::start(parts.raft.clone()),
+            parts,
+        };
+        Self { inner: Arc::new(inner) }
     }
 
     /// The replica.
     pub(crate) fn raft(&self) -> &Raft {
-        &self.inner.raft
+        &self.inner.parts.raft
     }
 
     /// The other coordinators.
     pub fn peers(&self) -> &Peers {
-        &self.inner.peers
+        &self.inner.parts.peers
     }
 
     /// The decision log.
     pub fn leaves(&self) -> &Leaves {
-        &self.inner.leaves
+        &self.inner.parts.leaves
     }
 
     /// How many calls are under way.
     pub(crate) fn places(&self) -> &Places {
-        &self.inner.places
+        &self.inner.parts.places
     }
 
     /// The local clock.
     pub fn clock(&self) -> &Clock {
-        &self.inner.clock
+        &self.inner.parts.clock
     }
 
     /// The network's name.
     pub fn network(&self) -> &NetworkName {
-        &self.inner.network
+        &self.inner.parts.network
     }
 
     /// This coordinator's id.
     pub fn own(&self) -> u64 {
-        self.inner.peers.desk().own()
+        self.peers().desk().own()
     }
 
     /// Public addresses by id.
     pub fn clients(&self) -> &BTreeMap<u64, String> {
-        &self.inner.clients
+        &self.inner.parts.clients
     }
 
     /// The charter in force with its keys; `None` before the first.
@@ -190,27 +158,27 @@ impl Handle {
 
     /// Whether this is the vote by which this replica is led: not that of a leader deposed since.
     pub(crate) fn follows(&self, vote: &Vote) -> bool {
-        self.inner.raft.metrics().borrow_watched().vote == *vote
+        self.raft().metrics().borrow_watched().vote == *vote
     }
 
     /// The fault that stopped this replica, if one did.
     pub fn faulted(&self) -> Option<String> {
-        self.inner.fault.get().map(|fault| fault.to_string())
+        self.inner.parts.fault.get().map(|fault| fault.to_string())
     }
 
     /// Reads the machine as it is now on this replica.
     pub fn machine<T>(&self, read: impl FnOnce(&Machine) -> T) -> Result<T, ReadError> {
-        let read = self.inner.machine.read(read);
+        let read = self.inner.parts.machine.read(read);
         read.map_err(|error| ReadError::Faulted { fault: error.to_string() })
     }
 
     /// The leader this replica knows, itself included. With pre-votes Raft goes on naming one that has
     /// died until another is elected, so who is silent for too long leads nobody here.
     pub fn leader(&self) -> Option<u64> {
-        let known = self.inner.raft.metrics().borrow_watched().current_leader?;
+        let known = self.raft().metrics().borrow_watched().current_leader?;
         let heard = *self.inner.heard.borrow();
-        let is_heard =
-            heard.is_some_and(|(from, at)| from == known && at.elapsed() <= self.inner.patience);
+        let is_heard = heard
+            .is_some_and(|(from, at)| from == known && at.elapsed() <= self.inner.parts.patience);
         (known == self.own() || is_heard).then_some(known)
     }
 
@@ -222,7 +190,7 @@ impl Handle {
     /// Whether others may know more by now: this replica hears of no leader, or it leads and hears of no
     /// majority.
     pub(crate) fn may_be_behind(&self) -> bool {
-        self.leader().is_none() || self.age() > self.inner.patience
+        self.leader().is_none() || self.age() > self.inner.parts.patience
     }
 
     /// Whether this replica leads, as far as it knows.
@@ -236,7 +204,7 @@ impl Handle {
         let now = self.clock().now();
         let clocks = self.peers().desk().clocks();
         let (mut voters, mut takers) = (0, 0);
-        for voter in self.inner.raft.voter_ids() {
+        for voter in self.raft().voter_ids() {
             voters += 1;
             takers += usize::from(voter == self.own() || clocks.takes(voter, now));
         }
@@ -245,29 +213,29 @@ impl Handle {
 
     /// How often the machine came from a snapshot.
     pub(crate) fn restored(&self) -> watch::Receiver<u64> {
-        self.inner.machine.restored()
+        self.inner.parts.machine.restored()
     }
 
     /// What a person should look at, raised from now on.
     pub(crate) fn alarms(&self) -> broadcast::Receiver<Raised> {
-        self.inner.machine.alarms()
+        self.inner.parts.machine.alarms()
     }
 
     /// The last applied entry; changes after its leaves can be read.
     pub fn applied(&self) -> watch::Receiver<Option<LogId>> {
-        self.inner.machine.applied()
+        self.inner.parts.machine.applied()
     }
 
     /// Index of the last applied entry; 0 if there is none.
     pub fn applied_index(&self) -> u64 {
-        self.inner.machine.applied().borrow().map_or(0, |log_id| log_id.index)
+        self.inner.parts.machine.applied().borrow().map_or(0, |log_id| log_id.index)
     }
 
     /// Whether this disk holds every entry that was applied. `committed` may run ahead of the local
     /// fsync; what is signed must not.
     pub fn is_flushed(&self) -> bool {
-        let applied = *self.inner.machine.applied().borrow();
-        let flushed = self.inner.raft.watch_log_progress().get();
+        let applied = *self.inner.parts.machine.applied().borrow();
+        let flushed = self.raft().watch_log_progress().get();
         match flushed.and_then(|point| point.last_log_id) {
             // Nothing was appended since the start: what was applied came from the disk.
             None => true,
@@ -277,13 +245,13 @@ impl Handle {
 
     /// Resolves once [that](Self::is_flushed) is so, or Raft has ended.
     pub(crate) async fn flushed(&self) {
-        let mut progress = self.inner.raft.watch_log_progress();
+        let mut progress = self.raft().watch_log_progress();
         while !self.is_flushed() && progress.changed().await.is_ok() {}
     }
 
     /// Entries that are committed and not applied here yet.
     pub fn trails_commit(&self) -> u64 {
-        let metrics = self.inner.raft.metrics();
+        let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let committed = metrics.cluster_committed.map_or(0, |log_id| log_id.index);
         committed.saturating_sub(metrics.last_applied.map_or(0, |log_id| log_id.index))
@@ -292,12 +260,12 @@ impl Handle {
     /// Waits until this replica has at least what it had before it was stopped; false if Raft
     /// ended.
     pub async fn recovered(&self) -> bool {
-        self.inner.raft.wait_for_recovery(None).await.is_ok()
+        self.raft().wait_for_recovery(None).await.is_ok()
     }
 
     /// The follower that trails least.
     pub fn most_current_follower(&self) -> Option<u64> {
-        let metrics = self.inner.raft.metrics();
+        let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let voters: Vec<u64> = metrics.membership_config.voter_ids().collect();
         let replication = metrics.replication.as_ref()?;
@@ -308,7 +276,7 @@ impl Handle {
     /// The voter after `last`, by id and around, of those that have every committed entry. `None`
     /// unless this replica leads, or if none has.
     pub(crate) fn current_follower_after(&self, last: Option<u64>) -> Option<u64> {
-        let metrics = self.inner.raft.metrics();
+        let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let replication = metrics.replication.as_ref()?;
         let is_current = |id: &u64| {
@@ -327,13 +295,13 @@ impl Handle {
     /// nothing is known. Only committed entries count: an uncommitted one may have been truncated
     /// rightly.
     pub(crate) fn acknowledged_by(&self, peer: u64) -> (u64, u64) {
-        let metrics = self.inner.raft.metrics();
+        let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let committed = metrics.cluster_committed.map_or(0, |log_id| log_id.index);
         let matched =
             metrics.replication.as_ref().and_then(|all| all.get(&peer).copied().flatten());
         let acknowledged = matched.map_or(0, |log_id| log_id.index.min(committed));
-        (acknowledged, self.inner.peers.voted_term(peer))
+        (acknowledged, self.peers().voted_term(peer))
     }
 
     /// Orders leadership to be handed to `to`; does not wait for it.
@@ -341,7 +309,7 @@ impl Handle {
     /// # Errors
     /// This replica has stopped.
     pub async fn transfer_leader(&self, to: u64) -> Result<(), ReadError> {
-        let ordered = self.inner.raft.trigger().transfer_leader(to).await;
+        let ordered = self.raft().trigger().transfer_leader(to).await;
         ordered.map_err(|fatal| ReadError::Faulted { fault: fatal.to_string() })
     }
 }

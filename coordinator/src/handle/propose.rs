@@ -208,13 +208,10 @@ impl Handle {
         deadline: Instant,
     ) -> Result<Written, ProposeError> {
         let not_leader = |why: String| ProposeError::NotLeader { leader, why };
-        let mut client = self
-            .inner
-            .peers
-            .raft(leader, Lane::Call)
-            .map_err(|error| not_leader(error.to_string()))?;
+        let mut client =
+            self.peers().raft(leader, Lane::Call).map_err(|error| not_leader(error.to_string()))?;
         let request = ProposeRequest {
-            envelope: Some(self.inner.peers.desk().envelope(leader)),
+            envelope: Some(self.peers().desk().envelope(leader)),
             codec: CODEC,
             body: Bytes::from(encode_body(&asked.body)),
             caller: asked.caller.map(|name| name.to_string()).unwrap_or_default(),
@@ -240,7 +237,7 @@ impl Handle {
     /// Waits a moment until this replica has applied `index`, so that who wrote through it also
     /// reads it here. Not required for safety: a read that must be current asks for it.
     async fn applied_here(&self, index: u64) {
-        let wait = self.inner.raft.wait(Some(CATCH_UP));
+        let wait = self.raft().wait(Some(CATCH_UP));
         if wait.applied_index_at_least(Some(index), "forwarded write").await.is_err() {
             tracing::debug!(index, "this replica trails what it forwarded");
         }

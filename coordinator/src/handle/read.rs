@@ -60,7 +60,7 @@ impl Handle {
         };
         let left = deadline.saturating_duration_since(Instant::now());
         let linearizer = Linearizer::<TypeConfig>::new(self.own(), index, None);
-        match linearizer.try_await_ready(&self.inner.raft, Some(left)).await {
+        match linearizer.try_await_ready(self.raft(), Some(left)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(ReadError::NoQuorum),
             Err(fatal) => Err(ReadError::Faulted { fault: fatal.to_string() }),
@@ -82,7 +82,7 @@ impl Handle {
         let (begun, deadline) = (confirmed.now(), Instant::now() + CONFIRM_WITHIN);
         let option =
             LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(CONFIRM_WITHIN);
-        match self.inner.raft.get_read_linearizer(option).await {
+        match self.raft().get_read_linearizer(option).await {
             Ok(linearizer) => {
                 let (index, voters) = (*linearizer.read_log_id(), self.raft_view().voters);
                 let by = confirmed.by(&voters, self.own(), index.log_id().leader_id.term, begun);
@@ -98,11 +98,10 @@ impl Handle {
 
     async fn read_index_of(&self, leader: u64) -> Result<ReadLogId, Status> {
         let mut client = self
-            .inner
-            .peers
+            .peers()
             .raft(leader, Lane::Call)
             .map_err(|error| Status::unavailable(error.to_string()))?;
-        let desk = self.inner.peers.desk();
+        let desk = self.peers().desk();
         let answer = client.read_index(desk.question(leader)).await?.into_inner();
         desk.open(leader, &answer).map_err(|refused| Status::unavailable(refused.to_string()))
     }

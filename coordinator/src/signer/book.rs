@@ -20,6 +20,7 @@ use quorate_attest::{
 
 use super::{
     foreign::Foreign,
+    policies::Policies,
     taken::{Divergence, Taken},
     whole::Whole,
 };
@@ -32,8 +33,7 @@ const HEADS_PER_KEY: usize = 32;
 /// The book of one coordinator.
 #[derive(Debug)]
 pub struct Book {
-    /// From which tree size on which charter counts; ascending, the first one from 0.
-    policies: Vec<(u64, HeadPolicy)>,
+    policies: Policies,
     lines: BTreeMap<KeyName, BTreeMap<u64, VerifiedLine>>,
     foreign: Foreign,
     whole: Whole,
@@ -44,23 +44,14 @@ impl Book {
     /// An empty book under the charter a coordinator is started with.
     pub fn new(policy: HeadPolicy) -> Self {
         let (lines, foreign, whole) = Default::default();
-        Self { policies: vec![(0, policy)], lines, foreign, whole, certified: None }
+        Self { policies: Policies::new(policy), lines, foreign, whole, certified: None }
     }
 
     /// From heads of `size` leaves on, another charter counts, up to the next one that is known.
     pub fn policy_from(&mut self, size: u64, policy: HeadPolicy) {
-        match self.policies.binary_search_by_key(&size, |(from, _)| *from) {
-            Ok(at) => self.policies[at].1 = policy,
-            Err(at) => self.policies.insert(at, (size, policy)),
-        }
+        self.policies.insert(size, policy);
         // Enough by the charter before it may be too few.
         self.whole = Whole::default();
-    }
-
-    /// The charter that judges heads of `size`; the newest known where the size lies ahead.
-    pub fn policy(&self, size: u64) -> &HeadPolicy {
-        let last = self.policies.iter().rev().find(|(from, _)| *from <= size);
-        &last.unwrap_or(&self.policies[0]).1
     }
 
     /// The newest certified head.
@@ -97,7 +88,7 @@ impl Book {
     pub fn head_at(&self, size: u64) -> Option<CosignedHead> {
         let known: Vec<&VerifiedLine> =
             self.lines.values().filter_map(|lines| lines.get(&size)).collect();
-        VerifiedLine::assemble(&known, self.policy(size))
+        VerifiedLine::assemble(&known, self.policies.at(size))
     }
 
     /// Sizes above `above` that somebody else than `own` has cosigned, with the roots signed there.
@@ -126,9 +117,7 @@ impl Book {
     /// Takes every line of a note that came from anywhere. `own_root` is our tree's root at its
     /// size, if our tree is that large.
     pub fn take(&mut self, head: &CosignedHead, own_root: Option<Hash>) -> Vec<Taken> {
-        let mut whole = std::mem::take(&mut self.whole);
-        whole.offer(head, self.policy(head.checkpoint.size.get()));
-        self.whole = whole;
+        self.whole.offer(head, self.policies.at(head.checkpoint.size.get()));
         head.lines.iter().map(|line| self.take_line(head, line, own_root)).collect()
     }
 
@@ -140,7 +129,7 @@ impl Book {
     ) -> Taken {
         let checkpoint = &head.checkpoint;
         let size = checkpoint.size.get();
-        let policy = self.policy(size);
+        let policy = self.policies.at(size);
         if checkpoint.origin != *policy.origin() {
             return Taken::Nothing;
         }
@@ -184,7 +173,7 @@ impl Book {
 
     /// A head that k coordinators signed and our own tree contradicts: then ours is the odd one.
     pub fn foreign(&self) -> Option<CosignedHead> {
-        self.foreign.enough(|size| self.policy(size))
+        self.foreign.enough(|size| self.policies.at(size))
     }
 
     /// Lines that came before our own tree was as large: it contradicts them now.
@@ -225,7 +214,7 @@ impl Book {
         });
         let whole = self.whole.within(&own_root).filter(|head| head.checkpoint.size.get() > from);
         let whole = whole.and_then(|CosignedHead { checkpoint, lines }| {
-            let policy = self.policy(checkpoint.size.get());
+            let policy = self.policies.at(checkpoint.size.get());
             self.verify(CosignedHead::assemble(checkpoint, lines, policy), latest)
         });
         let found = Arc::new(whole.into_iter().chain(found).max_by_key(|found| found.size)?);
@@ -241,7 +230,7 @@ impl Book {
 
     fn try_certify(&self, size: u64, root: Hash, latest: CosignTime) -> Option<Certified> {
         let lines = self.lines_over(size, root, latest);
-        let policy = self.policy(size);
+        let policy = self.policies.at(size);
         if lines.len() < policy.threshold() {
             return None;
         }
@@ -259,7 +248,7 @@ impl Book {
     /// The head, if enough coordinators of its charter signed it.
     fn verify(&self, head: CosignedHead, latest: CosignTime) -> Option<Certified> {
         let size = head.checkpoint.size.get();
-        let policy = self.policy(size);
+        let policy = self.policies.at(size);
         let verified = head.verify(policy, latest).ok()?;
         Some(Certified { head, verified, size, threshold: policy.threshold() })
     }
@@ -367,9 +356,9 @@ mod tests {
         let signers = signers(3);
         let mut told = book(&signers, 3);
         for (size, k) in [(0, 1), (5, 2), (15, 3), (0, 1), (5, 2)] {
-            told.policy_from(size, book(&signers, k).policy(0).clone());
+            told.policy_from(size, book(&signers, k).policies.at(0).clone());
         }
-        assert_eq!([4, 14, 15].map(|size| told.policy(size).threshold()), [1, 2, 3]);
+        assert_eq!([4, 14, 15].map(|size| told.policies.at(size).threshold()), [1, 2, 3]);
     }
 
     #[test]

@@ -5,7 +5,7 @@
 //! through the sign-once store, which makes it durable before it is released. Reading order:
 //! `verify` (the second judge, with `pinned`, `suspect` and `lie`), `held` (vetoes and facts a leader cannot
 //! withhold), `liveness` (a leader that dates back), `book` (whose line under which head, with `certified`, `taken`,
-//! `whole` and `foreign`), `clocks` (a date that nobody believes is not signed), `cosign` (which size next, and
+//! `policies`, `whole` and `foreign`), `clocks` (a date that nobody believes is not signed), `cosign` (which size next, and
 //! what stands against it), `exchange` (straight to the other coordinators).
 
 pub mod book;
@@ -21,6 +21,7 @@ mod judge;
 mod lie;
 mod liveness;
 mod pinned;
+mod policies;
 mod refusals;
 mod shelf;
 mod shown;
