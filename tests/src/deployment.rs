@@ -226,8 +226,12 @@ impl Deployment {
 
     /// What each coordinator that answers says of itself.
     pub async fn statuses(&self) -> BTreeMap<u64, GetStatusResponse> {
+        self.statuses_within(Duration::from_secs(1)).await
+    }
+
+    async fn statuses_within(&self, deadline: Duration) -> BTreeMap<u64, GetStatusResponse> {
         let party = self.operator(&self.operators[0]);
-        let client = party.client.clone().with_deadline(Duration::from_secs(1));
+        let client = party.client.clone().with_deadline(deadline);
         let mut found = BTreeMap::new();
         for id in self.coordinators.keys() {
             if let Ok(status) = client.status_of(*id, false).await {
@@ -243,7 +247,8 @@ impl Deployment {
     /// They have not in time.
     pub async fn certified(&self, size: u64) {
         let certified = wait::until_or(LEADER_WITHIN, async || {
-            let statuses = self.statuses().await;
+            // All are to answer, and on a loaded machine a new connection takes its time.
+            let statuses = self.statuses_within(LEADER_WITHIN / 3).await;
             let good = |status: &GetStatusResponse| {
                 status.log_size >= size
                     && status.head.as_ref().is_some_and(|head| head.size >= size)
@@ -278,14 +283,15 @@ impl Deployment {
             name: name.to_owned(),
             program: binary::quorate(),
             arguments,
-            environment: vec![("QUORATE_LOG".to_owned(), log_filter())],
+            environment: log_filter().into_iter().collect(),
             log: root.join(format!("{name}.log")),
         })
     }
 }
 
-fn log_filter() -> String {
-    std::env::var("QUORATE_TEST_LOG").unwrap_or_else(|_| "info".to_owned())
+/// Processes log as they ship, unless `QUORATE_TEST_LOG` names a filter.
+fn log_filter() -> Option<(String, String)> {
+    Some(("QUORATE_LOG".to_owned(), std::env::var("QUORATE_TEST_LOG").ok()?))
 }
 
 impl Drop for Deployment {

@@ -25,6 +25,12 @@ fn cpu(deployment: &Deployment) -> BTreeMap<u64, Duration> {
     running.map(|(id, one)| (*id, proc::cpu_time(one.process.pid().expect("it runs")))).collect()
 }
 
+/// Lines that are no warnings: a loaded machine may give cause for those.
+fn chatter(deployment: &Deployment) -> usize {
+    let running = deployment.coordinators.values();
+    running.map(|one| one.process.log_text().matches(r#""level":"INFO""#).count()).sum()
+}
+
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "watches for 30 s on a quiet machine; run by .ci/run"]
 async fn an_idle_quorum_appends_nothing_and_rests() {
@@ -48,6 +54,7 @@ async fn an_idle_quorum(coordinators: u16) {
     .await;
 
     let (before, used, begin) = (applied(&deployment).await, cpu(&deployment), Instant::now());
+    let said = chatter(&deployment);
     tokio::time::sleep(IDLE).await;
     let (after, spent, elapsed) = (applied(&deployment).await, cpu(&deployment), begin.elapsed());
     let mut shares = BTreeMap::new();
@@ -65,6 +72,8 @@ async fn an_idle_quorum(coordinators: u16) {
     }
     assert_eq!(before.len(), usize::from(coordinators), "everybody answers");
     assert_eq!(before, after, "an idle quorum appended to Raft\n{}", deployment.logs());
+    let said = (chatter(&deployment) - said) as u64;
+    assert!(said < 2 * IDLE.as_secs(), "an idle quorum fills its logs\n{}", deployment.logs());
     let most = share_max();
     let is_cheap = shares.values().all(|share| *share < most);
     assert!(is_cheap, "over {most} % of a core: {shares:?}");

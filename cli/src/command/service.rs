@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::ValueEnum;
 use quorate_coordinator::Coordinator;
+use quorate_coordinator::raft::LOG_FILTER;
 use tracing_subscriber::EnvFilter;
 
 use crate::Done;
@@ -36,7 +37,7 @@ pub(crate) fn log_to_stderr(format: Option<LogFormat>) {
         Some(format) => format == LogFormat::Pretty,
         None => std::io::stderr().is_terminal(),
     };
-    let filter = EnvFilter::try_from_env("QUORATE_LOG").unwrap_or_else(|_| EnvFilter::new("info"));
+    let filter = EnvFilter::try_from_env("QUORATE_LOG").unwrap_or_else(|_| LOG_FILTER.into());
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     // A second subscriber in one process is refused; the first one goes on.
     drop(if is_pretty { lines.try_init() } else { lines.json().try_init() });

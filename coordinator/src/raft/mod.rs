@@ -32,6 +32,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::config::RaftConfig;
 
+/// What is logged by default. openraft's core would tell of every heartbeat; its engine tells of votes and roles.
+pub const LOG_FILTER: &str = "info,openraft::core::raft_core=warn";
+
 /// The replica.
 pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
 

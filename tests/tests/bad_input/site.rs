@@ -223,9 +223,8 @@ impl Site {
             assert!(coordinator.process.is_running(), "{} has ended", coordinator.process.name());
         }
         let equal = wait::until_or(WITHIN, || async {
-            let statuses = self.deployment.statuses().await;
             let mut hashes = Vec::new();
-            for id in statuses.keys() {
+            for id in self.deployment.coordinators.keys() {
                 let status = self.operators[0].client.status_of(*id, true).await.ok()?;
                 hashes.push(status.state_hash);
             }
