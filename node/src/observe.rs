@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 
 use quorate_attest::agent_statement::Fact;
+use quorate_attest::charter::{Charter, VERSION_RULE, Version};
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
 
@@ -100,6 +101,17 @@ pub fn facts<'a>(
     facts.sort_by_key(ToString::to_string);
     facts.dedup();
     facts
+}
+
+/// Adds `version <n>` while the charter is older than the rules that this agent implements.
+///
+/// The amendment that raises the version needs this fact from every agent. It never displaces a
+/// fact about a member.
+pub(crate) fn add_supported_version(facts: &mut Vec<Fact>, charter: &Charter) {
+    if charter.version() < Version::LATEST && (1..FACTS_MAX).contains(&facts.len()) {
+        facts.extend(format!("{VERSION_RULE} {}", Version::LATEST).parse::<Fact>());
+        facts.sort_by_key(ToString::to_string);
+    }
 }
 
 #[cfg(test)]

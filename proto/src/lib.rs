@@ -7,7 +7,7 @@
 //! * [`error_code`], [`exit_code`], [`grpc_code`]: the one table of refusals. [`problem`]: a refusal
 //!   as it travels.
 //! * [`convert`], [`page`]: from the wire to the domain. [`record`]: what an agent keeps of an executed
-//!   decision. [`blocking`]: work that holds up a thread.
+//!   decision. [`blocking`]: work that holds up a thread. [`shell`]: quoting of suggested commands.
 //! * [`identity`], [`tls`], [`authority`], [`key_file`]: who is who, and the files that prove it.
 //! * [`foreign`]: what adapters speak to guarded systems.
 //! * `client`: follows the leader, resumes watches (feature `client`).
@@ -34,6 +34,7 @@ pub mod page;
 pub mod pb;
 pub mod problem;
 pub mod record;
+pub mod shell;
 #[cfg(feature = "grpc")]
 mod status;
 pub mod tls;

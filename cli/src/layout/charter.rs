@@ -2,7 +2,7 @@
 
 use quorate_attest::charter::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, Charter, ClassLine, ClassPolicy, ClusterLine,
-    Gate, Limited, MemberLine, OperatorLine, RuleLine,
+    Gate, Limited, MemberLine, OperatorLine, RuleLine, VERSION_RULE, Version,
 };
 use quorate_attest::id::{IdError, Origin};
 use quorate_attest::key::VerifierKey;
@@ -56,9 +56,9 @@ impl Policy {
         let budget = |burst, period_ms, cooldown_ms| Budget { burst, period_ms, cooldown_ms };
         Policy {
             skew_ms: 2_000,
-            max_age_ms: 10 * MINUTE,
+            max_age_ms: MINUTE,
             start_window_ms: 10 * MINUTE,
-            veto_ms: 5 * MINUTE,
+            veto_ms: MINUTE,
             local: budget(3, MINUTE, MINUTE / 2),
             cluster: budget(2, 10 * MINUTE, 5 * MINUTE),
             irreversible: budget(1, 1_440 * MINUTE, 60 * MINUTE),
@@ -67,10 +67,11 @@ impl Policy {
             rules: vec![
                 ("ban-cap", "1".to_owned()),
                 ("freshness", Patience::REAL.freshness_ms.to_string()),
-                ("grace", (10 * MINUTE).to_string()),
+                ("grace", MINUTE.to_string()),
                 ("min-healthy", (members / 2 + 1).to_string()),
                 ("retry-cap", format!("3/5/{}", 60 * MINUTE)),
                 ("storm", format!("50/{MINUTE}")),
+                (VERSION_RULE, Version::LATEST.to_string()),
             ],
         }
     }

@@ -34,7 +34,7 @@ impl fmt::Display for LogId {
     }
 }
 
-/// The version of the machine's rules. It rises by an entry, once every coordinator supports it;
+/// The version of the machine's rules. It follows the charter's `version` line;
 /// the rules of older versions stay in this crate.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
@@ -45,7 +45,7 @@ impl MachineVersion {
     /// The first version; every log starts with it.
     pub const FIRST: Self = Self(1);
     /// The highest version this crate can apply.
-    pub const SUPPORTED: Self = Self(1);
+    pub const SUPPORTED: Self = Self(quorate_attest::charter::Version::LATEST.number());
 }
 
 impl fmt::Display for MachineVersion {

@@ -21,6 +21,8 @@ mod rule;
 mod snapshot;
 mod state;
 mod step;
+mod stored;
+mod v2;
 mod version;
 mod votes;
 

@@ -37,6 +37,7 @@ impl Machine {
     pub fn resume(ledger: Ledger) -> Self {
         let mut state = State { time: ledger.history().time(), ..State::default() };
         state.observations.watch(ledger.charter(), state.time);
+        state.versions.follow(ledger.charter());
         state.ledger = Some(ledger);
         Self { state }
     }

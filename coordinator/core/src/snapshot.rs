@@ -7,8 +7,10 @@ use quorate_attest::mutant;
 use crate::command::MachineVersion;
 use crate::state::{InvariantBroken, State};
 
-/// Leads every snapshot.
-const FORMAT: u8 = 1;
+/// The first byte of a snapshot under the rules of version 1.
+const FORMAT_V1: u8 = 1;
+/// The first byte of a snapshot under the rules of version 2, which keep more state.
+const FORMAT_V2: u8 = 2;
 
 /// Bytes that are no snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -17,11 +19,11 @@ pub enum SnapshotError {
     #[error("the snapshot is empty")]
     Empty,
     /// Another format.
-    #[error("the snapshot has format {have}, this replica reads {want}")]
+    #[error("the snapshot has format {have}, this replica reads up to {want}")]
     Format {
         /// The byte found.
         have: u8,
-        /// The byte this crate writes.
+        /// The newest format that this crate reads.
         want: u8,
     },
     /// The bytes do not parse, or would be written differently.
@@ -44,15 +46,15 @@ pub enum SnapshotError {
 }
 
 pub(crate) fn write(state: &State) -> Vec<u8> {
-    let mut bytes = vec![FORMAT];
+    let mut bytes = vec![if state.is_v2() { FORMAT_V2 } else { FORMAT_V1 }];
     encode(state, &mut bytes);
     bytes
 }
 
 pub(crate) fn read(bytes: &[u8]) -> Result<State, SnapshotError> {
     let (&format, rest) = bytes.split_first().ok_or(SnapshotError::Empty)?;
-    if format != FORMAT {
-        return Err(SnapshotError::Format { have: format, want: FORMAT });
+    if !(FORMAT_V1..=FORMAT_V2).contains(&format) {
+        return Err(SnapshotError::Format { have: format, want: FORMAT_V2 });
     }
     let mut state = State::try_from_slice(rest)
         .map_err(|error| SnapshotError::NotCanonical { why: error.to_string() })?;

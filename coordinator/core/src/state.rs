@@ -22,6 +22,8 @@ use crate::open_proposals::OpenProposals;
 use crate::proposal::{OPEN_PER_CLUSTER, OPEN_PER_PROPOSER, OpenProposal};
 use crate::refusal::Refusals;
 use crate::request::Requests;
+use crate::stored::borsh_with_v2;
+use crate::v2::V2;
 use crate::version::Versions;
 
 /// Reports that are remembered per cluster, so that a repetition gets its first answer and a
@@ -38,7 +40,7 @@ pub struct TakenReport {
 }
 
 /// Everything that is replicated.
-#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct State {
     pub(crate) applied: LogId,
     pub(crate) time: LogTime,
@@ -56,7 +58,24 @@ pub struct State {
     pub(crate) stuck: BTreeSet<(ClusterId, DecisionNumber)>,
     /// What each running decision rested on: what comes to be known afterwards must not hide it.
     pub(crate) decided_on: Shared<BTreeMap<ClusterId, Grounds>>,
+    pub(crate) v2: V2,
 }
+
+borsh_with_v2!(State {
+    applied,
+    time,
+    versions,
+    ledger,
+    open,
+    observations,
+    claims,
+    requests,
+    refusals,
+    reports,
+    recorded,
+    stuck,
+    decided_on
+});
 
 impl Default for State {
     fn default() -> Self {
@@ -74,6 +93,7 @@ impl Default for State {
             recorded: Until::default(),
             stuck: BTreeSet::new(),
             decided_on: Shared::default(),
+            v2: V2::default(),
         }
     }
 }
@@ -89,6 +109,11 @@ pub struct InvariantBroken {
 }
 
 impl State {
+    /// Returns whether the rules of version 2 apply.
+    pub(crate) fn is_v2(&self) -> bool {
+        self.ledger.as_ref().is_some_and(Ledger::is_v2)
+    }
+
     /// The last entry applied.
     #[must_use]
     pub fn applied(&self) -> LogId {

@@ -28,6 +28,7 @@ mod nostr;
 mod nostream;
 mod orphan;
 mod parameters;
+mod preflight;
 mod process;
 mod qfs;
 mod registry;
@@ -55,6 +56,7 @@ pub use self::etcd::{EtcdAdapter, EtcdConfig, EtcdConfigInvalid};
 pub use self::exec::{ExecAdapter, ExecConfig, UnknownKind};
 pub use self::orphan::kill_orphans;
 pub use self::parameters::{Carrier, Parameter, Parameters};
+pub use self::preflight::Preflight;
 pub use self::process::ProcessAdapter;
 pub use self::registry::{
     AdapterConfigError, Site, Table, build, carrier_of, carriers_of, is_out_of_reach,
@@ -320,6 +322,31 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused>;
+
+    /// Measures whether the action can be finished and verified, before anybody votes.
+    ///
+    /// It has no effect on the target. The default reports the preconditions of
+    /// [`prepare`](Self::prepare) and the member's [`position`](Self::position).
+    ///
+    /// # Errors
+    /// [`PrepareRefused`] if the adapter cannot execute the action or take its witness.
+    async fn preflight(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        let prepared = self.prepare(action, plan, deadline).await?;
+        let position = self.position(deadline).await;
+        Ok(Preflight { position, ..Preflight::new(prepared.preconditions) })
+    }
+
+    /// Returns the current revision or height of this agent's member, if it has one and answers.
+    ///
+    /// The agent polls it, so it must be cheap.
+    async fn position(&self, _deadline: Duration) -> Option<u64> {
+        None
+    }
 
     /// Whether one of the digests that a proposal names is evidence against its target, verified here
     /// anew and bound to whoever made it. No effect. An observer bans nobody by an adapter that

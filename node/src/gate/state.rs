@@ -20,6 +20,8 @@ use crate::trust::{Anchor, Trust, TrustRefused, View};
 
 /// First line of the file; the digest of the rest is the second.
 const HEADER: &str = "quorate-gate-state/v1\n";
+/// First line of a file whose history is of version 2. The rest has the same structure.
+const HEADER_V2: &str = "quorate-gate-state/v2\n";
 /// The largest file that is written or read.
 const BYTES_MAX: u64 = 64 << 20;
 
@@ -115,7 +117,8 @@ impl GateState {
     /// The disk fails, or it is larger than what is read back.
     pub fn write(&self, path: &Path) -> std::io::Result<()> {
         let body = borsh::to_vec(self)?;
-        let mut bytes = HEADER.as_bytes().to_vec();
+        let header = if self.pinned.is_v2() { HEADER_V2 } else { HEADER };
+        let mut bytes = header.as_bytes().to_vec();
         bytes.extend(format!("{}\n", Digest::of(&body)).as_bytes());
         bytes.extend(body);
         if bytes.len() as u64 > BYTES_MAX {
@@ -134,7 +137,8 @@ impl GateState {
             .map_err(|source| NotKnown::Unreadable { path: file(), source })?
             .ok_or_else(|| NotKnown::Missing { path: file() })?;
         let damaged = || NotKnown::Damaged { path: file() };
-        let rest = bytes.strip_prefix(HEADER.as_bytes()).ok_or_else(damaged)?;
+        let after = |header: &str| bytes.strip_prefix(header.as_bytes());
+        let rest = after(HEADER).or_else(|| after(HEADER_V2)).ok_or_else(damaged)?;
         let end = rest.iter().position(|byte| *byte == b'\n').ok_or_else(damaged)?;
         let (digest, body) = (&rest[..end], &rest[end + 1..]);
         if digest != Digest::of(body).to_string().as_bytes() {

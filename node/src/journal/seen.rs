@@ -13,7 +13,7 @@ impl Journal {
     /// # Errors
     /// [`JournalFault`] if the disk fails.
     pub fn pin(&mut self, pinned: &Pinned) -> Result<(), JournalFault> {
-        self.write(vec![Row::put(Table::Meta, state::PINNED, encode(pinned))])
+        self.write(pinned.rows())
     }
 
     /// Keeps two heads that contradict each other. The alarm outlives every restart: only a new

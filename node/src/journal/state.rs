@@ -17,15 +17,17 @@ use super::table::{RowDamaged, Table, check_of, decode, encode};
 use crate::adapters::Prepared;
 use crate::hold::Hold;
 
-/// The format of the file.
+/// The format of a new journal.
 const FORMAT: u32 = 2;
+/// The format of a journal that holds a history of version 2. Older programs refuse it by name.
+const FORMAT_WITH_V2: u32 = 3;
 
 const OWNER: &[u8] = b"owner";
 const INSTANCE: &[u8] = b"instance";
 const SEQUENCE: &[u8] = b"sequence";
 const SUM: &[u8] = b"sum";
 const FORMAT_KEY: &[u8] = b"format";
-pub(super) const PINNED: &[u8] = b"pinned";
+const PINNED: &[u8] = b"pinned";
 pub(super) const OBSERVE: &[u8] = b"observe";
 pub(super) const ALARM: &[u8] = b"alarm";
 pub(super) const DOUBT: &[u8] = b"doubt";
@@ -100,6 +102,22 @@ pub struct Pinned {
     pub head: Vec<u8>,
     /// What the leaves below it determine: `attest::History`, with its frontier.
     pub history: Vec<u8>,
+}
+
+impl Pinned {
+    /// Returns whether the history is stored in the layout of version 2.
+    pub(crate) fn is_v2(&self) -> bool {
+        self.history.starts_with(&quorate_attest::history::History::V2_MARKER)
+    }
+
+    /// Returns the rows that store it, with the journal format that its layout needs.
+    pub(super) fn rows(&self) -> Vec<Row> {
+        let format = if self.is_v2() { FORMAT_WITH_V2 } else { FORMAT };
+        vec![
+            Row::put(Table::Meta, PINNED, encode(self)),
+            Row::put(Table::Meta, FORMAT_KEY, encode(&format)),
+        ]
+    }
 }
 
 /// A decision's own way back, armed before its effect: a ban's end.
@@ -184,9 +202,9 @@ impl State {
         let meta = |key: &[u8]| rows.get(&(Table::Meta, key.to_vec()));
         let found = meta(FORMAT_KEY).ok_or_else(|| damaged("it has no format"))?;
         let found: u32 = decode(Table::Meta, found).map_err(|_| damaged("its format"))?;
-        if found != FORMAT {
+        if !(FORMAT..=FORMAT_WITH_V2).contains(&found) {
             let path = path.to_owned();
-            return Err(JournalFault::Format { path, found, known: FORMAT });
+            return Err(JournalFault::Format { path, found, known: FORMAT_WITH_V2 });
         }
         let owner = meta(OWNER).and_then(|value| decode(Table::Meta, value).ok());
         let instance = meta(INSTANCE).and_then(|value| decode(Table::Meta, value).ok());

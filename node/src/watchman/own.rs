@@ -5,7 +5,7 @@ use quorate_attest::log_time::LogTime;
 
 use super::{Beliefs, Watchman};
 use crate::hold::{Standstill, Told, enough};
-use crate::observe::{Observer, facts};
+use crate::observe::{Observer, add_supported_version, facts};
 use crate::probe::Reading;
 use crate::quorum::Taken;
 
@@ -21,7 +21,11 @@ impl Watchman {
         let runs = readings.any(|(of, seen)| *of == self.member && seen == Reading::Up);
         let said = own.unless_seen(runs);
         let fenced = self.fenced.borrow();
-        (said, facts(beliefs.liveness.readings(now), (&self.member, said), &fenced))
+        let mut facts = facts(beliefs.liveness.readings(now), (&self.member, said), &fenced);
+        if let Some(history) = self.view.borrow().history() {
+            add_supported_version(&mut facts, history.charter());
+        }
+        (said, facts)
     }
 
     /// Takes note of who has it; what too few have is due again. A withdrawal counts where it is durable

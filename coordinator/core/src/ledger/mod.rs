@@ -18,11 +18,11 @@ mod overview;
 mod retry;
 mod running;
 mod setback;
+mod v2;
 mod view;
 
 use std::collections::BTreeMap;
 
-use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::history::{History, LeafRefused, Orders};
 use quorate_attest::id::{ClusterId, JournalInstance, KeyName};
 use quorate_attest::leaf::{CanonicalLeaf, Decision, Leaf, Outcome, Void, VoidCause};
@@ -46,6 +46,7 @@ pub use retry::Retries;
 pub use running::Running;
 
 use crate::rejection::Rejection;
+use crate::stored::borsh_with_v2;
 use budget::{Payer, Payment};
 use cooldown::Cooldown;
 use limits::{LimitLine, limits, retry_cap};
@@ -57,7 +58,7 @@ pub(crate) use setback::Setbacks;
 /// Invariants: at most one chain of decisions runs per cluster (*single-effect*); its newest number
 /// is the cluster's last or is followed only by abandons; no budget word was ever taken from twice
 /// for one decision (*budget*).
-#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ledger {
     history: History,
     pub(crate) budgets: Budgets,
@@ -71,7 +72,22 @@ pub struct Ledger {
     before: Shared<BTreeMap<ClusterId, Option<Running>>>,
     last_decided: Shared<BTreeMap<ClusterId, LogTime>>,
     enrolled: Shared<BTreeMap<KeyName, JournalInstance>>,
+    pub(crate) v2: v2::V2,
 }
+
+borsh_with_v2!(Ledger {
+    history,
+    budgets,
+    cooldowns,
+    retries,
+    bars,
+    outages,
+    setbacks,
+    running,
+    before,
+    last_decided,
+    enrolled
+});
 
 /// Why a leaf is not appended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -108,7 +124,13 @@ impl Ledger {
             before: Shared::default(),
             last_decided: Shared::default(),
             enrolled: Shared::default(),
+            v2: v2::V2::default(),
         })
+    }
+
+    /// Returns whether the rules of version 2 apply.
+    pub(crate) fn is_v2(&self) -> bool {
+        self.history.charter().is_v2()
     }
 
     /// Judges and appends the next leaf: all of it or nothing.

@@ -178,7 +178,7 @@ impl Step<'_> {
             let name = format!("coordinator {coordinator}");
             return Err(Rejection::UnknownValidator { name, epoch: charter.epoch });
         }
-        let novelty = self.state.versions.support(coordinator, version, charter);
+        let novelty = self.state.versions.support(coordinator, version);
         Ok(Outcome::Supported { version: self.state.versions.in_force(), novelty })
     }
 }

@@ -26,6 +26,7 @@ impl Step<'_> {
         let ledger = Ledger::found(&leaf, Signatures::Trust).map_err(refused)?;
         let epoch = ledger.history().epoch();
         self.state.observations.watch(ledger.charter(), self.state.time);
+        self.state.versions.follow(ledger.charter());
         self.state.ledger = Some(ledger);
         let index = LeafIndex::MIN;
         self.effects.push(Effect::Leaf { index, bytes: leaf.to_bytes() });
@@ -45,6 +46,7 @@ impl Step<'_> {
             let want = in_force.epoch.next().unwrap_or(in_force.epoch);
             return Err(Rejection::EpochMismatch { have, want });
         }
+        self.check_upgrade(&charter.statement)?;
         let index = self.append(&Leaf::Charter(charter))?;
         let open: Vec<ProposalId> = self.state.open.keys().copied().collect();
         for id in open {
@@ -58,7 +60,7 @@ impl Step<'_> {
             let charter = ledger.charter();
             state.observations.watch(charter, state.time);
             state.claims.retain(charter);
-            state.versions.raise(charter);
+            state.versions.follow(charter);
         }
         Ok(Outcome::Chartered { epoch: have, index })
     }

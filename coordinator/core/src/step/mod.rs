@@ -12,6 +12,7 @@ mod open;
 mod operators;
 mod refuse;
 mod report;
+mod upgrade;
 
 use std::collections::BTreeMap;
 
@@ -45,7 +46,12 @@ impl<'a> Step<'a> {
 
     pub(crate) fn check_version(&self, have: MachineVersion) -> Result<(), Rejection> {
         let want = self.state.versions.in_force();
-        if have == want { Ok(()) } else { Err(Rejection::VersionNotInForce { have, want }) }
+        // An entry stamped just before an upgrade still applies: newer versions only add commands.
+        if (MachineVersion::FIRST..=want).contains(&have) {
+            Ok(())
+        } else {
+            Err(Rejection::VersionNotInForce { have, want })
+        }
     }
 
     /// The answer this request got before, if it is remembered.

@@ -8,6 +8,7 @@
 mod line;
 mod reach;
 mod validate;
+mod version;
 
 use std::collections::BTreeMap;
 
@@ -17,6 +18,7 @@ pub use line::{
 };
 pub use reach::{CharterWarning, Missing};
 pub use validate::CharterError;
+pub use version::{VERSION_RULE, Version};
 
 use crate::id::{CharterId, ClusterId, KeyName, MemberId, Origin, RuleName};
 use crate::key::VerifierKey;

@@ -193,6 +193,16 @@ pub enum CharterError {
         /// Operators needed.
         need: u32,
     },
+    /// A `version` line for a single cluster, or of a version that this build does not implement.
+    #[error(
+        "`rule {line}` is not supported: the line must be `rule * version <n>` with n from 1 to \
+         {}; a higher version needs a newer release of quorate",
+        super::Version::LATEST
+    )]
+    Version {
+        /// The line, without its key.
+        line: String,
+    },
 }
 
 impl Charter {
@@ -201,6 +211,7 @@ impl Charter {
     /// # Errors
     /// The first thing found.
     pub fn validate(&self) -> Result<(), CharterError> {
+        self.check_version()?;
         self.check_numbers()?;
         self.check_keys()?;
         self.check_roster()?;

@@ -51,6 +51,9 @@ impl History {
             let (expected, found) = (self.charter_id, new.previous);
             return Err(LeafRefused::PreviousCharter { expected, found });
         }
+        if new.version() < old.version() {
+            return Err(LeafRefused::VersionLowered { in_force: old.version() });
+        }
         self.check_gates(new)?;
         let approvers = signers(signed, &[old, new], signatures)?;
         check_threshold("old", old, &approvers)?;

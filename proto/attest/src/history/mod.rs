@@ -27,7 +27,9 @@ mod read;
 mod refused;
 mod refusers;
 mod response;
+mod stored;
 mod texts;
+mod v2;
 mod void;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -82,7 +84,7 @@ pub enum End {
 ///
 /// Invariants: at most one slot per cluster; numbers rise by one; a proposal is in `ended` once;
 /// `frontier` has exactly the leaves that were judged.
-#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct History {
     frontier: Frontier,
     charter: Shared<Charter>,
@@ -106,6 +108,7 @@ pub struct History {
     outdated: Outdated,
     /// An incarnation whose charter must come next.
     incarnation: Option<Signed<IncarnationStatement>>,
+    v2: v2::V2,
 }
 
 /// A leaf that was appended.
@@ -183,6 +186,7 @@ impl History {
             last: Until::default(),
             incidents: Incidents::default(),
             incarnation: None,
+            v2: v2::V2::default(),
         };
         Ok((history, Recorded { index, hash, nodes, freed: None }))
     }

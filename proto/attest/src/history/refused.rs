@@ -225,4 +225,10 @@ pub enum LeafRefused {
         "the incarnation keeps {size} leaves with root {root}, the log has {own_size} with {own_root}"
     )]
     IncarnationHead { size: TreeSize, root: Hash, own_size: TreeSize, own_root: Hash },
+    /// An amendment to an older version of the rules.
+    #[error(
+        "rules version {in_force} is in force and cannot be lowered: keep the line \
+         `rule * version {in_force}` in the amendment"
+    )]
+    VersionLowered { in_force: crate::charter::Version },
 }

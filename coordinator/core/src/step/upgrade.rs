@@ -1,0 +1,54 @@
+//! The precondition of an amendment that raises the version of the rules.
+
+use quorate_attest::agent_statement::Observe;
+use quorate_attest::charter::{Charter, VERSION_RULE};
+
+use crate::command::MachineVersion;
+use crate::rejection::Rejection;
+use crate::step::Step;
+
+impl Step<'_> {
+    /// Refuses a higher version until every process that must follow it has reported support.
+    ///
+    /// That is each coordinator and each agent that both charters list, except the agents of
+    /// tombstoned members. An older program would stop at the first leaf that it cannot read.
+    pub(super) fn check_upgrade(&self, next: &Charter) -> Result<(), Rejection> {
+        let history = self.ledger()?.history();
+        let (current, version) = (history.charter(), next.version());
+        if version <= current.version() {
+            return Ok(());
+        }
+        let needed = Some(MachineVersion(version.number()));
+        let coordinators = next
+            .node_ids()
+            .filter(|id| current.node_ids().any(|known| known == *id))
+            .filter(|id| self.state.versions.supported_by(*id) < needed)
+            .map(|id| format!("coordinator {id}"));
+        let agents = next
+            .agent
+            .iter()
+            .filter(|line| current.agent(line.key.name()).is_some())
+            .filter(|line| !history.tombstoned(&line.cluster).contains(&line.member))
+            .map(|line| line.key.name())
+            .filter(|name| self.state.observations.latest(name).and_then(supported) < needed)
+            .map(ToString::to_string);
+        let behind: Vec<String> = coordinators.chain(agents).collect();
+        if behind.is_empty() {
+            return Ok(());
+        }
+        Err(Rejection::LeafRefused {
+            rule: "UpgradeIncomplete".to_owned(),
+            why: format!(
+                "no support for rules version {version} was reported by {}; upgrade and start \
+                 them, or remove them from the charter, then submit the amendment again",
+                behind.join(", ")
+            ),
+        })
+    }
+}
+
+/// Returns the version in an agent's `fact version <n>`.
+fn supported(observe: &Observe) -> Option<MachineVersion> {
+    let fact = observe.fact.iter().find(|fact| fact.key.as_str() == VERSION_RULE)?;
+    fact.value.as_str().parse().ok().map(MachineVersion)
+}

@@ -1,0 +1,36 @@
+//! Encoding of structs that have more fields under the rules of version 2.
+
+/// Implements borsh for a struct whose last field, `v2`, is stored only if `is_v2()` holds.
+///
+/// `is_v2` must depend on the listed fields alone. Under version 1 the bytes are those of the
+/// listed fields, so snapshots and hashes of older logs never change.
+macro_rules! borsh_with_v2 {
+    ($name:ident { $($field:ident),+ }) => {
+        impl borsh::BorshSerialize for $name {
+            fn serialize<W: std::io::Write>(&self, writer: &mut W) -> std::io::Result<()> {
+                let Self { $($field,)+ v2 } = self;
+                $(borsh::BorshSerialize::serialize($field, writer)?;)+
+                if self.is_v2() {
+                    return borsh::BorshSerialize::serialize(v2, writer);
+                }
+                debug_assert_eq!(*v2, Default::default(), "version 1 cannot store this");
+                Ok(())
+            }
+        }
+
+        impl borsh::BorshDeserialize for $name {
+            fn deserialize_reader<R: std::io::Read>(reader: &mut R) -> std::io::Result<Self> {
+                let mut value = Self {
+                    $($field: borsh::BorshDeserialize::deserialize_reader(reader)?,)+
+                    v2: Default::default(),
+                };
+                if value.is_v2() {
+                    value.v2 = borsh::BorshDeserialize::deserialize_reader(reader)?;
+                }
+                Ok(value)
+            }
+        }
+    };
+}
+
+pub(crate) use borsh_with_v2;
