@@ -131,7 +131,7 @@ pub(crate) fn blockers(scene: &Scene<'_>) -> Vec<Rejection> {
     }
     blockers.extend(ledger.held_by_budget(proposal, now));
     let not_before = ledger.history().earliest_start(proposal, now);
-    if not_before >= proposal.expires {
+    if not_before >= proposal.expires && !ledger.charter().keeps_start_window(proposal) {
         blockers.push(Rejection::OutsideWindow { now, not_before, expires: proposal.expires });
     }
     blockers

@@ -19,6 +19,7 @@ mod rejection;
 mod request;
 mod rule;
 mod snapshot;
+mod start_time;
 mod state;
 mod step;
 mod stored;

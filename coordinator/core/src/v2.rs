@@ -6,4 +6,6 @@ use borsh::{BorshDeserialize, BorshSerialize};
 ///
 /// It keeps its default value, and is not stored, while the charter is of version 1.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub(crate) struct V2 {}
+pub(crate) struct V2 {
+    pub(crate) former_ages: crate::start_time::FormerAgeEnds,
+}

@@ -273,7 +273,13 @@ impl Script {
         match words {
             ["override", rule, alias, by, ..] => {
                 let lasts = option("for").map_or(600_000, |ms| ms.parse().expect("milliseconds"));
-                world.override_of(rule, alias, lasts, &by.split('+').collect::<Vec<_>>())
+                let body =
+                    world.override_of(rule, alias, lasts, &by.split('+').collect::<Vec<_>>());
+                if let (Some(name), Body::Override(signed)) = (option("successor"), &body) {
+                    let successor = signed.statement.successor(&world.proposals[*alias]);
+                    self.world.proposals.insert(name.to_owned(), successor.expect("a successor"));
+                }
+                body
             }
             ["act", act, subject, by, ..] => {
                 let subject = self.subject(act, subject);
@@ -381,7 +387,12 @@ fn leaf_line(bytes: &[u8]) -> String {
                 by.join(" ")
             )
         }
-        Leaf::Void(void) => format!("void {} {}, {}", void.cause, void.proposal.id(), void.detail),
+        Leaf::Void(void) => match void.superseding() {
+            Some((_, successor)) => {
+                format!("void {} {} by {successor}", void.cause, void.proposal.id())
+            }
+            None => format!("void {} {}, {}", void.cause, void.proposal.id(), void.detail),
+        },
         Leaf::Outcome(outcome) => {
             let report = &outcome.report.statement;
             format!(

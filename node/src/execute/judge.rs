@@ -1,9 +1,7 @@
 //! Steps 7, 10 and 11: whether an order may be started now, later or never.
 
 use quorate_attest::agent_statement::Answer;
-use quorate_attest::certificate::{
-    HeadRelation, OutsideWindow, judge_outdated, judge_window, relate_heads,
-};
+use quorate_attest::certificate::{HeadRelation, OutsideWindow, judge_window, relate_heads};
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::Declaration;
 use quorate_attest::history::{History, Orders};
@@ -83,7 +81,7 @@ impl Executor {
         }
         // 11: the window, by this machine's clock.
         let window = judge_window(history.charter(), decision, now)
-            .and_then(|()| judge_outdated(history, &order.certificate, now));
+            .and_then(|()| view.check_outdated(history, &order.certificate, now));
         match window {
             Ok(()) => match self.by_survivor(history, order) {
                 Some(may) => may,

@@ -1,7 +1,7 @@
 //! May this member start? Pure: what is known of the log, where the start is, and now.
 
 use quorate_attest::certificate::{
-    CertificateRefused, Trusted, judge_freshness, judge_outdated, judge_window, verify_certificate,
+    CertificateRefused, Trusted, judge_freshness, judge_window, verify_certificate,
 };
 use quorate_attest::charter::{Charter, Gate};
 use quorate_attest::declaration::Declaration;
@@ -175,7 +175,7 @@ pub fn judge_alone(
     // 11: the window.
     if !mutant::is("starts-before-its-time") {
         judge_window(charter, decision, now)?;
-        judge_outdated(history, &found, now)?;
+        view.check_outdated(history, &found, now)?;
     }
     match view.standing(decision, found.leaf, &who.agent, now) {
         Standing::InForce if is_survivor(history, who, token) => Ok(token),

@@ -25,7 +25,7 @@ use super::permit::{Pending, Permits};
 use super::state::GateState;
 use super::wire::{Answer, CONVERSATION, QUESTION_BYTES_MAX, Question, short_path, socket_path};
 use crate::clock::Clock;
-use crate::journal::{JournalClosed, JournalError, JournalFault, JournalHandle, Pinned};
+use crate::journal::{JournalClosed, JournalError, JournalFault, JournalHandle};
 use crate::trust::View;
 
 /// How many gates may talk at once. One member has one, and people try things.
@@ -163,8 +163,7 @@ impl Gatekeeper {
     /// Writes what is believed now, unless it stands there already.
     async fn keep_state(&mut self) -> Result<(), String> {
         let view = self.view.borrow_and_update().clone();
-        let (Some(history), Some(head), Some(note)) = (view.history(), view.head(), view.note())
-        else {
+        let (Some(history), Some(head)) = (view.history(), view.head()) else {
             // Nothing is believed, so there is nothing a gate could go by.
             return Ok(());
         };
@@ -186,10 +185,7 @@ impl Gatekeeper {
         let state = GateState {
             cluster: who.cluster.clone(),
             member: who.member.clone(),
-            pinned: Pinned {
-                head: note.to_vec(),
-                history: borsh::to_vec(history).map_err(|failure| failure.to_string())?,
-            },
+            pinned: view.pinned().ok_or("the verified history cannot be encoded")?,
             alarm: now.alarm.clone(),
             dead_since: self.dead_since,
             heard: now.heard.clone(),

@@ -16,6 +16,7 @@
 //!
 //! No IO here: bytes and *now* in, progress or a refusal out.
 
+mod amendments;
 mod anchor;
 mod doubt;
 mod hearing;
@@ -25,6 +26,7 @@ mod view;
 
 use std::collections::{BTreeMap, VecDeque};
 
+use borsh::BorshDeserialize as _;
 use quorate_attest::head::{CosignedHead, HeadRefused, VerifiedHead};
 use quorate_attest::history::History;
 use quorate_attest::id::Digest;
@@ -33,6 +35,7 @@ use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::merkle::Hash;
 use quorate_attest::number::TreeSize;
 
+use self::amendments::Amendments;
 pub use self::anchor::Anchor;
 use self::doubt::Doubt;
 pub use self::doubt::Doubted;
@@ -77,6 +80,7 @@ pub struct Trust {
     doubt: Option<Doubt>,
     alarm: Option<Alarm>,
     hearing: Hearing,
+    amendments: Amendments,
 }
 
 #[derive(Debug, Clone)]
@@ -98,6 +102,7 @@ impl Trust {
             doubt: None,
             alarm: None,
             hearing: Hearing::default(),
+            amendments: Amendments::default(),
         }
     }
 
@@ -116,10 +121,12 @@ impl Trust {
                 found: head.checkpoint.origin.clone(),
             }),
         };
-        let history: History = borsh::from_slice(&pinned.history).map_err(unreadable)?;
+        let mut bytes = pinned.history.as_slice();
+        let history = History::deserialize(&mut bytes).map_err(unreadable)?;
+        let amendments = Amendments::read(bytes).map_err(unreadable)?;
         let verified = verify(&history, &head, CosignTime::MAX, OWN)?;
         check_root(&history, &head, OWN)?;
-        let mut trust = Self::new(anchor);
+        let mut trust = Self { amendments, ..Self::new(anchor) };
         trust.check_anchor(&history)?;
         trust.adopt(Believed { history, head, verified });
         Ok(trust)
@@ -143,15 +150,13 @@ impl Trust {
     pub fn view(&self) -> View {
         let doubted = || self.doubt.as_ref().map(|doubt| doubt.alarm.clone());
         let alarm = self.alarm.clone().or_else(doubted);
-        View::new(self.believed.as_ref(), alarm, self.hearing.is_enough())
+        View::new(self.believed.as_ref(), alarm, self.hearing.is_enough(), &self.amendments)
     }
 
     /// What to write down, if anything is believed.
     #[must_use]
     pub fn pinned(&self) -> Option<Pinned> {
-        let believed = self.believed.as_ref()?;
-        let history = borsh::to_vec(&believed.history).ok()?;
-        Some(Pinned { head: believed.head.to_bytes(), history })
+        self.view().pinned()
     }
 
     /// A coordinator begins to send, from the size that is believed now.
@@ -279,6 +284,7 @@ impl Trust {
         while self.roots.len() > ROOTS_MAX {
             self.roots.pop_front();
         }
+        self.amendments.note(&believed.history, &believed.verified);
         self.believed = Some(believed);
         for source in self.sources.values_mut() {
             source.overtaken(head.size);

@@ -3,7 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use quorate_attest::certificate::judge_freshness;
+use quorate_attest::certificate::{
+    Certificate, OutsideWindow, judge_freshness, judge_outdated_since,
+};
 use quorate_attest::head::{CosignedHead, VerifiedHead};
 use quorate_attest::history::{History, Slot};
 use quorate_attest::id::{ClusterId, KeyName, ProposalId};
@@ -12,8 +14,8 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::merkle::Hash;
 use quorate_attest::number::FencingToken;
 
-use super::Believed;
-use crate::journal::Entry;
+use super::{Amendments, Believed};
+use crate::journal::{Entry, Pinned};
 
 /// The rule that operators can lift for one proposal.
 const PAUSE_RULE: &str = "pause";
@@ -90,17 +92,44 @@ pub struct View {
     note: Option<Arc<[u8]>>,
     alarm: Option<Arc<Alarm>>,
     is_heard: bool,
+    amendments: Amendments,
 }
 
 impl View {
-    pub(super) fn new(believed: Option<&Believed>, alarm: Option<Alarm>, is_heard: bool) -> Self {
+    pub(super) fn new(
+        believed: Option<&Believed>,
+        alarm: Option<Alarm>,
+        is_heard: bool,
+        amendments: &Amendments,
+    ) -> Self {
         Self {
+            amendments: amendments.clone(),
             is_heard,
             history: believed.map(|believed| Arc::new(believed.history.clone())),
             head: believed.map(|believed| Arc::new(believed.verified.clone())),
             note: believed.map(|believed| believed.head.to_bytes().into()),
             alarm: alarm.map(Arc::new),
         }
+    }
+
+    /// Returns the verified head and history in their stored form, if there are any.
+    pub(crate) fn pinned(&self) -> Option<Pinned> {
+        let mut history = borsh::to_vec(self.history()?).ok()?;
+        self.amendments.write(&mut history).ok()?;
+        Some(Pinned { head: self.note.as_ref()?.to_vec(), history })
+    }
+
+    /// Checks that no gate can still act on a head from before a certified declaration.
+    ///
+    /// # Errors
+    /// [`OutsideWindow::NotYet`] with the time at which that holds.
+    pub(crate) fn check_outdated(
+        &self,
+        history: &History,
+        certificate: &Certificate,
+        now: LogTime,
+    ) -> Result<(), OutsideWindow> {
+        judge_outdated_since(history, certificate, |leaf| self.amendments.certified(leaf), now)
     }
 
     /// What the believed leaves determine.

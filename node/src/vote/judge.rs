@@ -4,13 +4,13 @@
 //! own fresh measurement. Otherwise it abstains, and looks again while the proposal is open: a
 //! reject could not be taken back once its own probes agree.
 
-use quorate_attest::charter::AgentMode;
 use quorate_attest::history::{History, judge_proposal};
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::ladder::Rung;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::{Param, Proposal, Target};
-use quorate_attest::remediation::{Class, Kind};
+use quorate_attest::quorum::{Electorate, Silenced};
+use quorate_attest::remediation::Kind;
 use thiserror::Error;
 
 use crate::adapters::Action;
@@ -29,7 +29,7 @@ pub enum Abstains {
         /// The kind.
         kind: Kind,
     },
-    /// It has no voice here: mute, tombstoned, or the target's own in the cluster class.
+    /// It is not in the proposal's electorate.
     #[error("this observer has no voice in it")]
     NoVoice,
     /// Past its expiry.
@@ -153,17 +153,13 @@ impl Bench<'_> {
     }
 
     fn check_voice(&self, proposal: &Proposal) -> Result<(), Abstains> {
-        let line = self.history.charter().agent(self.name);
-        let Some(line) = line.filter(|line| line.mode == AgentMode::Observer) else {
-            return Err(Abstains::NoVoice);
-        };
-        let own = matches!(proposal.target(), Target::Member(member) if member == line.member);
-        let tombstoned = self.history.tombstoned(self.cluster).contains(&line.member);
-        let excluded = own && proposal.kind.class() != Class::Local;
-        if proposal.cluster != *self.cluster || tombstoned || excluded {
-            return Err(Abstains::NoVoice);
+        let (charter, tombstoned) = (self.history.charter(), self.history.tombstoned(self.cluster));
+        let electorate =
+            Electorate::of_proposal(charter, proposal, Silenced { tombstoned: &tombstoned });
+        if proposal.cluster == *self.cluster && electorate.is_some_and(|it| it.has(self.name)) {
+            return Ok(());
         }
-        Ok(())
+        Err(Abstains::NoVoice)
     }
 
     /// The rung is the one computed here from the pinned playbook and the verified log; and where a

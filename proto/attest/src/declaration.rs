@@ -9,8 +9,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use thiserror::Error;
 
 use crate::charter::Charter;
-use crate::id::{ClusterId, Digest, KeyName, MemberId, Word};
-use crate::log_time::{LogTime, Span};
+use crate::id::{Digest, KeyName, MemberId, Word};
 use crate::proposal::{Param, Proposal};
 use crate::remediation::Kind;
 
@@ -288,25 +287,6 @@ impl Readmission {
             host: single("host")?.value.clone(),
             directory: single("directory")?.value.clone(),
         })
-    }
-}
-
-impl Charter {
-    /// The earliest not-before of a decision made at `time`.
-    ///
-    /// A declaration waits until no gate can still act on what it knew before: the age of its cached
-    /// state, or the lease of self-fencing members if that is longer, and the skew.
-    pub fn earliest_start(&self, proposal: &Proposal, time: LogTime) -> LogTime {
-        if !Declaration::declares(proposal) {
-            return time;
-        }
-        time.saturating_add(self.outdated(&proposal.cluster)).saturating_add(self.skew)
-    }
-
-    /// How long a gate or a self-fencing member may act on what it knew under this charter.
-    pub fn outdated(&self, cluster: &ClusterId) -> Span {
-        let lease = self.rule(cluster, "lease").and_then(|span| span.as_str().parse().ok());
-        self.max_age.max(lease.unwrap_or(Span::ZERO))
     }
 }
 

@@ -47,7 +47,8 @@ pub struct Electorate {
     pub class: Class,
     /// Those numbers.
     pub policy: ClassPolicy,
-    /// The observers' voices, each with its observers.
+    /// The observers' voices, each with its observers. Under version 2 this includes the voices of
+    /// targeted members, which may approve but are not counted in `voices`.
     pub observers: BTreeMap<Voice, BTreeSet<KeyName>>,
     /// The operators, each a voice of its own.
     pub operators: BTreeSet<KeyName>,
@@ -78,13 +79,17 @@ impl Electorate {
     ) -> Option<Self> {
         let mut out = silenced.tombstoned.clone();
         out.retain(|_| !mutant::is("the-dead-vote"));
+        let mut targets: BTreeSet<MemberId> = proposal.target_member().into_iter().collect();
         // Only a declaration's list takes voices away: its silence is checked, no other's is.
         if Declaration::declares(proposal) {
-            let dead = proposal.params("dead");
-            out.extend(dead.filter_map(|param| param.value.as_str().parse().ok()));
+            let listed = |set| {
+                let params = proposal.params(set);
+                params.filter_map(|param| param.value.as_str().parse::<MemberId>().ok())
+            };
+            out.extend(listed("dead"));
+            targets.extend(listed("fenced").filter(|_| charter.is_v2()));
         }
-        let target = proposal.target_member();
-        Self::of(charter, &proposal.cluster, proposal.kind, target.as_ref(), &out)
+        Self::of_targets(charter, &proposal.cluster, proposal.kind, &targets, &out)
     }
 
     /// The electorate of a kind of remediation on `target`, without the observers of `out`.
@@ -95,25 +100,52 @@ impl Electorate {
         target: Option<&MemberId>,
         out: &BTreeSet<MemberId>,
     ) -> Option<Self> {
+        Self::of_targets(charter, cluster, kind, &target.cloned().into_iter().collect(), out)
+    }
+
+    fn of_targets(
+        charter: &Charter,
+        cluster: &ClusterId,
+        kind: Kind,
+        targets: &BTreeSet<MemberId>,
+        out: &BTreeSet<MemberId>,
+    ) -> Option<Self> {
         charter.cluster(cluster)?;
         let class = kind.class();
         let policy = charter.policy(cluster, class)?;
         let mut observers: BTreeMap<Voice, BTreeSet<KeyName>> = BTreeMap::new();
-        if kind.has_probe() {
-            // The target's own observer judges only what can do it no lasting harm.
-            let own = target.filter(|_| class != Class::Local);
-            for line in charter.observers(cluster) {
-                if out.contains(&line.member) || own == Some(&line.member) {
-                    continue;
-                }
-                let name = line.key.name().clone();
-                let domain =
-                    charter.member(cluster, &line.member).and_then(|line| line.domain.clone());
-                let voice = domain.map_or_else(|| Voice::Observer(name.clone()), Voice::Domain);
-                observers.entry(voice).or_default().insert(name);
+        let mut targeted = observers.clone();
+        let lines = charter.observers(cluster).filter(|_| kind.has_probe());
+        for line in lines.filter(|line| !out.contains(&line.member)) {
+            let name = line.key.name().clone();
+            let domain = charter.member(cluster, &line.member).and_then(|line| line.domain.clone());
+            let voice = domain.map_or_else(|| Voice::Observer(name.clone()), Voice::Domain);
+            // A target's observer is part of n only where the action can do it no lasting harm.
+            let is_targeted = class != Class::Local && targets.contains(&line.member);
+            let voices = if is_targeted { &mut targeted } else { &mut observers };
+            voices.entry(voice).or_default().insert(name);
+        }
+        let electorate = Self::new(class, policy, observers, operators(charter));
+        Some(if charter.is_v2() { electorate.with_v2_rules(targeted) } else { electorate })
+    }
+
+    /// Applies the rules of version 2: a majority of the operators decides where no observer is in
+    /// n, and elsewhere the `targeted` voices may approve without being counted in n.
+    fn with_v2_rules(mut self, targeted: BTreeMap<Voice, BTreeSet<KeyName>>) -> Self {
+        if !self.observers.is_empty() {
+            for (voice, names) in targeted {
+                // A domain stays one voice: if it is in n, its other observers speak for it.
+                self.observers.entry(voice).or_insert(names);
+            }
+        } else if self.class != Class::Abandon {
+            let min = self.policy.min.max(2);
+            let majority = ClassPolicy { numerator: 1, denominator: 2, min, ..self.policy };
+            self.need = majority.need(self.voices);
+            if mutant::is("one-operator-decides-alone") {
+                (self.need, self.policy.operators) = (1, 0);
             }
         }
-        Some(Self::new(class, policy, observers, operators(charter)))
+        self
     }
 
     /// The electorate of a charter or an incarnation: the operators.

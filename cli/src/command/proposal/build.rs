@@ -75,8 +75,14 @@ pub(crate) fn open_draft(
         nonce: nonce()?,
     };
     check_time_to_live(&proposal)?;
-    // What a declaration waits before it starts comes on top of the time for its votes.
-    proposal.expires = charter.earliest_start(&proposal, proposal.expires);
+    if !charter.keeps_start_window(&proposal) {
+        // What a declaration waits before it starts comes on top of the time for its votes.
+        proposal.expires = charter.earliest_start(&proposal, proposal.expires);
+    } else if draft.expires.is_none() {
+        // The default leaves the whole voting time, however long the grace and the veto window are.
+        proposal.expires =
+            proposal.expires.saturating_add(charter.decision_wait(&proposal.cluster));
+    }
     check_declaration(&proposal, charter)?;
     // The canonical text sorts repeated lines; what is returned is exactly what will be signed.
     Proposal::parse(&proposal.text())

@@ -3,16 +3,17 @@
 //! A decision takes one unit of every key it falls under: everything together, its class, its
 //! target. All of them agree, or none is touched. The steps of one incident's playbook on one target
 //! share a unit: they pay each key at most once per period of that key, so that a restart that fails
-//! does not use up what its escalation needs, and yet no incident is a free pass for ever. Until
-//! playbooks are verified, an incident is a label anybody can choose: another target or another
-//! cluster pays for itself, whatever the label.
+//! does not use up what its escalation needs, and yet no incident is a free pass for ever. Another
+//! target or another cluster pays for itself. Under version 1 the incident's label is enough to share;
+//! under version 2 only the attempts of a pinned playbook do, whose order the log checks.
 //!
 //! Invariant (*budget*): no window of `w` ms holds more units of a key than `burst + w / period`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use borsh::{BorshDeserialize, BorshSerialize};
+use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, IncidentId, Word};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
@@ -20,6 +21,7 @@ use quorate_attest::remediation::Class;
 use quorate_attest::shared::Shared;
 
 use crate::ledger::gcra::{Rate, is_spent};
+use crate::ledger::limits::limit_of;
 use crate::outcome::BudgetLeft;
 use crate::rejection::Rejection;
 
@@ -42,6 +44,18 @@ pub enum BudgetKey {
         /// What is acted on.
         target: Word,
     },
+}
+
+impl BudgetKey {
+    /// Returns the key of `cluster` in place of a class key that all clusters share.
+    pub(super) fn in_cluster(self, cluster: &ClusterId) -> Self {
+        match self {
+            Self::Class { cluster: None, class } => {
+                Self::Class { cluster: Some(cluster.clone()), class }
+            }
+            Self::Global | Self::Class { .. } | Self::Target { .. } => self,
+        }
+    }
 }
 
 impl fmt::Display for BudgetKey {
@@ -83,21 +97,32 @@ pub struct Budgets {
 #[derive(Debug, Default)]
 pub(crate) struct Payment {
     words: Vec<(BudgetKey, u64)>,
-    paid: Vec<(BudgetKey, LogTime)>,
+    /// The keys that a unit is taken from, each with the time one period later.
+    pub(super) paid: Vec<(BudgetKey, LogTime)>,
+    /// Whether the action is exempt from budgets and cooldowns.
+    pub(super) is_exempt: bool,
+}
+
+impl Payment {
+    /// Returns the payment of an action that takes no unit and starts no cooldown.
+    pub(super) fn exempt() -> Self {
+        Self { is_exempt: true, ..Self::default() }
+    }
 }
 
 impl Budgets {
-    /// What taking one unit of every limit would write, or every limit that refuses.
+    /// Prices one unit of every limit: returns what the limits that allow it would write, and the
+    /// refusals of the others. With `shares`, a key that the payer has paid for is free.
     pub(crate) fn price(
         &self,
-        payer: &Payer,
+        (payer, shares): (&Payer, bool),
         limits: &[Limit],
         now: LogTime,
-    ) -> Result<Payment, Vec<Rejection>> {
+    ) -> (Payment, Vec<Rejection>) {
         let mut payment = Payment::default();
         let mut refused = Vec::new();
         for Limit { key, rate } in limits {
-            if self.has_paid(payer, key, now) {
+            if shares && self.has_paid(payer, key, now) {
                 continue;
             }
             match rate.take(self.words.get(key).copied(), now) {
@@ -113,7 +138,7 @@ impl Budgets {
                 }),
             }
         }
-        if refused.is_empty() { Ok(payment) } else { Err(refused) }
+        (payment, refused)
     }
 
     /// Writes what [`Budgets::price`] computed.
@@ -121,6 +146,40 @@ impl Budgets {
         self.words.extend(payment.words);
         self.paid
             .extend(payment.paid.into_iter().map(|(key, until)| ((payer.clone(), key), until)));
+    }
+
+    /// Gives back the unit of `limit` that `payer` took.
+    pub(super) fn refund(&mut self, payer: &Payer, limit: &Limit) {
+        if let Some(word) = self.words.get_mut(&limit.key) {
+            *word = limit.rate.give_back(*word);
+        }
+        self.paid.remove(&(payer.clone(), limit.key.clone()));
+    }
+
+    /// Converts the stored state from the limits of `old` to those of `new`, as of `now`.
+    ///
+    /// A unit of version 1's shared irreversible key goes to the cluster that took it, if that was
+    /// less than one period ago.
+    pub(super) fn rescale(&mut self, old: &Charter, new: &Charter, now: LogTime) {
+        let rate = |charter, key: &BudgetKey| Some(limit_of(charter, key.clone())?.limit.rate);
+        let before = std::mem::take(self);
+        for (key, word) in before.words.iter() {
+            let payers = before.paid.iter().filter(|((_, paid), _)| paid == key);
+            let mut keys = BTreeSet::from([key.clone()]);
+            for ((payer, _), until) in payers {
+                let key = key.clone().in_cluster(&payer.cluster);
+                if let Some(rate) = rate(new, &key) {
+                    let until = now.saturating_add(rate.period()).min(*until);
+                    self.paid.insert((payer.clone(), key.clone()), until);
+                }
+                keys.insert(key);
+            }
+            for to in keys {
+                let (Some(old), Some(new)) = (rate(old, key), rate(new, &to)) else { continue };
+                let stored = self.words.entry(to).or_default();
+                *stored = new.rescale(*word, old, now).max(*stored);
+            }
+        }
     }
 
     /// What is left of every limit at `now`.

@@ -6,13 +6,15 @@
 use std::collections::BTreeMap;
 
 use borsh::{BorshDeserialize, BorshSerialize};
+use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
-use quorate_attest::log_time::LogTime;
+use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
 use quorate_attest::shared::Shared;
 
 use crate::ledger::budget::{BudgetKey, Payer};
+use crate::ledger::limits::limit_of;
 use crate::rejection::Rejection;
 
 /// A quiet period.
@@ -42,16 +44,17 @@ impl Cooldowns {
         }
     }
 
-    /// The longest quiet period of each of `keys` that holds `next` back.
+    /// The longest quiet period of each of `keys` that holds an action back. Those that follow
+    /// `next`, the payer whose next step it is, do not.
     pub(crate) fn holding<'a>(
         &'a self,
         keys: impl Iterator<Item = &'a BudgetKey> + 'a,
-        next: &'a Payer,
+        next: Option<&'a Payer>,
         now: LogTime,
     ) -> impl Iterator<Item = Rejection> + 'a {
         keys.filter(|_| !mutant::is("cooldown-not-kept")).filter_map(move |key| {
             let of_key = self.running(now).filter(|(of, ..)| *of == key);
-            let others = of_key.filter(|(_, after, _)| *after != next);
+            let others = of_key.filter(|(_, after, _)| Some(*after) != next);
             let (_, _, held) = others.max_by_key(|(_, _, cooldown)| cooldown.until)?;
             Some(Rejection::Cooldown { key: key.clone(), by: held.by, next_allowed: held.until })
         })
@@ -60,6 +63,18 @@ impl Cooldowns {
     /// An operator acknowledges a decision of `cluster`: the quiet it began is over.
     pub(crate) fn acknowledge(&mut self, cluster: &ClusterId, token: FencingToken) {
         self.of.keep(|(_, after), cooldown| cooldown.by != token || after.cluster != *cluster);
+    }
+
+    /// Shortens the quiet periods that are shorter under `new` than under `old`. None is lengthened.
+    pub(super) fn rescale(&mut self, old: &Charter, new: &Charter) {
+        let span = |charter, key| limit_of(charter, key).map_or(0, |line| line.cooldown.get());
+        let before = std::mem::take(self);
+        for ((key, after), cooldown) in before.of.iter() {
+            let to = key.clone().in_cluster(&after.cluster);
+            let shorter_by = span(old, key.clone()).saturating_sub(span(new, to.clone()));
+            let until = cooldown.until.saturating_sub(Span::from_millis(shorter_by));
+            self.begin(to, after.clone(), Cooldown { until, by: cooldown.by });
+        }
     }
 
     /// Drops what is over, while a leaf is recorded.

@@ -116,6 +116,21 @@ impl Rate {
         }
     }
 
+    /// Returns the word with one unit given back.
+    pub(crate) fn give_back(self, word: u64) -> u64 {
+        word.saturating_sub(self.period.get().saturating_mul(NANOS_PER_MS))
+    }
+
+    /// Converts a word of the rate `old` to this rate: as many units are in use at `now`, up to the
+    /// burst.
+    pub(crate) fn rescale(self, word: u64, old: Self, now: LogTime) -> u64 {
+        let owed = u128::from(word.saturating_sub(nanos(now)));
+        // `Rate::new` refuses a period of zero, and checks that a whole burst fits.
+        let owed = (owed * u128::from(self.period.get())).div_ceil(u128::from(old.period.get()));
+        let most = self.period.get().saturating_mul(NANOS_PER_MS).saturating_mul(self.burst());
+        nanos(now).saturating_add(u64::try_from(owed).map_or(most, |owed| owed.min(most)))
+    }
+
     /// Units that could be taken at `now`.
     pub(crate) fn left(self, word: Option<u64>, now: LogTime) -> u64 {
         let period = self.period.get().saturating_mul(NANOS_PER_MS);

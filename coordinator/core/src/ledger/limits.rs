@@ -1,13 +1,13 @@
 //! The charter's numbers as the ledger uses them: which limits an action falls under, how long the
 //! quiet after it is, how often it may be tried.
 
-use quorate_attest::charter::{BudgetLimit, Charter, Limited};
+use quorate_attest::charter::{Charter, Limited, QuorumKind};
 use quorate_attest::id::ClusterId;
 use quorate_attest::log_time::Span;
 use quorate_attest::mutant;
 use quorate_attest::operator_statement::Scope;
 use quorate_attest::proposal::Proposal;
-use quorate_attest::remediation::Class;
+use quorate_attest::remediation::{Class, Kind};
 
 use crate::ledger::budget::{BudgetKey, Limit};
 use crate::ledger::gcra::{Rate, RateError};
@@ -19,38 +19,65 @@ pub(crate) struct LimitLine {
     pub(crate) cooldown: Span,
 }
 
-/// Every limit that one unit of `proposal` is taken from: everything, its class, its target.
-///
-/// The `*` line of the irreversible class counts all clusters together; a cluster's own line of
-/// that class is counted besides. Every other `*` line is the default of each cluster.
+/// Returns every limit that one unit of `proposal` is taken from.
 pub(crate) fn limits(charter: &Charter, proposal: &Proposal) -> Vec<LimitLine> {
-    let cluster = &proposal.cluster;
-    let class = proposal.kind.class();
-    let mut limits = Vec::new();
-    let mut add = |key: BudgetKey, limit: Option<BudgetLimit>| {
-        let rated = limit.and_then(|limit| {
-            let rate = Rate::new(u64::from(limit.burst), limit.period).ok()?;
-            Some(LimitLine { limit: Limit { key, rate }, cooldown: limit.cooldown })
-        });
-        limits.extend(rated);
-    };
+    keys(charter, proposal).into_iter().filter_map(|key| limit_of(charter, key)).collect()
+}
+
+/// Returns the keys of an action: everything, its class, its target.
+///
+/// Under version 2 an irreversible action, and an operator's change of membership, has only its class's
+/// key, so that neither automatic restarts nor another cluster can hold a recovery back.
+fn keys(charter: &Charter, proposal: &Proposal) -> Vec<BudgetKey> {
+    let (cluster, class) = (&proposal.cluster, proposal.kind.class());
+    let own = |class| BudgetKey::Class { cluster: Some(cluster.clone()), class };
+    if charter.is_v2() {
+        let by_operator = || charter.operator(&proposal.proposer).is_some();
+        // A readmission pays only where it replaces a member: a removal and an addition in one.
+        if proposal.kind == Kind::Readmit
+            || (matches!(proposal.kind, Kind::RemoveMember | Kind::AddMember) && by_operator())
+        {
+            return vec![own(Class::Cluster)];
+        }
+        if class == Class::Irreversible {
+            return vec![own(class)];
+        }
+    }
+    let mut keys = vec![BudgetKey::Global];
+    if class == Class::Irreversible {
+        keys.extend([BudgetKey::Class { cluster: None, class }, own(class)]);
+    } else if !mutant::is("class-budget-not-kept") {
+        keys.push(own(class));
+    }
+    keys.push(BudgetKey::Target { cluster: cluster.clone(), target: proposal.target.clone() });
+    keys
+}
+
+/// Returns the charter's limit for a key, if it has one.
+///
+/// A `*` line is the default of each cluster. Under version 1 the `*` line of the irreversible class
+/// instead counts all clusters together, and a cluster's own line of that class is counted besides.
+pub(crate) fn limit_of(charter: &Charter, key: BudgetKey) -> Option<LimitLine> {
     let line = |scope: &Scope, limited: Limited| {
         let mut lines = charter.budget.iter();
         lines.find(|l| l.scope == *scope && l.limited == limited).map(|line| line.limit)
     };
-    add(BudgetKey::Global, line(&Scope::All, Limited::Global));
-    if class == Class::Irreversible {
-        add(BudgetKey::Class { cluster: None, class }, line(&Scope::All, Limited::Class(class)));
-        let own = line(&Scope::Cluster(cluster.clone()), Limited::Class(class));
-        add(BudgetKey::Class { cluster: Some(cluster.clone()), class }, own);
-    } else {
-        let of = charter.budget(cluster, Limited::Class(class));
-        let of = of.filter(|_| !mutant::is("class-budget-not-kept"));
-        add(BudgetKey::Class { cluster: Some(cluster.clone()), class }, of);
-    }
-    let target = BudgetKey::Target { cluster: cluster.clone(), target: proposal.target.clone() };
-    add(target, charter.budget(cluster, Limited::Target));
-    limits
+    let is_shared = |class| class == Class::Irreversible && !charter.is_v2();
+    let limit = match &key {
+        BudgetKey::Global => line(&Scope::All, Limited::Global),
+        BudgetKey::Class { cluster: None, class } => {
+            line(&Scope::All, Limited::Class(*class)).filter(|_| is_shared(*class))
+        }
+        BudgetKey::Class { cluster: Some(cluster), class } if is_shared(*class) => {
+            line(&Scope::Cluster(cluster.clone()), Limited::Class(*class))
+        }
+        BudgetKey::Class { cluster: Some(cluster), class } => {
+            charter.budget(cluster, Limited::Class(*class))
+        }
+        BudgetKey::Target { cluster, .. } => charter.budget(cluster, Limited::Target),
+    }?;
+    let rate = Rate::new(u64::from(limit.burst), limit.period).ok()?;
+    Some(LimitLine { limit: Limit { key, rate }, cooldown: limit.cooldown })
 }
 
 /// `rule <cluster|*> retry-cap <per kind>/<per target>/<clear span>`
@@ -107,7 +134,9 @@ pub fn check_numbers(charter: &Charter) -> Result<(), NumberRefused> {
         })?;
     }
     for line in &charter.rule {
-        if !crate::rule::reads(line.rule.as_str(), line.value.as_str()) {
+        let (rule, word) = (line.rule.as_str(), line.value.as_str());
+        let is_no_quorum = rule == "quorum" && word.parse::<QuorumKind>().is_err();
+        if !crate::rule::reads(rule, word) || (is_no_quorum && charter.is_v2()) {
             return Err(NumberRefused::Rule {
                 rule: line.rule.to_string(),
                 word: line.value.to_string(),

@@ -10,6 +10,7 @@
 
 mod bar;
 mod budget;
+mod charge;
 mod cooldown;
 mod gcra;
 mod limits;
@@ -173,6 +174,7 @@ impl Ledger {
             Leaf::Act(signed) => self.record_act(&signed.statement),
             Leaf::Charter(signed) => {
                 self.enrolled.keep(|agent, _| signed.statement.agent(agent).is_some());
+                self.rescale();
             }
             Leaf::Evidence(_) | Leaf::Override(_) | Leaf::Pause(_) | Leaf::Incarnation(_) => {}
         }
@@ -194,7 +196,7 @@ impl Ledger {
             return;
         }
         if let Some(payment) = payment {
-            self.budgets.pay(&payer(proposal), payment);
+            self.charge(proposal, payment);
         }
         let cap = retry_cap(self.history.charter(), cluster);
         self.retries.begin(cluster, &proposal.target, proposal.kind, cap, decision.time);
@@ -249,12 +251,13 @@ impl Ledger {
         let Some(running) = self.running.remove(cluster) else { return };
         let proposal = running.proposal();
         for LimitLine { limit, cooldown } in limits(self.history.charter(), proposal) {
-            if cooldown.get() > 0 {
+            if cooldown.get() > 0 && self.starts_cooldown(cluster) {
                 let until = now.saturating_add(cooldown);
                 let quiet = Cooldown { until, by: running.token() };
                 self.cooldowns.begin(limit.key, payer(proposal), quiet);
             }
         }
+        self.settle_exemptions(&running, end);
         self.retries.end(cluster, &proposal.target, end, now);
         if !running.did_nothing() {
             self.outages.note(running.head(), end, now);

@@ -9,7 +9,7 @@ use quorate_attest::operator_statement::Scope;
 
 use crate::ledger::Ledger;
 use crate::ledger::budget::{BudgetKey, Limit};
-use crate::ledger::gcra::Rate;
+use crate::ledger::limits::limit_of;
 use crate::outcome::BudgetLeft;
 
 impl Ledger {
@@ -24,10 +24,7 @@ impl Ledger {
         let limits: Vec<Limit> = self
             .keys(cluster)
             .into_iter()
-            .filter_map(|key| {
-                let rate = self.rate_of(&key)?;
-                Some(Limit { key, rate })
-            })
+            .filter_map(|key| Some(limit_of(self.charter(), key)?.limit))
             .collect();
         let left = self.budgets.left(&limits, now);
         left.into_iter()
@@ -69,33 +66,5 @@ impl Ledger {
             target: target.clone(),
         }));
         keys
-    }
-
-    /// The rate of a key, by the same lines that [`limits`](super::limits) reads.
-    fn rate_of(&self, key: &BudgetKey) -> Option<Rate> {
-        let charter = self.charter();
-        let line = |scope: &Scope, limited: Limited| {
-            let mut lines = charter.budget.iter();
-            lines.find(|l| l.scope == *scope && l.limited == limited).map(|line| line.limit)
-        };
-        let limit = match key {
-            BudgetKey::Global => line(&Scope::All, Limited::Global),
-            BudgetKey::Class { cluster: None, class } => {
-                use quorate_attest::remediation::Class;
-                (*class == Class::Irreversible)
-                    .then(|| line(&Scope::All, Limited::Class(*class)))
-                    .flatten()
-            }
-            BudgetKey::Class { cluster: Some(cluster), class } => {
-                use quorate_attest::remediation::Class;
-                if *class == Class::Irreversible {
-                    line(&Scope::Cluster(cluster.clone()), Limited::Class(*class))
-                } else {
-                    charter.budget(cluster, Limited::Class(*class))
-                }
-            }
-            BudgetKey::Target { cluster, .. } => charter.budget(cluster, Limited::Target),
-        }?;
-        Rate::new(u64::from(limit.burst), limit.period).ok()
     }
 }

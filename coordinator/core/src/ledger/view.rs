@@ -11,34 +11,12 @@ use quorate_attest::number::{DecisionNumber, FencingToken};
 use quorate_attest::operator_statement::{Override, Pause, Scope};
 use quorate_attest::proposal::Proposal;
 
-use crate::ledger::budget::Payment;
 use crate::ledger::limits::{limits, retry_cap};
-use crate::ledger::{Bars, Cooldowns, Ledger, Outages, Retries, Running, Setbacks, payer};
+use crate::ledger::{Bars, Cooldowns, Ledger, Outages, Retries, Running, Setbacks};
 use crate::outcome::BudgetLeft;
 use crate::rejection::Rejection;
 
 impl Ledger {
-    /// What one unit of every budget would cost, or everything that refuses: budgets, cooldowns.
-    pub(super) fn price(
-        &self,
-        proposal: &Proposal,
-        now: LogTime,
-    ) -> Result<Payment, Vec<Rejection>> {
-        let lines = limits(self.history.charter(), proposal);
-        let payer = payer(proposal);
-        let keys = lines.iter().map(|line| &line.limit.key);
-        let cooling: Vec<Rejection> = self.cooldowns.holding(keys, &payer, now).collect();
-        let limits: Vec<_> = lines.into_iter().map(|line| line.limit).collect();
-        match self.budgets.price(&payer, &limits, now) {
-            Ok(payment) if cooling.is_empty() => Ok(payment),
-            Ok(_) => Err(cooling),
-            Err(mut refused) => {
-                refused.extend(cooling);
-                Err(refused)
-            }
-        }
-    }
-
     /// Every budget and cooldown that holds a new action back.
     #[must_use]
     pub fn held_by_budget(&self, proposal: &Proposal, now: LogTime) -> Vec<Rejection> {
@@ -48,6 +26,9 @@ impl Ledger {
     /// What the budgets an action falls under still allow.
     #[must_use]
     pub fn budget_left(&self, proposal: &Proposal, now: LogTime) -> Vec<BudgetLeft> {
+        if self.is_exempt(proposal) {
+            return Vec::new();
+        }
         let limits: Vec<_> =
             limits(self.history.charter(), proposal).into_iter().map(|line| line.limit).collect();
         self.budgets.left(&limits, now)

@@ -1,9 +1,12 @@
 //! What a rejection means to whoever gets it: its stable reason, when to ask again, and the command
 //! that would change the answer. Every table is exhaustive: a new variant has to say all three.
 
-use quorate_attest::id::RuleName;
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{ProposalId, RuleName};
 use quorate_attest::log_time::LogTime;
 
+use crate::ledger::BudgetKey;
+use crate::proposal::OpenProposal;
 use crate::rejection::{Lift, Rejection, RuleRefused};
 
 impl Rejection {
@@ -98,16 +101,39 @@ impl Rejection {
         }
     }
 
+    /// Returns the command that lets the open `proposal` past this refusal.
+    ///
+    /// Under version 1 no override lifts a budget, and none is accepted once there are votes: the
+    /// proposal then has to be withdrawn, opened again, and overridden before the first vote.
+    #[must_use]
+    pub fn remedy_for(&self, charter: &Charter, proposal: &OpenProposal) -> Option<String> {
+        let id = proposal.id();
+        if charter.is_v2() && matches!(self, Self::BudgetExhausted { .. }) {
+            return Some(override_command("budget", id, 1));
+        }
+        let is_too_late = !charter.is_v2() && proposal.has_votes();
+        self.remedy().filter(|remedy| !(is_too_late && remedy.starts_with("quorate override ")))
+    }
+
     /// The command that would change the answer, as the person who may would type it.
     #[must_use]
     pub fn remedy(&self) -> Option<String> {
         match self {
             Self::Rule(refused) => refused.remedy(),
             Self::BreakerOpen { cluster, target, .. } => {
-                Some(format!("quorate budget reset {target} --cluster {cluster}"))
+                Some(format!("quorate budget reset {target} --cluster {cluster} --reason WHY"))
             }
-            Self::Cooldown { by, .. } => Some(format!("quorate decision ack {by}")),
-            Self::JournalRolledBack { agent, .. } => Some(format!("quorate agent enrol {agent}")),
+            Self::Cooldown { key, by, .. } => {
+                let decision = match key {
+                    BudgetKey::Class { cluster: Some(cluster), .. }
+                    | BudgetKey::Target { cluster, .. } => format!("{cluster}/{}", by.number),
+                    BudgetKey::Global | BudgetKey::Class { .. } => by.to_string(),
+                };
+                Some(format!("quorate decision ack {decision} --comment WHY"))
+            }
+            Self::JournalRolledBack { agent, instance, .. } => {
+                Some(format!("quorate agent enrol {agent} --instance {instance} --reason WHY"))
+            }
             Self::DeclaredDead { cluster, member, .. } => {
                 Some(format!("quorate proposal create readmit member:{member} --cluster {cluster}"))
             }
@@ -153,6 +179,12 @@ impl Rejection {
     }
 }
 
+/// Returns the command by which the first of `operators` signs an override; it names the next step.
+fn override_command(rule: &str, proposal: ProposalId, operators: u32) -> String {
+    let pass_on = if operators > 1 { " --print > override.note" } else { "" };
+    format!("quorate override sign --rule {rule} --proposal {proposal} --reason WHY{pass_on}")
+}
+
 impl From<RuleRefused> for Rejection {
     fn from(refused: RuleRefused) -> Self {
         Self::Rule(Box::new(refused))
@@ -168,13 +200,17 @@ impl RuleRefused {
                 let who = self.fact("who").unwrap_or("its member");
                 return Some(format!("quorate agent release, on the host of {who}"));
             }
+            // They hold back only what no operator has approved.
+            "storm" | "hold" if self.lifted_by != Lift::Nothing => {
+                return Some(format!("quorate vote approve {proposal}"));
+            }
             _ => {}
         }
         match self.lifted_by {
-            Lift::Override(_) => {
-                Some(format!("quorate override sign --rule {} --proposal {proposal}", self.rule))
+            Lift::Override(operators) => {
+                Some(override_command(self.rule.as_str(), proposal, operators))
             }
-            Lift::Acknowledgement => Some(format!("quorate decision ack {proposal}")),
+            Lift::Acknowledgement => Some(format!("quorate decision ack {proposal} --comment WHY")),
             Lift::Nothing => None,
         }
     }

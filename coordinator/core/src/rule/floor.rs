@@ -1,5 +1,6 @@
 //! How many members would still count after the action: shared by the two floor rules.
 
+use quorate_attest::charter::QuorumKind;
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 
@@ -9,7 +10,8 @@ use crate::rule::Scene;
 
 /// The members that count now, and after the action.
 pub(super) struct Floor {
-    pub(super) target: MemberId,
+    /// The member, or the peer that may be one.
+    pub(super) target: String,
     /// Members of the roster that no decision removed for certain.
     pub(super) voters: usize,
     /// Of these, healthy ones without the target.
@@ -33,16 +35,35 @@ pub(super) fn of(scene: &Scene<'_>) -> Option<Floor> {
         Place::Disturbed | Place::TakenOut => {}
         Place::BroughtBack(_) | Place::Untouched => return None,
     }
-    let target = scene.proposal.target_member()?;
+    let (charter, proposal) = (scene.charter(), scene.proposal);
+    let named = |target| charter.member_named(&proposal.cluster, target);
+    // In a BFT cluster a banned address or public key may be a validator's, which no fact shows: its own
+    // agent still finds it healthy. Each such ban is assumed to cost one member.
+    let is_bft = charter.quorum_kind(&proposal.cluster) == QuorumKind::Bft;
+    let may_be_member = |target, kind| is_bft && kind == Kind::BanPeer && named(target).is_none();
+    let target = named(&proposal.target);
+    let is_unnamed = may_be_member(&proposal.target, proposal.kind);
+    if target.is_none() && !is_unnamed {
+        return None;
+    }
+    let outages = scene.outages.of(&proposal.cluster, scene.now);
+    let banned =
+        outages.filter(|(out, kind, _)| **out != proposal.target && may_be_member(out, *kind));
+    let unnamed = banned.count() + usize::from(is_unnamed);
     let removed = (Kind::RemoveMember, Outage::Certain);
     let is_removed = |member: &_| scene.outages_of(member).any(|outage| outage == removed);
-    let is_out = scene.outages_of(&target).any(|(_, outage)| outage == Outage::Certain);
     let members: Vec<MemberId> =
         scene.roster().into_iter().filter(|member| !is_removed(member)).collect();
-    let left = members.iter().filter(|m| **m != target && scene.counts(m)).count();
-    let takes = match scene.health(&target) {
+    let counted = members.iter().filter(|m| Some(*m) != target.as_ref() && scene.counts(m)).count();
+    let takes = target.as_ref().map_or(Takes::Something, |target| takes(scene, target));
+    let target = target.map_or_else(|| proposal.target.to_string(), |member| member.to_string());
+    Some(Floor { target, voters: members.len(), left: counted.saturating_sub(unnamed), takes })
+}
+
+fn takes(scene: &Scene<'_>, target: &MemberId) -> Takes {
+    let is_out = scene.outages_of(target).any(|(_, outage)| outage == Outage::Certain);
+    match scene.health(target) {
         Health::Healthy | Health::Unknown if !is_out => Takes::Something,
         Health::Healthy | Health::Unknown | Health::Down | Health::Unreachable => Takes::Nothing,
-    };
-    Some(Floor { target, voters: members.len(), left, takes })
+    }
 }

@@ -24,7 +24,8 @@
 //! | `one-survivor` | | a second survivor, unless the first is listed dead |
 //! | `partition-not-death` | | treating a member as dead that only does not answer, or was heard |
 //! | `pause` | | anything not yet started, while operators paused |
-//! | `quorum-floor` | | leaving fewer live members than a majority |
+//! | `quorum` | `majority` or `bft` | (how the guarded system forms its quorum; version 2) |
+//! | `quorum-floor` | | leaving fewer live members than that quorum |
 //! | `retry-cap` | `<kind>/<target>/<ms>` | more attempts than that; then the breaker is open |
 //! | `stop-proven` | | a stop or a proof of a dead or fenced member that no agent signs |
 //! | `stuck` | `<ms>` | (when a held slot raises an alarm; the decision's expiry where missing) |
@@ -54,7 +55,7 @@ mod superseded;
 mod veto_window;
 mod view_forward;
 
-pub(crate) use partition_not_death::heard_since;
+pub(crate) use partition_not_death::{grace_ends, heard_since};
 pub(crate) use scene::{Circumstances, Scene};
 pub(crate) use storm::is_stormy;
 pub(crate) use superseded::{Need, already_so, need};
@@ -182,6 +183,12 @@ pub(crate) fn lift(name: &'static str) -> Lift {
             None => Lift::Nothing,
         },
     }
+}
+
+/// Returns the names that an override can lift: rules, the retry cap, and budgets with their cooldowns.
+pub(crate) fn overridable() -> impl Iterator<Item = &'static str> {
+    let rules = RULES.iter().map(|(name, _)| *name);
+    rules.filter(|name| matches!(lift(name), Lift::Override(_))).chain(["retry-cap", "budget"])
 }
 
 #[cfg(test)]

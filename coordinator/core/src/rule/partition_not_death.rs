@@ -5,7 +5,7 @@
 //! the wrong side of a cut. A removal or a failover needs its target to be known gone, known alive
 //! (then the floors judge it), or silent for the grace.
 
-use quorate_attest::declaration::Declaration;
+use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::mutant;
@@ -18,7 +18,9 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     if Declaration::declares(scene.proposal) {
         for member in listed(scene, "dead") {
             no_sign_of_life(scene, &member)?;
-            silent(scene, &member)?;
+            if needs_grace(scene, &member) {
+                silent(scene, &member)?;
+            }
         }
         return every_other_agent_has_reported(scene);
     }
@@ -43,6 +45,22 @@ pub(crate) fn heard_since(scene: &Scene<'_>, opened: LogTime) -> Option<(MemberI
         let heard = scene.observations.silent_since(&scene.proposal.cluster, &member)?;
         (heard > opened).then_some((member, heard))
     })
+}
+
+/// Returns when the last grace of a declaration's dead ends, if they stay silent.
+pub(crate) fn grace_ends(scene: &Scene<'_>) -> LogTime {
+    let waiting = listed(scene, "dead").into_iter().filter(|member| needs_grace(scene, member));
+    let ends = waiting.filter_map(|member| silent(scene, &member).err()?.next_allowed);
+    ends.max().unwrap_or(scene.now)
+}
+
+/// Returns whether a member listed as dead must be silent for the grace. Under version 2 a signed stop
+/// or a fencing proof, which `stop-proven` checks, replaces the grace.
+fn needs_grace(scene: &Scene<'_>, member: &MemberId) -> bool {
+    let is_proven = |(listed, how): (MemberId, How)| {
+        listed == *member && matches!(how, How::Stop(_) | How::Proof(_))
+    };
+    !(scene.charter().is_v2() && Declaration::hows(scene.proposal).any(is_proven))
 }
 
 fn listed(scene: &Scene<'_>, set: &str) -> Vec<MemberId> {

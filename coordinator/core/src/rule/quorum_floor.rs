@@ -1,8 +1,9 @@
-//! `quorum-floor`: what stays must be a majority (*floor*).
+//! `quorum-floor`: what stays must be a quorum of the guarded system (*floor*).
 //!
 //! A removal is judged by the voters that remain after it, every other action by the roster as it
 //! is. Removing a member that does not work also shrinks the majority, so it is always judged.
 
+use quorate_attest::charter::QuorumKind;
 use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
 
@@ -21,12 +22,16 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
         return Ok(());
     }
     let voters = if is_removal { floor.voters.saturating_sub(1) } else { floor.voters };
-    let majority = voters / 2 + 1;
-    if floor.left >= majority || mutant::is("quorum-floor-not-asked") {
+    let mut kind = scene.charter().quorum_kind(&proposal.cluster);
+    if mutant::is("bft-floor-is-a-majority") {
+        kind = QuorumKind::Majority;
+    }
+    let quorum = kind.of(voters);
+    if floor.left >= quorum || mutant::is("quorum-floor-not-asked") {
         return Ok(());
     }
     Err(Refused::because("target", &floor.target)
         .and("live_after", floor.left)
         .and("voters_after", voters)
-        .and("majority", majority))
+        .and(if kind == QuorumKind::Majority { "majority" } else { "quorum" }, quorum))
 }

@@ -61,7 +61,7 @@ impl Scene<'_> {
 
     /// How long silence must last before it may count for anything.
     pub(crate) fn grace(&self) -> Span {
-        self.span("grace").unwrap_or(self.charter().max_age)
+        self.charter().grace(&self.proposal.cluster)
     }
 
     /// Whether automation opened it.
@@ -92,10 +92,11 @@ impl Scene<'_> {
 
     /// The ways in which decisions may have taken this member out, and nothing brought it back.
     pub(crate) fn outages_of(&self, member: &MemberId) -> impl Iterator<Item = (Kind, Outage)> {
-        let word = format!("member:{member}");
+        let member = member.clone();
         let out = self.outages.of(&self.proposal.cluster, self.now);
         out.filter(move |(target, ..)| {
-            target.as_str() == word && !mutant::is("outages-not-counted")
+            self.charter().member_named(&self.proposal.cluster, target).as_ref() == Some(&member)
+                && !mutant::is("outages-not-counted")
         })
         .map(|(_, kind, outage)| (kind, outage))
     }

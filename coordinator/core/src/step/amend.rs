@@ -60,6 +60,7 @@ impl Step<'_> {
             let charter = ledger.charter();
             state.observations.watch(charter, state.time);
             state.claims.retain(charter);
+            state.v2.former_ages.note(ledger.history(), index, state.time);
             state.versions.follow(charter);
         }
         Ok(Outcome::Chartered { epoch: have, index })

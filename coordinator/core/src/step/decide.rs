@@ -90,8 +90,11 @@ impl Step<'_> {
         let ledger = self.ledger()?;
         let open = self.state.open.get(&id).ok_or_else(|| self.closed(id))?;
         let proposal = open.proposal();
-        let not_before = ledger.history().earliest_start(proposal, now);
-        let expires = window_end(ledger, open.proposal(), not_before).min(proposal.expires);
+        let (not_before, mut expires) =
+            self.state.v2.former_ages.window(ledger.history(), proposal, now);
+        if !ledger.charter().keeps_start_window(proposal) {
+            expires = expires.min(proposal.expires);
+        }
         let votes =
             open.note(Verdict::Approve).ok_or(Rejection::UnknownProposal { proposal: id })?;
         let number = next_number(ledger, &proposal.cluster)?;
@@ -147,8 +150,9 @@ impl Step<'_> {
             .running(cluster)
             .ok_or_else(|| Rejection::SlotFree { cluster: cluster.clone() })?;
         let head = running.head();
-        // A declaration waits again: every gate has to hear of the new token.
-        let not_before = ledger.history().earliest_start(&head.proposal, now);
+        // A re-issued declaration waits again: every gate has to hear of the new token.
+        let (not_before, expires) =
+            self.state.v2.former_ages.window(ledger.history(), &head.proposal, now);
         let decision = Decision {
             origin: ledger.history().origin().clone(),
             epoch: ledger.history().epoch(),
@@ -158,7 +162,7 @@ impl Step<'_> {
             continues: Some(head.number),
             approved: head.approved,
             not_before,
-            expires: window_end(ledger, &head.proposal, not_before),
+            expires,
             proposal: head.proposal.clone(),
             votes: head.votes.clone(),
         };
@@ -256,18 +260,6 @@ fn next_number(ledger: &Ledger, cluster: &ClusterId) -> Result<DecisionNumber, R
         rule: "NoNumberLeft".to_owned(),
         why: format!("{cluster} has no decision number left"),
     })
-}
-
-/// The end of the class's start window.
-fn window_end(
-    ledger: &Ledger,
-    proposal: &quorate_attest::proposal::Proposal,
-    not_before: LogTime,
-) -> LogTime {
-    match ledger.charter().policy(&proposal.cluster, proposal.kind.class()) {
-        Some(policy) => not_before.saturating_add(policy.start),
-        None => not_before,
-    }
 }
 
 /// The leaf of a proposal that ends without effect: with every vote counted, so that it can be

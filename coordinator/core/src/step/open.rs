@@ -3,6 +3,7 @@
 //! Opening decides nothing: a proposal that a rule holds back opens and waits. What can never
 //! become a decision is refused at the door.
 
+use quorate_attest::charter::{WORK_MAX, WORK_PARAM};
 use quorate_attest::declaration::{Declaration, DeclarationRefused};
 use quorate_attest::history::{LeafRefused, RungNotDue, judge_proposal};
 use quorate_attest::id::{KeyName, MemberId, ProposalId};
@@ -48,7 +49,7 @@ impl Step<'_> {
             }
             self.check_bars(&proposal)?;
         }
-        self.check_expiry(&proposal)?;
+        self.check_expiry(&proposal, id)?;
         self.check_parties(&proposal, id)?;
         self.check_limits(&proposal)?;
         let need = self.need(&proposal, id)?;
@@ -82,6 +83,11 @@ impl Step<'_> {
         {
             let names = charter.members(&proposal.cluster).map(|line| line.member.as_str());
             return Err(unknown(member.as_str(), names));
+        }
+        let names_work = proposal.params(WORK_PARAM).next().is_some();
+        if names_work && proposal.work().is_none() && charter.keeps_start_window(proposal) {
+            let why = format!("{WORK_PARAM} is one number of milliseconds, at most {WORK_MAX}");
+            return Err(Rejection::Malformed { field: "param".to_owned(), why });
         }
         judge_proposal(charter, want, proposal).map_err(|refused| text_refused(proposal, refused))
     }
@@ -142,15 +148,19 @@ impl Step<'_> {
         Ok(())
     }
 
-    fn check_expiry(&self, proposal: &Proposal) -> Result<(), Rejection> {
+    fn check_expiry(&self, proposal: &Proposal, id: ProposalId) -> Result<(), Rejection> {
         let charter = self.charter()?;
         let now = self.now();
         let veto = charter
             .policy(&proposal.cluster, proposal.kind.class())
             .map_or(Span::ZERO, |policy| policy.veto);
         let decided = now.saturating_add(veto);
-        let min =
-            self.ledger()?.history().earliest_start(proposal, decided).saturating_add(OPEN_FOR_MIN);
+        let waits_end = if charter.keeps_start_window(proposal) {
+            decided.max(rule::grace_ends(&self.scene_of(proposal, id)?))
+        } else {
+            self.ledger()?.history().earliest_start(proposal, decided)
+        };
+        let min = waits_end.saturating_add(OPEN_FOR_MIN);
         let max = now.saturating_add(OPEN_FOR_MAX);
         let have = proposal.expires;
         if min <= have && have <= max {

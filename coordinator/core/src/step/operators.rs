@@ -1,8 +1,9 @@
 //! Operators' texts that become leaves as they are: overrides, acts, pauses.
 
 use quorate_attest::id::{Digest, KeyName, Origin};
-use quorate_attest::leaf::Leaf;
+use quorate_attest::leaf::{Leaf, Void, VoidCause};
 use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::mutant;
 use quorate_attest::note::SignatureLine;
 use quorate_attest::number::{Epoch, LeafIndex};
 use quorate_attest::operator_statement::{Act, Automation, OVERRIDE_MAX, Override, Pause, Subject};
@@ -10,8 +11,9 @@ use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 
 use crate::outcome::{Novelty, Outcome};
-use crate::proposal::OPEN_FOR_MAX;
+use crate::proposal::{OPEN_FOR_MAX, OpenProposal};
 use crate::rejection::{Lift, Rejection, RuleRefused};
+use crate::rule;
 use crate::step::Step;
 
 /// What every operators' text has.
@@ -26,7 +28,8 @@ struct Envelope<'s> {
 }
 
 impl Step<'_> {
-    /// Lifts one rule for one proposal: on record before the first counted vote.
+    /// Lifts one rule for one proposal. No vote cast before it counts: under version 2 a proposal with
+    /// votes is superseded, under version 1 the override is refused.
     pub(crate) fn record_override(
         &mut self,
         signed: Signed<Override>,
@@ -38,6 +41,12 @@ impl Step<'_> {
         let Some(need) = Override::operators_needed(&statement.rule) else {
             return Err(no_override(statement, "override", "there is none for this rule"));
         };
+        let is_v2 = self.state.is_v2();
+        if is_v2 && !rule::overridable().any(|name| name == statement.rule.as_str()) {
+            let names = rule::overridable().collect::<Vec<_>>().join(", ");
+            let why = format!("there is none for this rule, only for {names}");
+            return Err(no_override(statement, "override", &why));
+        }
         let envelope = Envelope {
             origin: &statement.origin,
             epoch: statement.epoch,
@@ -46,14 +55,29 @@ impl Step<'_> {
             need,
         };
         self.check_envelope(&signed, &envelope)?;
-        let voted = self.state.open.get(&statement.scope).is_some_and(|open| open.has_votes());
-        if voted {
-            // The votes were cast on the rules as they stood; a new proposal may be voted anew.
+        let (digest, expires) = (statement.digest(), statement.expires);
+        let voted = self.state.open.get(&statement.scope).filter(|open| open.has_votes());
+        let Some(voted) = voted.filter(|_| !mutant::is("override-keeps-the-votes")) else {
+            return self.record(digest, expires, Leaf::Override(signed));
+        };
+        if !is_v2 {
             return Err(no_override(statement, "votes", "it must come before the first of them"));
         }
-        let digest = statement.digest();
-        let expires = statement.expires;
-        self.record(digest, expires, Leaf::Override(signed))
+        let successor = statement.successor(voted.proposal()).map_err(|_| {
+            let why = "the proposal has no room to name the override; open one with less evidence";
+            no_override(statement, "evidence", why)
+        })?;
+        // It keeps the opening time, so that waits and signs of life count as before.
+        let successor = OpenProposal::new(successor, voted.opened(), voted.order, voted.need);
+        let (superseded, id) = (statement.scope, successor.id());
+        if self.state.open.contains_key(&id) || self.ledger()?.history().ended(&id).is_some() {
+            let why = "its successor was opened before; sign a new override";
+            return Err(no_override(statement, "successor", why));
+        }
+        let outcome = self.record(digest, expires, Leaf::Override(signed))?;
+        self.end(superseded, VoidCause::Superseded, &Void::superseding_detail(digest, id), None)?;
+        self.state.open.insert(id, successor.into());
+        Ok(outcome)
     }
 
     /// Records an operator's act.

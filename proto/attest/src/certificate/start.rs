@@ -8,12 +8,12 @@ use thiserror::Error;
 use super::Certificate;
 use crate::charter::Charter;
 use crate::checkpoint::Checkpoint;
-use crate::declaration::Declaration;
 use crate::head::{HeadRefused, VerifiedHead};
-use crate::history::History;
+use crate::history::{History, Orders};
 use crate::leaf::Decision;
 use crate::log_time::{CosignTime, LogTime, Span};
-use crate::number::Epoch;
+use crate::mutant;
+use crate::number::{Epoch, LeafIndex};
 
 /// How a head stands to the one a verifier has stored (step 8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,6 +76,9 @@ fn oldest(max_age: Span, now: LogTime) -> CosignTime {
 /// its head fresh for longer than the age that its charter allows. Twice the skew, since the gate's
 /// clock may be behind by it and this verifier's ahead.
 ///
+/// A former, longer age counts from this certificate too. A verifier that saw the amendment certified
+/// earlier calls [`judge_outdated_since`].
+///
 /// # Errors
 /// [`OutsideWindow::NotYet`].
 pub fn judge_outdated(
@@ -83,13 +86,40 @@ pub fn judge_outdated(
     certificate: &Certificate,
     now: LogTime,
 ) -> Result<(), OutsideWindow> {
-    if !Declaration::declares(&certificate.decision.proposal) {
+    judge_outdated_since(history, certificate, |_| None, now)
+}
+
+/// Checks the same as [`judge_outdated`], given when amendments were certified.
+///
+/// `certified` returns [`VerifiedHead::known_by`] of the earliest head that the verifier saw with that
+/// leaf in it.
+///
+/// # Errors
+/// [`OutsideWindow::NotYet`].
+pub fn judge_outdated_since(
+    history: &History,
+    certificate: &Certificate,
+    certified: impl Fn(LeafIndex) -> Option<CosignTime>,
+    now: LogTime,
+) -> Result<(), OutsideWindow> {
+    let (charter, cluster) = (history.charter(), &certificate.decision.cluster);
+    let slot = history.cluster(cluster).and_then(|cluster| cluster.slot());
+    let rolls_back =
+        slot.is_some_and(|slot| slot.token == certificate.token && slot.orders == Orders::Rollback);
+    if !charter.waits_for_gates(&certificate.decision.proposal) || (rolls_back && charter.is_v2()) {
         return Ok(());
     }
-    let skew = history.charter().skew;
-    let known = certificate.verified.known_by().to_log_time();
-    let fresh_until = known.saturating_add(history.outdated(&certificate.decision.cluster));
-    let from = fresh_until.saturating_add(skew).saturating_add(skew);
+    let mut known = certificate.verified.known_by().to_log_time();
+    if mutant::is("wait-counts-from-the-leaf") {
+        known = certificate.decision.time;
+    }
+    let age = if charter.is_v2() { charter.outdated(cluster) } else { history.outdated(cluster) };
+    let former = history.former_ages(cluster).iter().filter(|_| !mutant::is("former-age-ignored"));
+    let fresh_until = former.fold(known.saturating_add(age), |until, former| {
+        let since = certified(former.amendment).map_or(known, |at| at.to_log_time().min(known));
+        until.max(since.saturating_add(former.age))
+    });
+    let from = fresh_until.saturating_add(charter.skew).saturating_add(charter.skew);
     if now > from { Ok(()) } else { Err(OutsideWindow::NotYet { from }) }
 }
 

@@ -7,6 +7,8 @@
 
 mod line;
 mod reach;
+mod roster;
+mod timing;
 mod validate;
 mod version;
 
@@ -17,6 +19,8 @@ pub use line::{
     Limited, MemberLine, OperatorLine, PlaybookLine, RuleLine,
 };
 pub use reach::{CharterWarning, Missing};
+pub use roster::QuorumKind;
+pub use timing::{WORK_MAX, WORK_PARAM};
 pub use validate::CharterError;
 pub use version::{VERSION_RULE, Version};
 

@@ -248,15 +248,24 @@ fn judge_times(
     if time < ends && !everybody {
         return Err(LeafRefused::VetoWindowOpen { ends, time });
     }
-    if decision.continues.is_none() && expires > proposal.expires {
-        return Err(LeafRefused::OutlivesProposal { max: proposal.expires, found: expires });
+    if decision.continues.is_none() {
+        let (outlives, found) = if charter.keeps_start_window(proposal) {
+            (time >= proposal.expires, time)
+        } else {
+            (expires > proposal.expires, expires)
+        };
+        if outlives {
+            return Err(LeafRefused::OutlivesProposal { max: proposal.expires, found });
+        }
     }
-    let max = not_before.saturating_add(electorate.policy.start);
+    let max = not_before.saturating_add(charter.start_window(proposal));
     if expires > max {
         return Err(LeafRefused::OutlivesWindow { class: electorate.class, max, found: expires });
     }
     let min = charter.earliest_start(proposal, time);
-    if not_before < min {
+    // Only the log shows whether a continuation is a rollback, which does not wait again.
+    let may_roll_back = decision.continues.is_some() && charter.is_v2();
+    if not_before < min && !may_roll_back {
         return Err(LeafRefused::StartsTooEarly { min, found: not_before });
     }
     Ok(())

@@ -28,6 +28,7 @@ mod refused;
 mod refusers;
 mod response;
 mod stored;
+mod supersede;
 mod texts;
 mod v2;
 mod void;
@@ -42,6 +43,7 @@ pub use incident::{
     Attempt, AttemptEnd, Escalation, Incident, RungNotDue, UNVERIFIED_MAX, Unverified,
 };
 pub use last::LastOn;
+pub use outdated::FormerAge;
 pub(crate) use pause::Pauses;
 pub use refused::LeafRefused;
 pub use refusers::{RefusalTally, Refusers};
@@ -256,6 +258,7 @@ impl History {
             Opener::Automation
         };
         self.incidents.take((leaf, opener), slot, freed.is_some());
+        self.note_supersession(leaf);
         self.apply(change);
         let nodes = self.frontier.append(hash);
         Ok(Recorded { index, hash, nodes, freed })
@@ -326,6 +329,7 @@ impl History {
     fn apply(&mut self, change: Change) {
         match change {
             Change::Charter(charter) => {
+                self.note_former_ages(&charter);
                 self.charter_id = charter.id();
                 self.outdated = std::mem::take(&mut self.outdated).take(&charter);
                 self.previous = Some(std::mem::replace(&mut self.charter, charter.into()));
@@ -367,6 +371,7 @@ impl History {
         self.ended.forget(now);
         self.equivocators.forget(now);
         self.overrides.forget(now);
+        self.v2.predecessors.forget(now);
         self.questions.forget(now);
         self.last.forget(now);
         self.pauses.forget(now);

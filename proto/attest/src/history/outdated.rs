@@ -1,19 +1,21 @@
 //! How long anybody may still act on what it knew before a leaf (*one-survivor*).
 //!
 //! A gate that is cut off judges its newest head by the charter *it* knows, which an amendment may
-//! have replaced since. No leaf shows when the last gate has learnt of one, so a declaration waits
-//! for the longest time that any charter of this log ever allowed its cluster. For a gate that was
-//! left open no time is long enough: the rule `once-open` asks people.
+//! have replaced since. Under version 1 a declaration therefore waits for the longest time that any
+//! charter of this log ever allowed its cluster. Under version 2 a longer former time counts from the
+//! certification of the amendment that ended it: no head of the former charter is signed after that.
+//! For a gate that was left open no time is long enough: the rule `once-open` asks people.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use super::History;
+use super::{History, Orders};
 use crate::charter::Charter;
 use crate::declaration::Declaration;
 use crate::id::ClusterId;
 use crate::log_time::{LogTime, Span};
+use crate::number::LeafIndex;
 use crate::proposal::Proposal;
 use crate::shared::Shared;
 
@@ -39,7 +41,41 @@ impl Outdated {
     }
 }
 
+/// A max-age, or lease, that an amendment shortened.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[non_exhaustive]
+pub struct FormerAge {
+    /// The leaf of the amendment.
+    pub amendment: LeafIndex,
+    /// How long a gate that has not seen the amendment accepts its cached head.
+    pub age: Span,
+}
+
+/// The former ages of every cluster, oldest first. Each is longer than all later ones.
+pub(super) type FormerAges = Shared<BTreeMap<ClusterId, Vec<FormerAge>>>;
+
 impl History {
+    /// Records the ages that `next` shortens. Called before `next` takes effect.
+    pub(super) fn note_former_ages(&mut self, next: &Charter) {
+        if !next.is_v2() {
+            return;
+        }
+        let amendment = self.size().next_index();
+        for (cluster, longest) in self.outdated.of.iter() {
+            let age = if self.charter.is_v2() { self.charter.outdated(cluster) } else { *longest };
+            if age > next.outdated(cluster) {
+                let ages = self.v2.former_ages.entry(cluster.clone()).or_default();
+                ages.retain(|former| former.age > age);
+                ages.push(FormerAge { amendment, age });
+            }
+        }
+    }
+
+    /// Returns the ages of a cluster that amendments under version 2 have shortened.
+    pub fn former_ages(&self, cluster: &ClusterId) -> &[FormerAge] {
+        self.v2.former_ages.get(cluster).map_or(&[], Vec::as_slice)
+    }
+
     /// How long a gate or a self-fencing member of a cluster may act on what it knew, by whichever
     /// charter of this log it knew.
     pub fn outdated(&self, cluster: &ClusterId) -> Span {
@@ -55,6 +91,14 @@ impl History {
     pub fn earliest_start(&self, proposal: &Proposal, time: LogTime) -> LogTime {
         if !Declaration::declares(proposal) {
             return time;
+        }
+        if self.charter.is_v2() {
+            let slot = self.cluster(&proposal.cluster).and_then(|cluster| cluster.slot());
+            let rolls_back = slot.is_some_and(|slot| {
+                (slot.orders == Orders::Rollback || slot.is_rollback_due())
+                    && slot.proposal == proposal.id()
+            });
+            return if rolls_back { time } else { self.charter.earliest_start(proposal, time) };
         }
         time.saturating_add(self.outdated(&proposal.cluster)).saturating_add(self.charter.skew)
     }

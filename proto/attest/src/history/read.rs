@@ -181,7 +181,8 @@ impl History {
         at: LogTime,
     ) -> impl Iterator<Item = &Override> {
         let proposal = *proposal;
-        self.overrides.values().filter(move |found| found.scope == proposal && found.in_force(at))
+        let in_force = self.overrides.values().filter(move |found| found.in_force(at));
+        in_force.filter(move |found| self.covers(&found.scope, &proposal))
     }
 
     /// The pauses in force at `at`.

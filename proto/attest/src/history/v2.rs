@@ -6,4 +6,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 ///
 /// It keeps its default value, and is not stored, while the charter is of version 1.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub(super) struct V2 {}
+pub(super) struct V2 {
+    pub(super) former_ages: super::outdated::FormerAges,
+    pub(super) predecessors: super::supersede::Predecessors,
+}

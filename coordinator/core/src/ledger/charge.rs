@@ -1,0 +1,202 @@
+//! Charging an action to the budgets: its price, the exemptions of version 2, and refunds.
+//!
+//! A recovery takes one unit, not one for each of its steps. Only leaves grant an exemption, never an
+//! incident's label, and the retry cap applies to exempt actions as to all others:
+//!
+//! | after | exempt is |
+//! |--|--|
+//! | a declaration, removal or replacement | readmitting and adding the members it names, until they have joined |
+//! | a declaration that has not ended effective | another declaration or a restore on the same target |
+//! | a view change at some height | a view change at that height on each other member |
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use quorate_attest::declaration::Declaration;
+use quorate_attest::id::{ClusterId, MemberId, Word};
+use quorate_attest::ladder::Rung;
+use quorate_attest::log_time::LogTime;
+use quorate_attest::mutant;
+use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
+use quorate_attest::shared::Shared;
+
+use super::budget::{BudgetKey, Payer, Payment};
+use super::limits::{limit_of, limits};
+use super::retry::AttemptEnd;
+use super::{Ledger, Running, payer};
+use crate::rejection::Rejection;
+
+/// The accounts of all clusters that had a decision under version 2.
+pub(super) type Accounts = Shared<BTreeMap<ClusterId, Account>>;
+
+/// One cluster's exemptions, and what its newest action was charged.
+#[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(super) struct Account {
+    exemptions: Exemptions,
+    newest: Option<Charge>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+struct Exemptions {
+    /// Members that a decision took out and that have not joined since.
+    rejoining: BTreeSet<MemberId>,
+    /// The target of the newest declaration, unless that ended effective.
+    undeclared: Option<Word>,
+    /// The height of the newest view change, and the members that had one at that height.
+    stall: Option<(u64, BTreeSet<MemberId>)>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+struct Charge {
+    payer: Payer,
+    /// The keys that a unit was taken from, each with the time one period later.
+    units: Vec<(BudgetKey, LogTime)>,
+    starts_cooldown: bool,
+    /// The exemptions before the action; a refund restores them.
+    before: Exemptions,
+}
+
+impl Ledger {
+    /// Returns what a new action would take, or every budget and cooldown that refuses it.
+    pub(super) fn price(
+        &self,
+        proposal: &Proposal,
+        now: LogTime,
+    ) -> Result<Payment, Vec<Rejection>> {
+        if self.is_exempt(proposal) {
+            return Ok(Payment::exempt());
+        }
+        let (payer, shares) = (payer(proposal), self.shares_a_unit(proposal));
+        let limits: Vec<_> =
+            limits(self.charter(), proposal).into_iter().map(|line| line.limit).collect();
+        let (payment, mut refused) = self.budgets.price((&payer, shares), &limits, now);
+        let keys = limits.iter().map(|limit| &limit.key);
+        refused.extend(self.cooldowns.holding(keys, shares.then_some(&payer), now));
+        let is_lifted = || self.is_v2() && self.is_overridden(&proposal.id(), "budget", now);
+        if refused.is_empty() || is_lifted() { Ok(payment) } else { Err(refused) }
+    }
+
+    /// Returns whether an action may use what its incident has paid on the same target.
+    fn shares_a_unit(&self, proposal: &Proposal) -> bool {
+        if !self.is_v2() || mutant::is("incident-label-exempts") {
+            return true;
+        }
+        matches!(Rung::of(proposal), Ok(Some(_)))
+            && self.history.incident(&proposal.cluster, &proposal.incident).is_some()
+    }
+
+    /// Returns whether an action is exempt from budgets and cooldowns.
+    pub(super) fn is_exempt(&self, proposal: &Proposal) -> bool {
+        if !self.is_v2() {
+            return false;
+        }
+        let (cluster, kind) = (&proposal.cluster, proposal.kind);
+        let granted = self.v2.accounts.get(cluster).map(|account| &account.exemptions);
+        if matches!(kind, Kind::DeclareDead | Kind::RestoreBackup) {
+            return granted.is_some_and(|it| it.undeclared.as_ref() == Some(&proposal.target));
+        }
+        if matches!(kind, Kind::Readmit | Kind::AddMember) {
+            return proposal.target_member().is_some_and(|member| {
+                self.tombstone(cluster, &member).is_some()
+                    || granted.is_some_and(|it| it.rejoining.contains(&member))
+                    || mutant::is("every-join-is-exempt")
+            });
+        }
+        let stall = granted.and_then(|it| it.stall.as_ref());
+        view_change(proposal).zip(stall).is_some_and(|((height, member), (stalled, tried))| {
+            height == *stalled && (!tried.contains(&member) || mutant::is("view-changes-are-free"))
+        })
+    }
+
+    /// Takes the units of a new action, and grants the exemptions that its decision gives.
+    pub(super) fn charge(&mut self, proposal: &Proposal, payment: Payment) {
+        let payer = payer(proposal);
+        if self.is_v2() {
+            let account = self.v2.accounts.entry(proposal.cluster.clone()).or_default();
+            account.newest = Some(Charge {
+                payer: payer.clone(),
+                units: payment.paid.clone(),
+                starts_cooldown: !payment.is_exempt,
+                before: account.exemptions.clone(),
+            });
+            let granted = &mut account.exemptions;
+            if Declaration::declares(proposal) {
+                granted.undeclared = Some(proposal.target.clone());
+            }
+            if let Some((height, member)) = view_change(proposal) {
+                let same = granted.stall.take().filter(|(stalled, _)| *stalled == height);
+                granted.stall.insert(same.unwrap_or((height, BTreeSet::new()))).1.insert(member);
+            }
+        }
+        self.budgets.pay(&payer, payment);
+    }
+
+    /// Gives back what the cluster's newest action took, because nobody started it. It then starts no
+    /// cooldown. Does nothing for an action that was decided under version 1.
+    #[expect(dead_code, reason = "cancellation calls it")]
+    pub(super) fn refund(&mut self, cluster: &ClusterId) {
+        let Some(account) = self.v2.accounts.get_mut(cluster) else { return };
+        let Some(charge) = &mut account.newest else { return };
+        charge.starts_cooldown = false;
+        account.exemptions = charge.before.clone();
+        for (key, back_by) in std::mem::take(&mut charge.units) {
+            // After one period the global word may hold only other clusters' units.
+            let is_own = key != BudgetKey::Global || self.history.time() < back_by;
+            if let Some(line) = limit_of(self.history.charter(), key).filter(|_| is_own) {
+                self.budgets.refund(&charge.payer, &line.limit);
+            }
+        }
+    }
+
+    /// Returns whether cooldowns follow the cluster's newest action.
+    pub(super) fn starts_cooldown(&self, cluster: &ClusterId) -> bool {
+        let newest = self.v2.accounts.get(cluster).and_then(|account| account.newest.as_ref());
+        newest.is_none_or(|charge| charge.starts_cooldown)
+    }
+
+    /// Grants and ends the exemptions that depend on how an action ended.
+    pub(super) fn settle_exemptions(&mut self, running: &Running, end: AttemptEnd) {
+        if !self.is_v2() {
+            return;
+        }
+        let proposal = running.proposal();
+        let (cluster, kind, went_well) =
+            (&proposal.cluster, proposal.kind, end == AttemptEnd::Well);
+        let granted = &mut self.v2.accounts.entry(cluster.clone()).or_default().exemptions;
+        if went_well && matches!(kind, Kind::DeclareDead | Kind::RestoreBackup) {
+            granted.undeclared.take_if(|target| *target == proposal.target);
+        }
+        for (member, _) in Declaration::hows(proposal) {
+            // Attempts to repair the member before it was declared dead do not count against its rejoin.
+            if let Ok(target) = format!("member:{member}").parse() {
+                self.retries.reset(cluster, &target);
+            }
+            granted.rejoining.insert(member);
+        }
+        let Some(member) = proposal.target_member() else { return };
+        let joins = proposal.single("method").is_some_and(|it| it.value.as_str() == "join");
+        if went_well && (kind == Kind::AddMember || (kind == Kind::Readmit && joins)) {
+            granted.rejoining.remove(&member);
+        } else if matches!(kind, Kind::RemoveMember | Kind::Readmit) && !running.did_nothing() {
+            granted.rejoining.insert(member);
+        }
+    }
+
+    /// Converts budgets and cooldowns to the charter that has just taken effect.
+    ///
+    /// A charter leaf carries no time, so the conversion is as of the newest leaf that does.
+    pub(super) fn rescale(&mut self) {
+        let (new, now) = (self.history.charter(), self.history.time());
+        let Some(old) = self.history.previous_charter().filter(|_| new.is_v2()) else { return };
+        self.budgets.rescale(old, new, now);
+        self.cooldowns.rescale(old, new);
+        self.v2.accounts.keep(|cluster, _| new.cluster(cluster).is_some());
+    }
+}
+
+/// Returns the height and the member of a view change that names both.
+fn view_change(proposal: &Proposal) -> Option<(u64, MemberId)> {
+    let height = proposal.single("height").filter(|_| proposal.kind == Kind::ForceViewChange)?;
+    Some((height.value.as_str().parse().ok()?, proposal.target_member()?))
+}

@@ -1,0 +1,94 @@
+//! The waits before a decision may start, and the time that it then has to start.
+
+use super::Charter;
+use crate::declaration::{Declaration, How};
+use crate::id::ClusterId;
+use crate::log_time::{LogTime, Span};
+use crate::mutant;
+use crate::proposal::Proposal;
+use crate::remediation::Class;
+
+/// The parameter that lengthens an irreversible decision's start window by the estimated work, in
+/// milliseconds.
+pub const WORK_PARAM: &str = "work-ms";
+
+/// The most that [`WORK_PARAM`] adds: one day.
+pub const WORK_MAX: Span = Span::from_secs(24 * 3_600);
+
+impl Charter {
+    /// Returns the earliest not-before of a decision made at `time`.
+    ///
+    /// A declaration waits until no gate can still act on what it knew before: the age of its cached
+    /// state, or the lease of self-fencing members if that is longer, and the skew.
+    pub fn earliest_start(&self, proposal: &Proposal, time: LogTime) -> LogTime {
+        if !self.waits_for_gates(proposal) {
+            return time;
+        }
+        time.saturating_add(self.outdated(&proposal.cluster)).saturating_add(self.skew)
+    }
+
+    /// Returns whether the survivor must wait until the other gates' cached heads are stale.
+    ///
+    /// Under version 2 it need not if every dead and fenced member has a signed stop: such a member's
+    /// gate is closed whatever head it has cached.
+    pub fn waits_for_gates(&self, proposal: &Proposal) -> bool {
+        if !Declaration::declares(proposal) {
+            return false;
+        }
+        let mut stopped = Declaration::hows(proposal).map(|(_, how)| matches!(how, How::Stop(_)));
+        if mutant::is("one-stop-skips-the-wait") {
+            return !stopped.any(|stopped| stopped);
+        }
+        !(self.is_v2() && stopped.all(|stopped| stopped))
+    }
+
+    /// Returns how long a gate or a self-fencing member may act on what it knew under this charter.
+    pub fn outdated(&self, cluster: &ClusterId) -> Span {
+        self.max_age.max(self.span(cluster, "lease").unwrap_or(Span::ZERO))
+    }
+
+    /// Returns how long a member must be silent before it may count as dead.
+    pub fn grace(&self, cluster: &ClusterId) -> Span {
+        self.span(cluster, "grace").unwrap_or(self.max_age)
+    }
+
+    /// Returns the longest wait from an irreversible proposal's approval to its decision. The grace
+    /// and the veto window run concurrently.
+    pub fn decision_wait(&self, cluster: &ClusterId) -> Span {
+        let veto = self.policy(cluster, Class::Irreversible).map(|policy| policy.veto);
+        self.grace(cluster).max(veto.unwrap_or(Span::ZERO))
+    }
+
+    /// Returns the wait from an attested declaration's approval to the survivor's start, if not
+    /// every operator approves and no former max-age still counts.
+    pub fn recovery_wait(&self, cluster: &ClusterId) -> Span {
+        let waits = [self.decision_wait(cluster), self.outdated(cluster), self.skew, self.skew];
+        Span::from_millis(waits.iter().fold(0, |sum, wait| wait.get().saturating_add(sum)))
+    }
+
+    /// Returns whether the proposal's expiry limits only when it is decided, so that its decision gets
+    /// the whole start window however late the votes come.
+    pub fn keeps_start_window(&self, proposal: &Proposal) -> bool {
+        proposal.kind.class() == Class::Irreversible && self.is_v2()
+    }
+
+    /// Returns how long after its not-before a decision on `proposal` may start at most.
+    pub fn start_window(&self, proposal: &Proposal) -> Span {
+        let policy = self.policy(&proposal.cluster, proposal.kind.class());
+        let window = policy.map_or(Span::ZERO, |policy| policy.start);
+        let work = proposal.work().filter(|_| self.keeps_start_window(proposal));
+        Span::from_millis(window.get().saturating_add(work.map_or(0, Span::get)))
+    }
+
+    fn span(&self, cluster: &ClusterId, rule: &str) -> Option<Span> {
+        self.rule(cluster, rule)?.as_str().parse().ok()
+    }
+}
+
+impl Proposal {
+    /// Returns the estimated work, if [`WORK_PARAM`] occurs once and is at most [`WORK_MAX`].
+    pub fn work(&self) -> Option<Span> {
+        let param = self.single(WORK_PARAM).filter(|param| param.extra.is_none())?;
+        param.value.as_str().parse().ok().filter(|work| *work <= WORK_MAX)
+    }
+}
