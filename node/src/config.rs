@@ -85,6 +85,14 @@ pub enum ConfigError {
         /// The length of a run of failures.
         run_ms: u64,
     },
+    /// A probe's `tls` or `auth` table is refused.
+    #[error("configuration table {table}: {source}")]
+    Access {
+        /// The table that contains it.
+        table: String,
+        /// The key, the cause and the next step.
+        source: crate::transport::AccessInvalid,
+    },
 }
 
 /// One coordinator.
@@ -279,7 +287,7 @@ impl Config {
         if file.endpoints.is_empty() {
             return Err(ConfigError::NoEndpoints);
         }
-        let probe = file.probe.check(&file.peer)?;
+        let probe = file.probe.check(&file.peer, base)?;
         let process = |process: ProcessConfig| ProcessConfig {
             pid_file: base.join(process.pid_file),
             directory: process.directory.map(|directory| base.join(directory)),

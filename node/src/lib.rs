@@ -7,6 +7,7 @@
 //! In reading order:
 //!
 //! * [`detect`], [`probe`]: what is seen of the members, and when it becomes a suspicion.
+//!   [`transport`]: how probes and adapters connect, with TLS and credentials.
 //! * [`watchman`], [`observe`], [`vote`]: suspicions and votes as signed words; the guard, so that no
 //!   two texts are ever signed for one question. [`plan`]: what exactly is voted on.
 //! * [`playbook`]: which remediations answer an incident, in which order: data that the charter pins.
@@ -42,6 +43,7 @@ pub mod record;
 pub mod report;
 pub mod stopper;
 pub mod tail;
+pub mod transport;
 pub mod trust;
 pub mod undo;
 pub mod vote;

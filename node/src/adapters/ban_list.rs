@@ -14,21 +14,24 @@ use serde::Deserialize;
 use super::Adapter;
 use super::ban::{BanAdapter, BanList, Lists, Wanted, WriteFailed};
 use super::registry::{AdapterConfigError, Site, Table};
-use crate::probe::{HttpAddress, ProbeAddressInvalid, request};
+use crate::transport::HttpAddress;
 
 /// The member's ban list: the table `[adapter.ban-list]`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct HttpBanConfig {
-    /// `http://host:port/path` of the list.
+    /// `http(s)://host:port/path` of the list.
     url: String,
 }
 
 /// The adapter of a table.
-pub(super) fn build(_: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(super) fn build(
+    site: &Site<'_>,
+    mut table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let access = table.take_access(site)?;
     let config: HttpBanConfig = table.clone().read()?;
-    let list = HttpBanList::new(&config)
-        .map_err(|refused| table.refuse("url", &config.url, refused.to_string()))?;
+    let list = HttpBanList { list: table.http_url(&config.url, &access)? };
     Ok(Arc::new(BanAdapter::new(list)))
 }
 
@@ -43,14 +46,6 @@ struct Answer {
     banned: BTreeSet<String>,
 }
 
-impl HttpBanList {
-    fn new(config: &HttpBanConfig) -> Result<Self, ProbeAddressInvalid> {
-        let list = config.url.strip_prefix("http://").and_then(HttpAddress::parse);
-        list.map(|list| Self { list })
-            .ok_or_else(|| ProbeAddressInvalid { address: config.url.clone() })
-    }
-}
-
 #[async_trait]
 impl BanList for HttpBanList {
     fn about(&self) -> (String, Vec<String>) {
@@ -59,7 +54,10 @@ impl BanList for HttpBanList {
     }
 
     fn entry(&self, target: &Word) -> Result<String, String> {
-        Ok(target.to_string())
+        match target.as_str() {
+            "." | ".." => Err("a URL cannot hold this entry; name a peer".into()),
+            entry => Ok(entry.to_owned()),
+        }
     }
 
     fn patience(&self) -> Duration {
@@ -67,7 +65,7 @@ impl BanList for HttpBanList {
     }
 
     async fn read(&self) -> Result<Lists, String> {
-        let answer = request("GET", &self.list, &[], b"").await.map_err(|e| e.to_string())?;
+        let answer = self.list.request("GET", &[], b"").await.map_err(|e| e.to_string())?;
         if answer.status != 200 {
             return Err(format!("the list answers {}", answer.status));
         }
@@ -86,7 +84,7 @@ impl BanList for HttpBanList {
             Wanted::Banned => "PUT",
             Wanted::Free => "DELETE",
         };
-        match request(method, &self.list.child(entry), &[], b"").await {
+        match self.list.child(entry).request(method, &[], b"").await {
             Ok(answer) if answer.is_ok() => Ok(()),
             Ok(answer) => Err(WriteFailed::Refused(format!("the list answered {}", answer.status))),
             Err(failure) => Err(WriteFailed::Unknown(failure.to_string())),

@@ -20,8 +20,9 @@ use sha2::{Digest as _, Sha256};
 use tokio::io::AsyncReadExt as _;
 
 use super::Held;
-use super::nostr::{fetch, hex, is_pubkey, unhex};
-use super::registry::Site;
+use super::nostr::{fetch, hex, is_pubkey, relay, unhex};
+use super::registry::{AdapterConfigError, Site, Table};
+use crate::transport::{Access, HttpAddress};
 
 /// Most bytes of one event.
 const EVENT_BYTES_MAX: u64 = 1 << 20;
@@ -35,21 +36,31 @@ const EVENTS_MAX: u32 = 256;
 pub(super) struct EvidenceConfig {
     /// Files `<event id>.json`, one event each.
     directory: Option<PathBuf>,
-    /// `ws://host:port/path` of a relay that is asked for what the directory does not have.
+    /// `ws(s)://host:port/path` of a relay that is asked for what the directory does not have.
     relay: Option<String>,
+    tls: Option<config::Value>,
+    auth: Option<config::Value>,
 }
 
 /// Where events are looked for.
 #[derive(Debug, Clone)]
 pub(super) struct Evidence {
     directory: Option<PathBuf>,
-    relay: Option<String>,
+    relay: Option<HttpAddress>,
 }
 
 impl Evidence {
-    pub(super) fn new(site: &Site<'_>, config: EvidenceConfig) -> Self {
+    /// Checks the table `evidence` of an adapter whose own settings are `outer`.
+    pub(super) fn new(
+        (site, table, outer): (&Site<'_>, &Table, &Access),
+        config: EvidenceConfig,
+    ) -> Result<Self, AdapterConfigError> {
         let directory = config.directory.map(|directory| site.path(&directory));
-        Self { directory, relay: config.relay }
+        let relay = config.relay.map(|url| {
+            relay(site, &url, (config.tls, config.auth), outer)
+                .map_err(|why| table.refuse("evidence.relay", &url, why))
+        });
+        Ok(Self { directory, relay: relay.transpose()? })
     }
 
     /// Whether one of the events named proves a forgery of `pubkey`, and what was seen of each.

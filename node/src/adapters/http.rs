@@ -13,13 +13,13 @@ use serde::Deserialize;
 use super::Adapter;
 use super::exec::{Caller, ExecAdapter};
 use super::registry::{AdapterConfigError, Site, Table};
-use crate::probe::{HttpAddress, ProbeAddressInvalid};
+use crate::transport::HttpAddress;
 
 /// The server that carries kinds out: the tables `[adapter.http]` and `[adapter.jsonrpc]`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct ServerConfig {
-    /// `http://host:port/path`.
+    /// `http(s)://host:port/path`.
     url: String,
     /// The kinds it carries out, for example `quiesce`.
     kinds: Vec<String>,
@@ -29,28 +29,26 @@ struct ServerConfig {
 }
 
 /// The adapter of a table `[adapter.http]`.
-pub(super) fn build(_: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
-    of(table, Caller::Http)
+pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    of(site, table, Caller::Http)
 }
 
 /// The adapter of a table `[adapter.jsonrpc]`.
 pub(super) fn build_rpc(
-    _: &Site<'_>,
+    site: &Site<'_>,
     table: Table,
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
-    of(table, Caller::JsonRpc)
+    of(site, table, Caller::JsonRpc)
 }
 
 fn of(
-    table: Table,
+    site: &Site<'_>,
+    mut table: Table,
     caller: fn(HttpAddress) -> Caller,
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let access = table.take_access(site)?;
     let config: ServerConfig = table.clone().read()?;
-    let address = config.url.strip_prefix("http://").and_then(HttpAddress::parse);
-    let invalid = || ProbeAddressInvalid { address: config.url.clone() };
-    let address = address
-        .ok_or_else(invalid)
-        .map_err(|refused| table.refuse("url", &config.url, refused.to_string()))?;
+    let address = table.http_url(&config.url, &access)?;
     let adapter = ExecAdapter::by(caller(address), &config.kinds, &config.finds)
         .map_err(|refused| table.refuse("kinds", &refused.word, refused.to_string()))?;
     Ok(Arc::new(adapter))

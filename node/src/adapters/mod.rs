@@ -32,7 +32,6 @@ mod preflight;
 mod process;
 mod qfs;
 mod registry;
-mod secret;
 mod supervisor;
 mod systemd;
 mod systemd_bus;

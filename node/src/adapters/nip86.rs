@@ -18,7 +18,7 @@ use super::forgery::{Evidence, EvidenceConfig};
 use super::nostr::{Control, ControlConfig, NostrKey, pubkey_of};
 use super::registry::{AdapterConfigError, Site, Table};
 use super::{Adapter, Held};
-use crate::probe::{HttpAddress, request};
+use crate::transport::HttpAddress;
 
 const CONTENT_TYPE: &str = "application/nostr+json+rpc";
 
@@ -26,7 +26,7 @@ const CONTENT_TYPE: &str = "application/nostr+json+rpc";
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Nip86Config {
-    /// `http://host:port/path` at which the relay is asked.
+    /// `http(s)://host:port/path` at which the relay is asked.
     url: String,
     /// The URL under which the relay knows itself, for the signature; `url` if it is not given.
     public_url: Option<String>,
@@ -46,26 +46,29 @@ fn patience_ms() -> u64 {
 }
 
 /// The adapter of a table.
-pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(super) fn build(
+    site: &Site<'_>,
+    mut table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let access = table.take_access(site)?;
     let config: Nip86Config = table.clone().read()?;
-    let address = config.url.strip_prefix("http://").and_then(HttpAddress::parse);
-    let address =
-        address.ok_or_else(|| table.refuse("url", &config.url, "it is no http://host:port"))?;
+    if access.has_auth() {
+        let why =
+            "NIP-86 signs each request with key_file and takes no other credentials; remove it";
+        return Err(table.refuse("auth", "{ ... }", why));
+    }
+    let address = table.http_url(&config.url, &access)?;
     let file = site.path(&config.key_file);
-    let key = NostrKey::load(&file)
-        .map_err(|why| table.refuse("key_file", file.to_string_lossy(), why))?;
-    let control = config.control.as_ref().map(|control| {
-        let file = site.path(&control.key_file);
-        Control::new(control, &file)
-            .map_err(|why| table.refuse("control.key_file", file.to_string_lossy(), why))
-    });
+    NostrKey::load(&file).map_err(|why| table.refuse("key_file", file.to_string_lossy(), why))?;
+    let context = (site, &table, &access);
+    let control = config.control.map(|control| Control::new(context, control));
     Ok(Arc::new(BanAdapter::new(Nip86 {
         address,
         url: config.public_url.unwrap_or(config.url),
-        key,
+        key_file: file,
         patience: Duration::from_millis(config.patience_ms),
         control: control.transpose()?,
-        evidence: config.evidence.map(|evidence| Evidence::new(site, evidence)),
+        evidence: config.evidence.map(|evidence| Evidence::new(context, evidence)).transpose()?,
     })))
 }
 
@@ -73,7 +76,7 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
 struct Nip86 {
     address: HttpAddress,
     url: String,
-    key: NostrKey,
+    key_file: PathBuf,
     patience: Duration,
     control: Option<Control>,
     evidence: Option<Evidence>,
@@ -83,10 +86,11 @@ impl Nip86 {
     /// Calls once. Only an answer of the relay is a refusal; everything else is unknown.
     async fn call(&self, method: &str, params: &[&str]) -> Result<Value, WriteFailed> {
         let body = json!({ "method": method, "params": params }).to_string();
-        let signed = self.key.authorize("POST", &self.url, body.as_bytes());
+        let signed = NostrKey::current(&self.key_file)
+            .and_then(|key| key.authorize("POST", &self.url, body.as_bytes()));
         let signed = signed.map_err(WriteFailed::Refused)?;
         let headers = [("content-type", CONTENT_TYPE), ("authorization", signed.as_str())];
-        let answer = request("POST", &self.address, &headers, body.as_bytes()).await;
+        let answer = self.address.request("POST", &headers, body.as_bytes()).await;
         let answer = answer.map_err(|failure| WriteFailed::Unknown(failure.to_string()))?;
         let says = |what: &dyn std::fmt::Display| format!("{method} answers {what}");
         match answer.status {
@@ -135,8 +139,9 @@ impl BanList for Nip86 {
 
     fn entry(&self, target: &Word) -> Result<String, String> {
         let key = pubkey_of(target.as_str())?;
-        let control = self.control.as_ref().map(Control::public);
-        if control.as_ref() == Some(&key) || self.key.public() == key {
+        let is_control =
+            self.control.as_ref().map_or(Ok(false), |control| control.has_key(&key))?;
+        if is_control || NostrKey::current(&self.key_file)?.public() == key {
             return Err("this is the administrator's or the control publication's key".into());
         }
         Ok(key)

@@ -5,7 +5,7 @@
 //! events are refused is shown by nobody here, because nobody here has its key.
 
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64ct::{Base64, Encoding as _};
@@ -14,12 +14,13 @@ use k256::schnorr::SigningKey;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use tokio::net::TcpStream;
 use tokio_tungstenite::tungstenite::Message;
-use tokio_tungstenite::{MaybeTlsStream, WebSocketStream, connect_async};
+use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
+use tokio_tungstenite::{WebSocketStream, client_async};
 
 use super::ban::Shown;
-use super::secret;
+use super::registry::{AdapterConfigError, Site, Table};
+use crate::transport::{Access, HttpAddress, Stream, secret};
 
 /// NIP-98: a signed HTTP request.
 const KIND_HTTP_AUTH: u16 = 27_235;
@@ -69,6 +70,11 @@ impl NostrKey {
         SigningKey::from_slice(&bytes).map(Self).map_err(|_| "it is no key of 64 hex digits".into())
     }
 
+    /// Reads the key for one use, so that a rotated file takes effect. The error names the file.
+    pub(super) fn current(path: &Path) -> Result<Self, String> {
+        Self::load(path).map_err(|why| format!("{}: {why}", path.display()))
+    }
+
     /// Its public key.
     pub(super) fn public(&self) -> String {
         hex(&self.0.verifying_key().to_bytes())
@@ -102,13 +108,15 @@ impl NostrKey {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ControlConfig {
-    /// `ws://host:port/path` of the relay.
-    pub(super) relay: String,
+    /// `ws(s)://host:port/path` of the relay.
+    relay: String,
+    tls: Option<config::Value>,
+    auth: Option<config::Value>,
     /// File with the secret key of a publisher that nobody bans: 64 hexadecimal digits, mode 0600.
-    pub(super) key_file: std::path::PathBuf,
+    key_file: PathBuf,
     /// On how many fresh connections it is made; each worker of a relay reads its list by itself.
     #[serde(default = "three")]
-    pub(super) connections: u8,
+    connections: u8,
 }
 
 fn three() -> u8 {
@@ -118,12 +126,12 @@ fn three() -> u8 {
 /// Publishes as a publisher that nobody bans.
 #[derive(Debug, Clone)]
 pub(super) struct Control {
-    relay: String,
-    key: NostrKey,
+    relay: HttpAddress,
+    key_file: PathBuf,
     connections: u8,
 }
 
-type Socket = WebSocketStream<MaybeTlsStream<TcpStream>>;
+type Socket = WebSocketStream<Stream>;
 
 /// What a relay said to an event.
 enum Said {
@@ -132,15 +140,22 @@ enum Said {
 }
 
 impl Control {
-    /// A publisher, its key read from `key_file`.
-    pub(super) fn new(config: &ControlConfig, key_file: &Path) -> Result<Self, String> {
-        let key = NostrKey::load(key_file)?;
-        Ok(Self { relay: config.relay.clone(), key, connections: config.connections.max(1) })
+    /// Checks the table `control` of an adapter whose own settings are `outer`.
+    pub(super) fn new(
+        (site, table, outer): (&Site<'_>, &Table, &Access),
+        config: ControlConfig,
+    ) -> Result<Self, AdapterConfigError> {
+        let key_file = site.path(&config.key_file);
+        NostrKey::load(&key_file)
+            .map_err(|why| table.refuse("control.key_file", key_file.to_string_lossy(), why))?;
+        let relay = relay(site, &config.relay, (config.tls, config.auth), outer)
+            .map_err(|why| table.refuse("control.relay", &config.relay, why))?;
+        Ok(Self { relay, key_file, connections: config.connections.max(1) })
     }
 
-    /// The key it publishes with.
-    pub(super) fn public(&self) -> String {
-        self.key.public()
+    /// Returns whether it publishes with `pubkey`.
+    pub(super) fn has_key(&self, pubkey: &str) -> Result<bool, String> {
+        Ok(NostrKey::current(&self.key_file)?.public() == pubkey)
     }
 
     /// Whether others still get through, on several fresh connections.
@@ -159,7 +174,11 @@ impl Control {
 
     async fn publish(&self, connection: u8) -> Result<Said, String> {
         let content = format!("quorate control {connection}");
-        let event = self.key.event(KIND_CONTROL, &[["d", "quorate-control"]], &content)?;
+        let event = NostrKey::current(&self.key_file)?.event(
+            KIND_CONTROL,
+            &[["d", "quorate-control"]],
+            &content,
+        )?;
         let mut socket = connect(&self.relay).await?;
         send(&mut socket, &json!(["EVENT", event])).await?;
         loop {
@@ -180,7 +199,7 @@ impl Control {
 }
 
 /// The event `id` as a relay has it stored, if it has. What it sends is material, not yet believed.
-pub(super) async fn fetch(relay: &str, id: &str) -> Result<Option<Value>, String> {
+pub(super) async fn fetch(relay: &HttpAddress, id: &str) -> Result<Option<Value>, String> {
     let mut socket = connect(relay).await?;
     send(&mut socket, &json!(["REQ", "quorate", { "ids": [id] }])).await?;
     loop {
@@ -194,8 +213,29 @@ pub(super) async fn fetch(relay: &str, id: &str) -> Result<Option<Value>, String
     }
 }
 
-async fn connect(relay: &str) -> Result<Socket, String> {
-    connect_async(relay).await.map(|(socket, _)| socket).map_err(|e| e.to_string())
+/// Parses a relay's address with its `tls` and `auth` tables. Without `tls`, that of `outer` applies.
+pub(super) fn relay(
+    site: &Site<'_>,
+    url: &str,
+    (tls, auth): (Option<config::Value>, Option<config::Value>),
+    outer: &Access,
+) -> Result<HttpAddress, String> {
+    let relay = HttpAddress::parse(url, "ws")?;
+    let access = Access::new(&site.path(Path::new("")), tls, auth).map_err(|e| e.to_string())?;
+    access.check_tls_used(relay.server().is_secure()).map_err(|e| e.to_string())?;
+    Ok(relay.with(&access.or_tls_of(outer)))
+}
+
+async fn connect(relay: &HttpAddress) -> Result<Socket, String> {
+    let mut request = relay.url("ws").into_client_request().map_err(|e| e.to_string())?;
+    if let Some(header) = relay.server().access().authorization().map_err(|e| e.to_string())? {
+        request.headers_mut().insert("authorization", header);
+    }
+    let stream = Box::pin(relay.server().connect("http/1.1")).await.map_err(|e| e.to_string())?;
+    Box::pin(client_async(request, stream))
+        .await
+        .map(|(socket, _)| socket)
+        .map_err(|e| e.to_string())
 }
 
 async fn send(socket: &mut Socket, message: &Value) -> Result<(), String> {

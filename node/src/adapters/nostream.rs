@@ -22,8 +22,8 @@ use super::ban::{BanAdapter, BanList, Lists, Shown, Wanted, WriteFailed};
 use super::forgery::{Evidence, EvidenceConfig};
 use super::nostr::{Control, ControlConfig, pubkey_of};
 use super::registry::{AdapterConfigError, Site, Table};
-use super::{Adapter, Held, secret};
-use crate::probe::{HttpAddress, HttpAnswer, HttpFailure, request};
+use super::{Adapter, Held};
+use crate::transport::{Failure, HttpAddress, HttpAnswer, secret};
 use crate::witness::Measure;
 
 /// How often a new session is asked for at most: the relay rations logins to ten in a quarter of an
@@ -35,7 +35,7 @@ const BLACKLIST: &str = "limits.event.pubkey.blacklist";
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NostreamConfig {
-    /// `http://host:port` of the admin API.
+    /// `http(s)://host:port` of the admin API.
     url: String,
     /// File with the admin password, mode 0600.
     password_file: PathBuf,
@@ -53,24 +53,24 @@ fn patience_ms() -> u64 {
 }
 
 /// The adapter of a table.
-pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(super) fn build(
+    site: &Site<'_>,
+    mut table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let access = table.take_access(site)?;
     let config: NostreamConfig = table.clone().read()?;
-    let url = config.url.strip_prefix("http://").and_then(HttpAddress::parse);
-    let url = url.ok_or_else(|| table.refuse("url", &config.url, "it is no http://host:port"))?;
+    let url = table.http_url(&config.url, &access)?;
     let file = site.path(&config.password_file);
-    let password = secret::read(&file)
+    secret::read(&file)
         .map_err(|why| table.refuse("password_file", file.to_string_lossy(), why))?;
-    let control = config.control.as_ref().map(|control| {
-        let file = site.path(&control.key_file);
-        Control::new(control, &file)
-            .map_err(|why| table.refuse("control.key_file", file.to_string_lossy(), why))
-    });
+    let context = (site, &table, &access);
+    let control = config.control.map(|control| Control::new(context, control));
     Ok(Arc::new(BanAdapter::new(Nostream {
         url,
-        password,
+        password_file: file,
         patience: Duration::from_millis(config.patience_ms),
         control: control.transpose()?,
-        evidence: config.evidence.map(|evidence| Evidence::new(site, evidence)),
+        evidence: config.evidence.map(|evidence| Evidence::new(context, evidence)).transpose()?,
         session: Mutex::default(),
     })))
 }
@@ -85,7 +85,7 @@ struct Session {
 /// A relay's admin API. The session is kept: logins are rationed to ten in a quarter of an hour.
 struct Nostream {
     url: HttpAddress,
-    password: Zeroizing<String>,
+    password_file: PathBuf,
     patience: Duration,
     control: Option<Control>,
     evidence: Option<Evidence>,
@@ -94,27 +94,27 @@ struct Nostream {
 
 impl fmt::Debug for Nostream {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "Nostream({})", self.url)
+        write!(out, "Nostream({:?})", self.url)
     }
 }
 
 impl Nostream {
-    async fn ask(&self, method: &str, path: &str, body: &Value) -> Result<HttpAnswer, HttpFailure> {
+    async fn ask(&self, method: &str, path: &str, body: &Value) -> Result<HttpAnswer, Failure> {
         let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         let cookie = self.session.lock().await.cookie.clone();
         let headers = [("content-type", "application/json"), ("cookie", cookie.as_str())];
-        let answer = request(method, &self.url.at(path), &headers, &body).await?;
+        let answer = self.url.at(path).request(method, &headers, &body).await?;
         if answer.status != 401 && answer.status != 403 {
             return Ok(answer);
         }
         // A refused request had no effect, so it is asked again with a new session, once.
         let Some(cookie) = self.login(&cookie).await? else { return Ok(answer) };
         let headers = [("content-type", "application/json"), ("cookie", cookie.as_str())];
-        request(method, &self.url.at(path), &headers, &body).await
+        self.url.at(path).request(method, &headers, &body).await
     }
 
     /// Another session than `refused`, if there is one or may be one now.
-    async fn login(&self, refused: &str) -> Result<Option<String>, HttpFailure> {
+    async fn login(&self, refused: &str) -> Result<Option<String>, Failure> {
         let mut session = self.session.lock().await;
         if session.cookie != refused {
             return Ok(Some(session.cookie.clone()));
@@ -122,11 +122,13 @@ impl Nostream {
         if session.login.is_some_and(|at| at.elapsed() < LOGIN_EVERY) {
             return Ok(None);
         }
+        let password = secret::read(&self.password_file)
+            .map_err(|why| Failure::Local(format!("{}: {why}", self.password_file.display())))?;
         session.login = Some(Instant::now());
-        let body = Zeroizing::new(json!({ "password": self.password.as_str() }).to_string());
+        let body = Zeroizing::new(json!({ "password": password.as_str() }).to_string());
         let headers = [("content-type", "application/json")];
         let login = self.url.at("/admin/login");
-        let answer = request("POST", &login, &headers, body.as_bytes()).await?;
+        let answer = login.request("POST", &headers, body.as_bytes()).await?;
         let cookie = answer.headers.get("set-cookie").and_then(|cookie| cookie.to_str().ok());
         let cookie = cookie.and_then(|cookie| cookie.split(';').next()).map(str::to_owned);
         let cookie = cookie.filter(|_| answer.is_ok());
@@ -180,7 +182,7 @@ impl BanList for Nostream {
     fn entry(&self, target: &Word) -> Result<String, String> {
         let key = pubkey_of(target.as_str())?;
         match &self.control {
-            Some(control) if control.public() == key => {
+            Some(control) if control.has_key(&key)? => {
                 Err("this is the key of the control publication".into())
             }
             Some(_) | None => Ok(key),

@@ -157,7 +157,7 @@ impl ProcessAdapter {
     async fn answers_now(&self, deadline: Duration) -> bool {
         match &self.health {
             None => true,
-            Some(probe) => probe.read(deadline).await == Reading::Up,
+            Some(probe) => probe.confirms_health(deadline).await,
         }
     }
 

@@ -19,6 +19,7 @@ use super::{
 };
 use crate::config::ProbeConfig;
 use crate::gate::{GateConfig, Permits};
+use crate::transport::{Access, AccessInvalid, HttpAddress, redact};
 
 /// How an adapter is made from its table.
 type Build = fn(&Site<'_>, Table) -> Result<Arc<dyn Adapter>, AdapterConfigError>;
@@ -127,6 +128,39 @@ impl Table {
         value.try_deserialize().map_err(refused)
     }
 
+    /// Removes the tables `tls` and `auth` and checks them, so that [`Self::read`] sees only the
+    /// adapter's own keys.
+    ///
+    /// # Errors
+    /// [`AdapterConfigError::Refused`] for a bad key or file.
+    pub fn take_access(&mut self, site: &Site<'_>) -> Result<Access, AdapterConfigError> {
+        let config::ValueKind::Table(keys) = &mut self.value.kind else {
+            return Ok(Access::default());
+        };
+        let (tls, auth) = (keys.remove("tls"), keys.remove("auth"));
+        Access::new(&site.path(Path::new("")), tls, auth).map_err(|bad| self.refuse_access(bad))
+    }
+
+    /// Reports a bad `tls` or `auth` setting of this table.
+    #[must_use]
+    pub fn refuse_access(&self, invalid: AccessInvalid) -> AdapterConfigError {
+        self.refuse(invalid.key, invalid.value, invalid.why)
+    }
+
+    /// Parses the `url` of an adapter that has one HTTP server.
+    pub(super) fn http_url(
+        &self,
+        url: &str,
+        access: &Access,
+    ) -> Result<HttpAddress, AdapterConfigError> {
+        let address =
+            HttpAddress::parse(url, "http").map_err(|why| self.refuse("url", url, why))?;
+        access
+            .check_tls_used(address.server().is_secure())
+            .map_err(|bad| self.refuse_access(bad))?;
+        Ok(address.with(access))
+    }
+
     /// What is wrong with the value of one key, for [`AdapterConfigError::Refused`].
     pub fn refuse(
         &self,
@@ -134,7 +168,8 @@ impl Table {
         value: impl Into<String>,
         why: impl Into<String>,
     ) -> AdapterConfigError {
-        let (value, why) = (value.into(), why.into());
+        let (value, why): (String, String) = (value.into(), why.into());
+        let value = if value.contains("://") { redact(&value) } else { value };
         let (adapter, file) = (self.name.clone(), self.file.clone());
         AdapterConfigError::Refused { adapter, key, value, file, why }
     }

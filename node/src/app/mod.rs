@@ -38,7 +38,7 @@ use crate::hold::Standstill;
 use crate::journal::{Journal, JournalFault, JournalHandle, Owner};
 use crate::link::Link;
 use crate::playbook::PlaybookRefused;
-use crate::probe::Probe;
+use crate::probe::{Examination, Probe};
 use crate::record::{self, Courier, Records};
 use crate::report::Reporter;
 use crate::stopper::Stopper;
@@ -299,9 +299,14 @@ impl Running {
             self.spawn("probe", async move {
                 let mut tick = tokio::time::interval(interval);
                 tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+                let mut warned = None;
                 loop {
                     tick.tick().await;
-                    let reading = probe.read(timeout).await;
+                    let Examination { reading, warning } = probe.examine(timeout).await;
+                    if let Some(why) = warning.as_ref().filter(|_| warning != warned) {
+                        tracing::warn!(%member, %why, "the member is alive, but its health cannot be checked");
+                    }
+                    warned = warning;
                     let found = Seen { member: member.clone(), reading, at: clock.now() };
                     if seen.send(found).await.is_err() {
                         return Ok(());

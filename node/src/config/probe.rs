@@ -1,5 +1,6 @@
 //! How members are probed: the tables `[probe]` and `[[peer]]`.
 
+use std::path::Path;
 use std::time::Duration;
 
 use quorate_attest::id::MemberId;
@@ -7,6 +8,7 @@ use serde::Deserialize;
 
 use super::{ConfigError, named, span};
 use crate::probe::{Fence, Probe};
+use crate::transport::{Access, AccessInvalid};
 
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -16,6 +18,8 @@ pub(super) struct ProbeTable {
     timeout_ms: u64,
     failures: u32,
     freshness_ms: u64,
+    tls: Option<config::Value>,
+    auth: Option<config::Value>,
 }
 
 impl Default for ProbeTable {
@@ -26,6 +30,8 @@ impl Default for ProbeTable {
             timeout_ms: 5_000,
             failures: 3,
             freshness_ms: 15_000,
+            tls: None,
+            auth: None,
         }
     }
 }
@@ -35,6 +41,10 @@ impl Default for ProbeTable {
 pub(super) struct PeerTable {
     member: String,
     probe: String,
+    /// Replaces `probe.tls` for this peer.
+    tls: Option<config::Value>,
+    /// Replaces `probe.auth` for this peer.
+    auth: Option<config::Value>,
 }
 
 /// A table `[[fence]]`.
@@ -80,7 +90,11 @@ pub struct ProbeConfig {
 
 impl ProbeTable {
     /// Checks the numbers against each other and reads every address, the peers' too.
-    pub(super) fn check(&self, peers: &[PeerTable]) -> Result<ProbeConfig, ConfigError> {
+    pub(super) fn check(
+        &self,
+        peers: &[PeerTable],
+        base: &Path,
+    ) -> Result<ProbeConfig, ConfigError> {
         let interval = span("probe.interval_ms", self.interval_ms, 50, 60_000)?;
         let timeout = span("probe.timeout_ms", self.timeout_ms, 50, 60_000)?;
         let freshness = span("probe.freshness_ms", self.freshness_ms, 500, 600_000)?;
@@ -95,18 +109,29 @@ impl ProbeTable {
         let parse = |key: String, address: &str| {
             address.parse::<Probe>().map_err(|source| ConfigError::Probe { key, source })
         };
-        let own = self
-            .address
-            .as_deref()
-            .map(|address| parse("probe.address".into(), address))
-            .transpose()?;
-        let peers = peers
+        let refused = |table: &str, invalid: AccessInvalid| ConfigError::Access {
+            table: table.to_owned(),
+            source: invalid,
+        };
+        let shared = Access::new(base, self.tls.clone(), self.auth.clone())
+            .map_err(|invalid| refused("[probe]", invalid))?;
+        let own = self.address.as_deref().map(|address| parse("probe.address".into(), address));
+        let own = own.transpose()?.map(|probe| probe.with(&shared));
+        let peers: Vec<(MemberId, Probe)> = peers
             .iter()
             .map(|peer| {
-                let key = format!("peer.probe of {}", peer.member);
-                Ok((named("peer.member", &peer.member)?, parse(key, &peer.probe)?))
+                let probe = parse(format!("peer.probe of {}", peer.member), &peer.probe)?;
+                let refused = |invalid| refused(&format!("[[peer]] {}", peer.member), invalid);
+                let auth = peer.auth.as_ref().or(self.auth.as_ref()).cloned();
+                let access = Access::new(base, peer.tls.clone(), auth).map_err(refused)?;
+                access.check_tls_used(probe.uses_tls()).map_err(refused)?;
+                Ok((named("peer.member", &peer.member)?, probe.with(&access.or_tls_of(&shared))))
             })
             .collect::<Result<_, ConfigError>>()?;
+        let mut probes = own.iter().chain(peers.iter().map(|(_, probe)| probe));
+        shared
+            .check_tls_used(probes.any(Probe::uses_tls))
+            .map_err(|invalid| refused("[probe]", invalid))?;
         Ok(ProbeConfig { interval, timeout, failures: self.failures, freshness, own, peers })
     }
 }

@@ -3,15 +3,15 @@
 use serde_json::{Value, json};
 use thiserror::Error;
 
-use super::http::{HttpAddress, HttpFailure, request};
-use super::{Reading, tcp};
+use super::http::check_admitted;
+use crate::transport::{Failure, HttpAddress};
 
 /// Why a call has no result.
 #[derive(Debug, Error)]
 pub(crate) enum RpcFailure {
     /// There is no whole HTTP answer.
     #[error(transparent)]
-    Http(#[from] HttpFailure),
+    Http(#[from] Failure),
     /// The server refused the call, or answered something that is no JSON-RPC.
     #[error("{method}: {why}")]
     Refused { method: String, why: String },
@@ -25,7 +25,8 @@ pub(crate) async fn call(
 ) -> Result<Value, RpcFailure> {
     let body = json!({ "jsonrpc": "2.0", "id": 1, "method": method, "params": params });
     let headers = [("content-type", "application/json")];
-    let answer = request("POST", address, &headers, body.to_string().as_bytes()).await?;
+    let answer = address.request("POST", &headers, body.to_string().as_bytes()).await?;
+    check_admitted(&answer)?;
     let refused = |why: String| RpcFailure::Refused { method: method.to_owned(), why };
     if !answer.is_ok() {
         return Err(refused(format!("HTTP status {}", answer.status)));
@@ -39,10 +40,11 @@ pub(crate) async fn call(
     }
 }
 
-pub(super) async fn read(address: &HttpAddress, method: &str) -> Reading {
+/// Returns whether the call has a result.
+pub(super) async fn check(address: &HttpAddress, method: &str) -> Result<bool, Failure> {
     match call(address, method, &json!([])).await {
-        Ok(_) => Reading::Up,
-        Err(RpcFailure::Http(HttpFailure::Io(failure))) => tcp::failed(failure.kind()),
-        Err(RpcFailure::Http(_) | RpcFailure::Refused { .. }) => Reading::Down,
+        Ok(_) => Ok(true),
+        Err(RpcFailure::Http(failure)) => Err(failure),
+        Err(RpcFailure::Refused { .. }) => Ok(false),
     }
 }

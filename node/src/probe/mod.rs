@@ -5,12 +5,14 @@
 //! page that is a constant says nothing), `grpc://host:port/service` (`grpc.health.v1` says serving),
 //! `jsonrpc://host:port/path#method` (the call has a result), `process:///path/to/pid-file` (the
 //! process of the file runs), `command:///path/to/program` (it says so by its exit code).
+//! `https`, `grpcs` and `jsonrpcs` are the same over TLS.
 
 mod command;
 mod fence;
 mod grpc;
 mod http;
 mod json_rpc;
+mod remote;
 mod tcp;
 
 use std::fmt;
@@ -21,13 +23,14 @@ use std::time::Duration;
 use thiserror::Error;
 
 pub use self::fence::Fence;
-pub(crate) use self::http::{HttpAddress, HttpAnswer, HttpFailure, request};
 pub(crate) use self::json_rpc::{RpcFailure, call as json_rpc};
+pub use self::remote::Remote;
+use crate::transport::{Access, CREDENTIALS_IN_URL, Failure, HttpAddress, Server, redact};
 
 /// What a probe found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reading {
-    /// It works.
+    /// It works, or it is alive and turns the probe away (see [`Examination::warning`]).
     Up,
     /// The machine answers, the member does not work: refused, an error, no process.
     Down,
@@ -45,6 +48,18 @@ impl Reading {
             Self::Unreachable => "unreachable",
         }
     }
+}
+
+/// A reading, with the reason if the member's health could not be checked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Examination {
+    /// The reading.
+    pub reading: Reading,
+    /// The TLS, authentication or configuration error that kept the probe from checking a member
+    /// that accepts connections. The reading is then *up*: the member is alive, and a restart would
+    /// not fix the probe.
+    pub warning: Option<String>,
 }
 
 /// Whether anybody is at a member's address, well or not: *down* may be a process that runs.
@@ -73,11 +88,14 @@ pub enum Probe {
     Process(PathBuf),
     /// A program ends with 0.
     Command(PathBuf),
+    /// A gRPC server with TLS settings or credentials.
+    Remote(Remote),
 }
 
 fn is_authority(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty()
+            && !host.contains('@')
             && text.bytes().all(|byte| byte.is_ascii_graphic())
             && port.parse::<u16>().is_ok_and(|port| port > 0)
     })
@@ -85,24 +103,32 @@ fn is_authority(text: &str) -> bool {
 
 /// The probe of the configuration cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error(
-    "probe {address:?} is none of tcp://host:port, http://host:port/path, grpc://host:port/service, \
-     jsonrpc://host:port/path#method, process:///path, command:///path"
-)]
+#[error("probe {address:?}{}", advice(address))]
 pub struct ProbeAddressInvalid {
-    /// The address as it was given.
+    /// The address as it was given, without credentials and query.
     pub address: String,
+}
+
+fn advice(address: &str) -> String {
+    if address.contains('@') {
+        return format!(": {CREDENTIALS_IN_URL}");
+    }
+    " is none of tcp://host:port, http(s)://host:port/path, grpc(s)://host:port/service, \
+     jsonrpc(s)://host:port/path#method, process:///path, command:///path"
+        .to_owned()
 }
 
 impl FromStr for Probe {
     type Err = ProbeAddressInvalid;
 
     fn from_str(address: &str) -> Result<Self, ProbeAddressInvalid> {
-        let invalid = || ProbeAddressInvalid { address: address.to_owned() };
+        let invalid = || ProbeAddressInvalid { address: redact(address) };
         let (scheme, rest) = address.split_once("://").ok_or_else(invalid)?;
         match scheme {
             "tcp" if is_authority(rest) => Ok(Self::Tcp(rest.to_owned())),
-            "http" => HttpAddress::parse(rest).map(Self::Http).ok_or_else(invalid),
+            "http" | "https" => {
+                HttpAddress::parse(address, "http").map(Self::Http).map_err(|_| invalid())
+            }
             "grpc" => {
                 let (authority, service) = rest.split_once('/').unwrap_or((rest, ""));
                 if !is_authority(authority) {
@@ -110,25 +136,28 @@ impl FromStr for Probe {
                 }
                 Ok(Self::Grpc(authority.to_owned(), service.to_owned()))
             }
-            "jsonrpc" => {
-                let (address, method) = rest.split_once('#').ok_or_else(invalid)?;
-                let address = HttpAddress::parse(address).filter(|_| !method.is_empty());
+            "jsonrpc" | "jsonrpcs" => {
+                let (address, method) = address.split_once('#').ok_or_else(invalid)?;
+                let address =
+                    HttpAddress::parse(address, "jsonrpc").ok().filter(|_| !method.is_empty());
                 Ok(Self::JsonRpc(address.ok_or_else(invalid)?, method.to_owned()))
             }
             "process" if rest.starts_with('/') => Ok(Self::Process(PathBuf::from(rest))),
             "command" if rest.starts_with('/') => Ok(Self::Command(PathBuf::from(rest))),
-            _ => Err(invalid()),
+            _ => Remote::parse(scheme, address).map(Self::Remote).ok_or_else(invalid),
         }
     }
 }
 
 impl fmt::Display for Probe {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let tls = || if self.uses_tls() { "s" } else { "" };
         match self {
             Self::Tcp(address) => write!(out, "tcp://{address}"),
-            Self::Http(address) => write!(out, "http://{address}"),
+            Self::Http(address) => write!(out, "http{}://{address}", tls()),
             Self::Grpc(authority, service) => write!(out, "grpc://{authority}/{service}"),
-            Self::JsonRpc(address, method) => write!(out, "jsonrpc://{address}#{method}"),
+            Self::JsonRpc(address, method) => write!(out, "jsonrpc{}://{address}#{method}", tls()),
+            Self::Remote(remote) => remote.fmt(out),
             Self::Process(path) => write!(out, "process://{}", path.display()),
             Self::Command(path) => write!(out, "command://{}", path.display()),
         }
@@ -136,30 +165,90 @@ impl fmt::Display for Probe {
 }
 
 impl Probe {
+    /// Applies TLS settings and credentials. `tcp`, `process` and `command` probes have no use for them.
+    #[must_use]
+    pub fn with(self, access: &Access) -> Self {
+        match self {
+            Self::Http(address) => Self::Http(address.with(access)),
+            Self::JsonRpc(address, method) => Self::JsonRpc(address.with(access), method),
+            Self::Remote(remote) => Self::Remote(remote.with(access)),
+            Self::Grpc(..) if access.has_auth() => Remote::parse("grpc", &self.to_string())
+                .map_or(self, |remote| Self::Remote(remote.with(access))),
+            Self::Grpc(..) | Self::Tcp(_) | Self::Process(_) | Self::Command(_) => self,
+        }
+    }
+
+    /// Returns whether the probe connects over TLS.
+    #[must_use]
+    pub fn uses_tls(&self) -> bool {
+        match self {
+            Self::Http(address) | Self::JsonRpc(address, _) => address.server().is_secure(),
+            Self::Remote(remote) => remote.server.is_secure(),
+            Self::Grpc(..) | Self::Tcp(_) | Self::Process(_) | Self::Command(_) => false,
+        }
+    }
+
     /// Asks once. Never takes longer than `deadline`.
     pub async fn read(&self, deadline: Duration) -> Reading {
-        let asked = async {
-            match self {
-                Self::Tcp(address) => tcp::read(address).await,
-                Self::Http(address) => http::read(address).await,
-                Self::Grpc(authority, service) => grpc::read(authority, service).await,
-                Self::JsonRpc(address, method) => json_rpc::read(address, method).await,
-                Self::Process(path) => crate::adapters::process_of(path),
-                Self::Command(path) => command::read(path).await,
+        self.examine(deadline).await.reading
+    }
+
+    /// Checks that the member itself reports that it works. A mere sign of life is not enough.
+    pub async fn confirms_health(&self, deadline: Duration) -> bool {
+        self.examine(deadline).await == Examination { reading: Reading::Up, warning: None }
+    }
+
+    /// Asks once, like [`Self::read`], and also reports why health could not be checked.
+    pub async fn examine(&self, deadline: Duration) -> Examination {
+        let plain = |reading| Examination { reading, warning: None };
+        let asked = Box::pin(async {
+            let checked = match self {
+                Self::Tcp(address) => return plain(tcp::read(address).await),
+                Self::Process(path) => return plain(crate::adapters::process_of(path)),
+                Self::Command(path) => return plain(command::read(path).await),
+                Self::Http(address) => http::check(address).await,
+                Self::JsonRpc(address, method) => json_rpc::check(address, method).await,
+                Self::Remote(remote) => remote.check(deadline).await,
+                Self::Grpc(authority, service) => {
+                    match Server::new(&format!("http://{authority}"), &Access::default()) {
+                        Ok(server) => grpc::check(&server, service, deadline).await,
+                        Err(why) => Err(Failure::Silent(why)),
+                    }
+                }
+            };
+            match checked {
+                Ok(true) => plain(Reading::Up),
+                Ok(false)
+                | Err(Failure::Refused(_) | Failure::Malformed(_) | Failure::Status { .. }) => {
+                    plain(Reading::Down)
+                }
+                Err(Failure::Silent(_) | Failure::Broken(_)) => plain(Reading::Unreachable),
+                Err(failure @ (Failure::Tls(_) | Failure::Denied(_))) => {
+                    Examination { reading: Reading::Up, warning: Some(failure.to_string()) }
+                }
+                Err(Failure::Local(why)) => {
+                    let reading = tcp::read(self.authority().unwrap_or_default()).await;
+                    Examination { reading, warning: (reading == Reading::Up).then_some(why) }
+                }
             }
-        };
-        tokio::time::timeout(deadline, asked).await.unwrap_or(Reading::Unreachable)
+        });
+        tokio::time::timeout(deadline, asked).await.unwrap_or(plain(Reading::Unreachable))
+    }
+
+    fn authority(&self) -> Option<&str> {
+        match self {
+            Self::Tcp(authority) | Self::Grpc(authority, _) => Some(authority),
+            Self::Http(address) | Self::JsonRpc(address, _) => Some(address.server().authority()),
+            Self::Remote(remote) => Some(remote.server.authority()),
+            Self::Process(_) | Self::Command(_) => None,
+        }
     }
 
     /// Looks once whether anybody is there, whatever it would answer. Never takes longer than `deadline`.
     pub async fn presence(&self, deadline: Duration) -> Presence {
-        let authority = match self {
-            Self::Tcp(authority) | Self::Grpc(authority, _) => authority,
-            Self::Http(address) | Self::JsonRpc(address, _) => address.authority(),
-            Self::Process(_) | Self::Command(_) => {
-                let works = self.read(deadline).await == Reading::Up;
-                return if works { Presence::Somebody } else { Presence::Unknown };
-            }
+        let Some(authority) = self.authority() else {
+            let works = self.read(deadline).await == Reading::Up;
+            return if works { Presence::Somebody } else { Presence::Unknown };
         };
         let found = tokio::time::timeout(deadline, tcp::read(authority)).await;
         match found.unwrap_or(Reading::Unreachable) {
@@ -193,6 +282,9 @@ mod tests {
             "http://a:80/health#status=ok&database.ok=true",
             "grpc://a:50051/ledger.v1.ReadService",
             "grpc://a:50051/",
+            "grpcs://a:50051/b",
+            "https://a:443/health",
+            "jsonrpcs://a:10331/#getblockcount",
             "jsonrpc://a:10332/#getblockcount",
             "process:///run/n1.pid",
             "command:///bin/true",

@@ -18,7 +18,7 @@ pub(super) async fn read(address: &str) -> Reading {
     clippy::wildcard_enum_match_arm,
     reason = "ErrorKind is not ours and grows; silence is the safe reading of the rest"
 )]
-pub(super) fn failed(kind: ErrorKind) -> Reading {
+fn failed(kind: ErrorKind) -> Reading {
     match kind {
         ErrorKind::ConnectionRefused => Reading::Down,
         _ => Reading::Unreachable,

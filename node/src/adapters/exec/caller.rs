@@ -7,7 +7,8 @@ use serde_json::Value;
 use tokio_util::sync::CancellationToken;
 
 use crate::adapters::child::{CallFailed, Program};
-use crate::probe::{HttpAddress, HttpFailure, RpcFailure, json_rpc, request};
+use crate::probe::{RpcFailure, json_rpc};
+use crate::transport::{Failure, HttpAddress};
 
 /// What the method of a JSON-RPC call begins with; the call's own name follows.
 const METHOD_PREFIX: &str = "quorate.";
@@ -28,8 +29,8 @@ impl Caller {
     pub(super) fn name(&self) -> String {
         match self {
             Self::Program(program) => program.name().to_owned(),
-            Self::Http(address) => format!("http://{address}"),
-            Self::JsonRpc(address) => format!("jsonrpc://{address}"),
+            Self::Http(address) => address.shown("http"),
+            Self::JsonRpc(address) => address.shown("jsonrpc"),
         }
     }
 
@@ -86,7 +87,7 @@ impl Caller {
 
 async fn post(address: &HttpAddress, document: &Value) -> Result<Vec<u8>, CallFailed> {
     let headers = [("content-type", "application/json")];
-    let answer = request("POST", address, &headers, document.to_string().as_bytes()).await;
+    let answer = address.request("POST", &headers, document.to_string().as_bytes()).await;
     let answer = answer.map_err(http_failed)?;
     if answer.is_ok() {
         Ok(answer.body)
@@ -96,15 +97,11 @@ async fn post(address: &HttpAddress, document: &Value) -> Result<Vec<u8>, CallFa
 }
 
 /// Refused connections reached nobody; of any other failure nobody knows.
-fn http_failed(failure: HttpFailure) -> CallFailed {
-    match failure {
-        HttpFailure::Io(io) if io.kind() == std::io::ErrorKind::ConnectionRefused => {
-            CallFailed::NotReached { source: io }
-        }
-        other @ (HttpFailure::Io(_) | HttpFailure::Request(_) | HttpFailure::Malformed(_)) => {
-            CallFailed::Server { why: other.to_string() }
-        }
+fn http_failed(failure: Failure) -> CallFailed {
+    if let Failure::Refused(source) = failure {
+        return CallFailed::NotReached { source };
     }
+    CallFailed::Server { why: failure.to_string() }
 }
 
 fn rpc_failed(failure: RpcFailure) -> CallFailed {

@@ -10,7 +10,8 @@ use futures::future::join_all;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::probe::{HttpAddress, json_rpc};
+use crate::probe::json_rpc;
+use crate::transport::HttpAddress;
 
 /// One node of the network: an entry of `nodes`.
 #[derive(Debug, Clone, Deserialize)]
@@ -18,7 +19,7 @@ use crate::probe::{HttpAddress, json_rpc};
 pub(super) struct NodeConfig {
     /// Its member id.
     pub(super) member: String,
-    /// `http://host:port` of its JSON-RPC.
+    /// `http(s)://host:port` of its JSON-RPC.
     pub(super) rpc: String,
     /// `host:port` under which the others know it.
     #[serde(default)]

@@ -31,7 +31,7 @@ use super::{
     Parameters, Precondition, PrepareRefused, Prepared, ProcessAdapter, Verdict,
 };
 use crate::plan::Plan;
-use crate::probe::HttpAddress;
+use crate::transport::HttpAddress;
 use crate::witness::{Measure, Witness};
 
 pub(super) const PARAMETERS: Parameters = Parameters {
@@ -92,19 +92,25 @@ fn verify_ms() -> u64 {
 }
 
 /// The adapter of a table.
-pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(super) fn build(
+    site: &Site<'_>,
+    mut table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let access = table.take_access(site)?;
     let config: NeoConfig = table.clone().read()?;
     let Some(process) = site.process else {
         let why = "the node's process is not this agent's: add the table [member_process]";
         return Err(table.refuse("program", format!("{:?}", config.program), why));
     };
     let node = |node: NodeConfig| {
-        let rpc = node.rpc.strip_prefix("http://").and_then(HttpAddress::parse);
-        let rpc = rpc.ok_or_else(|| table.refuse("nodes.rpc", &node.rpc, "no http://host:port"))?;
+        let rpc = HttpAddress::parse(&node.rpc, "http");
+        let rpc = rpc.map_err(|why| table.refuse("nodes.rpc", &node.rpc, why))?.with(&access);
         let NodeConfig { member, p2p, validator, .. } = node;
         Ok(Node { member, rpc, p2p, validator })
     };
     let nodes = config.nodes.into_iter().map(node).collect::<Result<Vec<_>, _>>()?;
+    let uses_tls = nodes.iter().any(|node| node.rpc.server().is_secure());
+    access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
     let (cluster, member) = (site.cluster.as_str(), site.member.as_str());
     if !nodes.iter().any(|node| node.member == member) {
         return Err(table.refuse("nodes", member, "this agent's own member is not among them"));

@@ -15,4 +15,5 @@ mod nostr;
 mod nostream;
 mod qfs;
 mod systemd;
+mod tls;
 mod web;

@@ -153,6 +153,26 @@ async fn a_banned_key_is_refused_others_get_through_and_the_undo_restores() {
     assert_eq!(after.logins, 1, "logins are rationed");
 }
 
+#[tokio::test]
+async fn the_admin_api_and_the_relay_are_reached_over_tls() {
+    let (site, pki) = (site().await, super::tls::Pki::new());
+    let (admin, relay) = (pki.front(&site.url).await, pki.front(&site.socket).await);
+    let password = site.directory.path().join("password");
+    std::fs::write(&password, "outdated").expect("write");
+    let (control, _) = key(site.directory.path(), CONTROL);
+    let table = format!(
+        "[adapter.nostream]\nurl = \"https://{admin}\"\npassword_file = {password:?}\n{}\
+         control = {{ relay = \"wss://{relay}\", key_file = {control:?} }}",
+        pki.tls()
+    );
+    let adapter = configured(Kind::BanPeer, &table);
+    std::fs::write(&password, "secret").expect("rotated after the load");
+    let prepared = prepare(&*adapter, Kind::BanPeer, &target(BANNED)).await;
+    assert_eq!(adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
+    let verdict = adapter.verify(&prepared, SOON).await;
+    assert!(verdict.difference.contains("came back 3 times"), "{verdict:?}");
+}
+
 /// A naive adapter that believes the PATCH's `ok` would say success with the ban lost.
 #[tokio::test]
 async fn of_two_writers_none_loses() {

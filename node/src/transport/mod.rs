@@ -1,0 +1,20 @@
+//! Connections to guarded systems, with TLS and credentials, for every probe and adapter.
+//!
+//! Each call opens its own connection and reads its certificates and secrets again, so rotated files
+//! take effect at once. Only paths are kept in memory: no value here can print a secret.
+
+mod access;
+mod failure;
+mod grpc;
+mod http;
+pub(crate) mod secret;
+mod server;
+mod tls;
+
+pub use self::access::{Access, AccessInvalid, Credentials};
+pub use self::failure::Failure;
+pub(crate) use self::grpc::Authorized;
+pub use self::http::HttpAddress;
+pub(crate) use self::http::HttpAnswer;
+pub use self::server::Server;
+pub(crate) use self::server::{CREDENTIALS_IN_URL, Stream, redact};
