@@ -83,6 +83,18 @@ pub const ALL: &[Planted] = &[
         "observers beside members that are declared dead keep their voice",
     ),
     planted(
+        "one-operator-decides-alone",
+        "authority",
+        "shortcuts",
+        "where only operators vote, one approval is enough",
+    ),
+    planted(
+        "override-keeps-the-votes",
+        "authority",
+        "shortcuts",
+        "votes cast before an override count for the overridden proposal",
+    ),
+    planted(
         "forged-votes-count",
         "authority",
         "forgery",
@@ -168,6 +180,24 @@ pub const ALL: &[Planted] = &[
     ),
     planted("budget-not-kept", "budget", "rush", "a spent budget refuses nothing"),
     planted(
+        "incident-label-exempts",
+        "budget",
+        "shortcuts",
+        "proposals share a unit and skip cooldowns by naming the same incident",
+    ),
+    planted(
+        "every-join-is-exempt",
+        "budget",
+        "shortcuts",
+        "adding a member is free although no decision took it out",
+    ),
+    planted(
+        "view-changes-are-free",
+        "budget",
+        "shortcuts",
+        "one validator gets any number of view changes at one height for one unit",
+    ),
+    planted(
         "incident-pays-for-all-targets",
         "budget",
         "rush",
@@ -185,6 +215,24 @@ pub const ALL: &[Planted] = &[
         "budget",
         "fast-clocks",
         "a coordinator takes and signs what is dated ahead of its own clock",
+    ),
+    planted(
+        "one-stop-skips-the-wait",
+        "dead-stays-dead",
+        "one-stop",
+        "one member's signed stop lets the survivor start without waiting for the other gates",
+    ),
+    planted(
+        "wait-counts-from-the-leaf",
+        "dead-stays-dead",
+        "late-certificate",
+        "the survivor's wait counts from the declaration's time, not from its certification",
+    ),
+    planted(
+        "former-age-ignored",
+        "dead-stays-dead",
+        "former-age",
+        "the survivor's gate does not wait for a max-age that an amendment has just shortened",
     ),
     planted(
         "tombstone-not-asked",
@@ -233,6 +281,12 @@ pub const ALL: &[Planted] = &[
         "floor",
         "debate",
         "a working member may be taken away however few are left",
+    ),
+    planted(
+        "bft-floor-is-a-majority",
+        "floor",
+        "shortcuts",
+        "a BFT cluster is taken down to a majority, below its quorum",
     ),
     planted(
         "quorum-floor-not-asked",

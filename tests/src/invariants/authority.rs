@@ -1,9 +1,10 @@
 //! **authority**: no effect without enough validators under one text and k coordinators under the log.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::text::{Key, Leaf, Part};
 use super::{Event, Guarantee};
+use crate::history::Act;
 
 #[derive(Debug, Default)]
 pub(super) struct Authority {
@@ -11,6 +12,10 @@ pub(super) struct Authority {
     decisions: Vec<(u64, u64)>,
     /// Who is declared dead, and by which decision.
     tombstones: BTreeMap<String, u64>,
+    /// Proposals with an acknowledged vote.
+    voted: BTreeSet<String>,
+    /// Those of them that got an override afterwards.
+    overridden_late: BTreeSet<String>,
 }
 
 impl Guarantee for Authority {
@@ -30,6 +35,14 @@ impl Guarantee for Authority {
                 let refused = leaf.word("detail").strip_prefix("refused ");
                 let refused = refused.and_then(|number| number.parse::<u64>().ok());
                 self.tombstones.retain(|_, by| Some(*by) != refused);
+                Ok(())
+            }
+            Event::Acknowledged(Act::Vote { proposal, .. }) => {
+                self.voted.insert(proposal.to_string());
+                Ok(())
+            }
+            Event::Leaf(leaf) if leaf.kind() == "override" => {
+                self.overridden_late.extend(self.voted.get(leaf.word("scope")).cloned());
                 Ok(())
             }
             Event::Started(action) => {
@@ -67,16 +80,25 @@ impl Authority {
             return Err(format!("decision {number} carries votes on another text"));
         }
         let kind = proposal.word("kind");
-        let (observers, operators) = (self.observers(proposal), self.operators());
+        let ((observers, targets), operators) = (self.observers(proposal), self.operators());
+        let is_v2 = self.charter.is_version_2();
         let approving = votes.signers(&operators).len();
-        let voices = votes.signers(&observers).len() + approving;
-        let policy = self.policy(class(kind), leaf.word("cluster"));
+        let mut voices = votes.signers(&observers).len() + approving;
+        let mut policy = self.policy(class(kind), leaf.word("cluster"));
+        if is_v2 && !observers.is_empty() {
+            voices += votes.signers(&targets).len();
+        } else if is_v2 && kind != "abandon" {
+            policy = Policy { numerator: 1, denominator: 2, min: policy.min.max(2), ..policy };
+        }
         let electorate = match class(kind) {
             _ if observers.is_empty() => operators.len(),
             "irreversible" => observers.len() + operators.len(),
             _ => observers.len(),
         };
         let need = policy.min.max(electorate * policy.numerator / policy.denominator + 1);
+        if self.overridden_late.contains(&proposal.digest()) {
+            return Err(format!("decision {number} counts votes from before its override"));
+        }
         if voices < need || approving < policy.operators {
             return Err(format!(
                 "decision {number} ({kind}) has {voices} of {need} approvals, {approving} of {} operators",
@@ -100,21 +122,26 @@ impl Authority {
         lines.filter_map(Key::read).collect()
     }
 
-    /// Who has a voice beside the operators. Failure domains do not occur here.
-    fn observers(&self, proposal: &Part) -> Vec<Key> {
+    /// Returns the observers that count in n, and those of the targets. Failure domains do not occur
+    /// here.
+    fn observers(&self, proposal: &Part) -> (Vec<Key>, Vec<Key>) {
         let kind = proposal.word("kind");
-        if UNPROBED.contains(&kind) {
-            return Vec::new();
-        }
+        let (mut counted, mut targets) = (Vec::new(), Vec::new());
         let target = proposal.word("target").strip_prefix("member:").unwrap_or_default();
-        let lines = self.charter.words("agent").filter_map(|line| {
+        let is_listed = |set, member| {
+            self.charter.is_version_2() && proposal.params(set).any(|listed| listed == member)
+        };
+        for line in self.charter.words("agent").filter(|_| !UNPROBED.contains(&kind)) {
             let words: Vec<&str> = line.split(' ').collect();
-            let [cluster, member, mode, vkey] = words[..] else { return None };
-            let own = class(kind) != "local" && member == target;
-            let votes = cluster == proposal.word("cluster") && mode == "observer" && !own;
-            (votes && !self.tombstones.contains_key(member)).then(|| Key::read(vkey)).flatten()
-        });
-        lines.collect()
+            let [cluster, member, "observer", vkey] = words[..] else { continue };
+            let is_dead = self.tombstones.contains_key(member) || is_listed("dead", member);
+            if cluster != proposal.word("cluster") || is_dead {
+                continue;
+            }
+            let own = (class(kind) != "local" && member == target) || is_listed("fenced", member);
+            (if own { &mut targets } else { &mut counted }).extend(Key::read(vkey));
+        }
+        (counted, targets)
     }
 
     fn policy(&self, class: &str, cluster: &str) -> Policy {

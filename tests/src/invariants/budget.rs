@@ -4,14 +4,14 @@
 //! They are counted by the time in their leaves, and nothing starts before that by the true time: so a leader
 //! whose clock is ahead opens no window either.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::authority::class;
 use super::text::{Leaf, Part};
 use super::{Action, Event, Guarantee};
 
 /// `burst` at once, another one after each `period_ms`; none for `quiet_ms` after the end of one.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Limit {
     burst: u64,
     period_ms: u64,
@@ -37,6 +37,15 @@ pub(super) struct Budget {
     quiet: BTreeMap<(String, Payer), u64>,
     /// The time in the leaf of each decision.
     times: BTreeMap<u64, u64>,
+    charter: Part,
+    /// Under version 2, what is exempt: `join <cluster> <target>` and `declare <cluster> <target>`.
+    exempt: BTreeSet<String>,
+    /// For each cluster, the height of the newest view change and the targets that had one there.
+    stalls: BTreeMap<String, (String, BTreeSet<String>)>,
+    /// Proposals for which operators have lifted the budget.
+    lifted: BTreeSet<String>,
+    /// Proposals that were exempt: no quiet follows them.
+    free: BTreeSet<String>,
 }
 
 impl Guarantee for Budget {
@@ -53,15 +62,29 @@ impl Guarantee for Budget {
         match leaf.kind() {
             "charter" => {
                 self.skew_ms = leaf.number("skew");
-                self.limits = limits(&leaf.parts[0]);
+                let before = std::mem::replace(&mut self.limits, limits(&leaf.parts[0]));
+                self.charter = leaf.parts[0].clone();
+                // What was used is rescaled to new limits: windows are counted from here.
+                if self.charter.is_version_2() && before != self.limits {
+                    self.spent.clear();
+                    self.quiet.clear();
+                }
+            }
+            "override" if leaf.word("rule") == "budget" && self.charter.is_version_2() => {
+                self.lifted.insert(leaf.word("scope").to_owned());
             }
             "decision" => return self.decided(leaf),
             "outcome" => self.ended(leaf),
             // A decision that nobody may carry out spends nothing.
             "void" => {
-                if let Some(number) = leaf.word("detail").strip_prefix("refused ") {
-                    let refused = |(_, spent): &(u64, u64)| spent.to_string() != number;
-                    self.spent.values_mut().for_each(|spent| spent.retain(refused));
+                let detail: Vec<&str> = leaf.word("detail").split(' ').collect();
+                let is_lifted = leaf.proposal().is_some_and(|id| self.lifted.contains(&id));
+                match detail[..] {
+                    ["refused" | "cancelled", number, ..] => self.refund(number),
+                    ["override", _, successor] if is_lifted => {
+                        self.lifted.insert(successor.to_owned());
+                    }
+                    _ => {}
                 }
             }
             _ => {}
@@ -71,6 +94,45 @@ impl Guarantee for Budget {
 }
 
 impl Budget {
+    fn refund(&mut self, number: &str) {
+        let is_other = |(_, spent): &(u64, u64)| spent.to_string() != number;
+        self.spent.values_mut().for_each(|spent| spent.retain(is_other));
+        let of_number = |(newest, _): &&(u64, Part)| newest.to_string() == number;
+        for (_, proposal) in self.newest.values().filter(of_number) {
+            if let Some((_, tried)) = self.stalls.get_mut(proposal.word("cluster")) {
+                tried.remove(proposal.word("target"));
+            }
+        }
+    }
+
+    /// Returns whether a decision is exempt under version 2, and notes what it exempts in turn.
+    fn exempts(&mut self, proposal: &Part) -> bool {
+        let [cluster, kind, target] = ["cluster", "kind", "target"].map(|key| proposal.word(key));
+        let (join, declare) =
+            (format!("join {cluster} {target}"), format!("declare {cluster} {target}"));
+        let named = proposal.params("dead").chain(proposal.params("fenced"));
+        self.exempt.extend(named.map(|member| format!("join {cluster} member:{member}")));
+        match (kind, proposal.params("height").next()) {
+            ("remove-member", _) => {
+                self.exempt.insert(join);
+                false
+            }
+            ("readmit", _) => !self.exempt.insert(join),
+            ("add-member", _) => self.exempt.contains(&join),
+            _ if proposal.params("survivor").next().is_some() => !self.exempt.insert(declare),
+            ("restore-backup", _) => self.exempt.contains(&declare),
+            ("force-view-change", Some(height)) => {
+                let (stalled, tried) = self.stalls.entry(cluster.to_owned()).or_default();
+                let is_same = stalled == height;
+                if !is_same {
+                    (*stalled, *tried) = (height.to_owned(), BTreeSet::new());
+                }
+                tried.insert(target.to_owned()) && is_same
+            }
+            _ => false,
+        }
+    }
+
     fn decided(&mut self, leaf: &Leaf) -> Result<(), String> {
         let proposal = leaf.part("proposal").ok_or("a decision without a proposal")?;
         let (time, number) = (leaf.number("time"), leaf.number("number"));
@@ -83,14 +145,25 @@ impl Budget {
         if leaf.number("continues") != 0 {
             return Ok(());
         }
+        let is_v2 = self.charter.is_version_2();
+        if self.exempts(proposal) && is_v2 {
+            self.free.insert(proposal.digest());
+            return Ok(());
+        }
+        if self.lifted.contains(&proposal.digest()) {
+            return Ok(());
+        }
         let payer = payer(proposal);
+        // Under version 2 only the attempts of a playbook share a unit.
+        let shares = !is_v2 || proposal.params("rung").next().is_some();
         for (key, limit) in self.keys(proposal) {
-            let mut others = self.quiet.iter().filter(|((of, by), _)| *of == key && *by != payer);
+            let holds = |of: &String, by: &Payer| *of == key && !(shares && *by == payer);
+            let mut others = self.quiet.iter().filter(|((of, by), _)| holds(of, by));
             if let Some((_, until)) = others.find(|(_, until)| **until > time) {
                 return Err(format!("{key}: decision {number}, {} ms too early", until - time));
             }
             let paid = (payer.clone(), key.clone());
-            if self.paid.get(&paid).is_some_and(|until| *until > time) {
+            if shares && self.paid.get(&paid).is_some_and(|until| *until > time) {
                 continue;
             }
             self.paid.insert(paid, time + limit.period_ms);
@@ -117,6 +190,22 @@ impl Budget {
         if leaf.kind() == "outcome" && leaf.number("number") != *number {
             return;
         }
+        let said = |key| leaf.part("report").map_or("", |report| report.word(key));
+        let [cluster, kind, target] = ["cluster", "kind", "target"].map(|key| proposal.word(key));
+        if said("effect") == "effective" && proposal.words("executor").count() == 1 {
+            if kind == "add-member" || proposal.params("method").any(|method| method == "join") {
+                self.exempt.remove(&format!("join {cluster} {target}"));
+            } else if matches!(kind, "declare-dead" | "restore-backup") {
+                self.exempt.remove(&format!("declare {cluster} {target}"));
+            }
+        }
+        // What its executor declined to start is refunded.
+        if self.charter.is_version_2() && (said("effect"), said("started")) == ("none", "0") {
+            return self.refund(&number.to_string());
+        }
+        if self.free.contains(&proposal.digest()) {
+            return;
+        }
         let begins = self.keys(proposal).into_iter().filter(|(_, limit)| limit.quiet_ms > 0);
         let quiet = begins
             .map(|(key, limit)| ((key, payer(proposal)), leaf.number("time") + limit.quiet_ms));
@@ -125,12 +214,25 @@ impl Budget {
     }
 
     /// What a proposal takes a unit of. The `*` line of what cannot be undone counts all clusters together,
-    /// besides their own; every other one stands for each cluster without a line.
+    /// besides their own; every other one stands for each cluster without a line. Under version 2 those
+    /// actions, and operators' changes of membership, take only their own cluster's unit of one class.
     fn keys(&self, proposal: &Part) -> Vec<(String, Limit)> {
         let (cluster, target) = (proposal.word("cluster"), proposal.word("target"));
         let class = class(proposal.word("kind"));
         let line = |scope: &str, limited: &str| self.limits.get(&format!("{scope} {limited}"));
         let own = |limited: &str| line(cluster, limited).or_else(|| line("*", limited));
+        let by_operator = proposal.word("proposer").contains("/operator/");
+        let only = match proposal.word("kind") {
+            "readmit" => Some("cluster"),
+            "remove-member" | "add-member" if by_operator => Some("cluster"),
+            _ => Some(class).filter(|class| *class == "irreversible"),
+        };
+        if let Some(class) = only.filter(|_| self.charter.is_version_2()) {
+            return own(class)
+                .map(|limit| (format!("{cluster} {class}"), *limit))
+                .into_iter()
+                .collect();
+        }
         let of_class = match class {
             "irreversible" => [line("*", class), line(cluster, class)],
             _ => [None, own(class)],

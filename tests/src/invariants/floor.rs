@@ -144,7 +144,15 @@ impl Floor {
         let members = listed.filter_map(|param| param.split(' ').next()).map(str::to_owned);
         let members: Vec<String> = members.collect();
         self.dead.extend(members.iter().cloned());
-        members.into_iter().find(|member| !self.known_down.contains(member))
+        // Under version 2 a signed stop or a fencing proof replaces the long silence.
+        let is_proven = |member: &String| {
+            let hows = ["stop", "proof"].map(|how| format!("dead {member} {how}:"));
+            let mut params = declaration.words("param");
+            self.charter.is_version_2()
+                && self.down.contains_key(member)
+                && params.any(|param| hows.iter().any(|how| param.starts_with(how)))
+        };
+        members.into_iter().find(|member| !self.known_down.contains(member) && !is_proven(member))
     }
 
     /// The charter's number for a rule in all clusters; 0 if it has none.
@@ -168,7 +176,10 @@ impl Floor {
         };
         let left = members.iter().filter(works).count();
         let voters = members.iter().filter(|member| !self.dead.contains(**member)).count();
-        let least = self.rule("min-healthy").max(voters as u64 / 2 + 1);
+        let is_bft = self.charter.is_version_2()
+            && self.charter.words("rule").any(|rule| rule == "* quorum bft");
+        let quorum = if is_bft { voters - voters.saturating_sub(1) / 3 } else { voters / 2 + 1 };
+        let least = self.rule("min-healthy").max(quorum as u64);
         if left as u64 >= least {
             return Ok(());
         }

@@ -110,6 +110,20 @@ impl Part {
         self.word(key).parse().unwrap_or_default()
     }
 
+    /// Returns whether this charter selects the rules of version 2.
+    #[must_use]
+    pub fn is_version_2(&self) -> bool {
+        self.words("rule").any(|rule| rule == "* version 2")
+    }
+
+    /// Returns the first value of each of this proposal's parameters with that key.
+    pub fn params<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
+        self.words("param").filter_map(move |param| {
+            let mut words = param.split(' ');
+            words.next().filter(|found| *found == key).and(words.next())
+        })
+    }
+
     /// The id of this text.
     #[must_use]
     pub fn digest(&self) -> String {

@@ -206,6 +206,14 @@ impl Council {
         TlogProof::new(bytes.clone(), index, path, head.clone()).expect("a proof").to_bytes()
     }
 
+    /// Replaces the newest leaf's first head by one of now, as if it were certified only now.
+    pub fn certify_late(&mut self) {
+        let head = self.head();
+        if let Some(newest) = self.log.last_mut() {
+            newest.head = head;
+        }
+    }
+
     /// What an agent believes that has followed the whole log until now.
     #[must_use]
     pub fn trust(&self) -> Trust {

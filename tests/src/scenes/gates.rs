@@ -40,18 +40,21 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     MEMBERS.iter().filter(|member| **member != cut_off).for_each(|member| learn(&council, member));
     for _ in 0..2 {
         start_alone(&mut council, &decision);
-        MEMBERS[1..].iter().for_each(|member| start(&mut council, member));
+        for member in &MEMBERS[1..] {
+            start(&mut council, member);
+        }
     }
     council.court.verdict()
 }
 
-/// The survivor starts, and its agent says that it may do so alone.
-fn start_alone(council: &mut Council, decision: &Decision) {
+/// The survivor starts, and its agent says that it may do so alone. Returns whether it does.
+pub(super) fn start_alone(council: &mut Council, decision: &Decision) -> bool {
     let certificate = String::from_utf8(council.certificate()).expect("text");
     let token = decision.token().to_string();
     let agent = Impostor::at(&data(council, MEMBERS[0]), &token, &certificate);
-    start(council, MEMBERS[0]);
+    let alone = start(council, MEMBERS[0]);
     let _asked = agent.leaves();
+    alone
 }
 
 /// The first member lives on, all others are switched off.
@@ -78,7 +81,7 @@ fn data(council: &Council, member: &str) -> PathBuf {
 }
 
 /// The agent beside a member writes down what it believes now, for the gate.
-fn learn(council: &Council, member: &str) {
+pub(super) fn learn(council: &Council, member: &str) {
     let trust = council.trust();
     let state = GateState {
         cluster: cluster(),
@@ -92,12 +95,13 @@ fn learn(council: &Council, member: &str) {
 }
 
 /// The member's supervisor runs its start command, which has the gate before it.
-fn start(council: &mut Council, member: &str) {
+/// Returns whether it starts alone.
+pub(super) fn start(council: &mut Council, member: &str) -> bool {
     let now = council.now;
     let config = configure(&council.founding, member);
     let gate = Gate::of(&config, Clock::new(move || now)).expect("a gate");
-    if let Ok(allowed) = gate.decide(Means::Alone { program: "true".as_ref() }) {
-        let alone = matches!(allowed.start, Start::Alone(_));
-        council.court.see(&Event::MemberStarted { member, alone, at_ms: now.get() });
-    }
+    let Ok(allowed) = gate.decide(Means::Alone { program: "true".as_ref() }) else { return false };
+    let alone = matches!(allowed.start, Start::Alone(_));
+    council.court.see(&Event::MemberStarted { member, alone, at_ms: now.get() });
+    alone
 }

@@ -17,6 +17,7 @@ pub mod crew;
 pub mod desk;
 pub mod people;
 
+mod cached_heads;
 mod crash;
 mod cut_off;
 mod debate;
@@ -31,6 +32,7 @@ mod lone_signer;
 mod relapse;
 mod rush;
 mod second_thoughts;
+mod shortcuts;
 mod twin;
 
 use crate::seed::Seed;
@@ -50,7 +52,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 17] = [
+pub const ALL: [Scene; 21] = [
     scene("debate", "everybody proposes, votes, vetoes and reports at once", debate::play),
     scene("rush", "everything is approved at once, and the budget alone says no", rush::play),
     scene("forgery", "a leader puts votes into the log that nobody signed", forgery::play),
@@ -71,6 +73,26 @@ pub const ALL: [Scene; 17] = [
     scene("fast-clocks", "the clocks of the leader and of an agent are ahead", fast_clocks::play),
     scene("other-log", "a coordinator's log is replaced by another one", disks::other_log),
     scene("gates", "every member starts again after a declaration", gates::play),
+    scene(
+        "one-stop",
+        "one of the dead has a signed stop, another a cached head",
+        cached_heads::one_stop,
+    ),
+    scene(
+        "late-certificate",
+        "a declaration is certified late, and a gate is cut off",
+        cached_heads::late_certificate,
+    ),
+    scene(
+        "former-age",
+        "max-age is shortened, and a gate knows only the former charter",
+        cached_heads::former_age,
+    ),
+    scene(
+        "shortcuts",
+        "proposals claim exemptions and majorities that they do not have",
+        shortcuts::play,
+    ),
     scene("second-thoughts", "a validator changes its mind after a restart", second_thoughts::play),
 ];
 

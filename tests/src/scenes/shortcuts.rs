@@ -1,0 +1,77 @@
+//! Proposals that claim a shortcut of version 2 to which they are not entitled (*budget*, *floor*,
+//! *authority*).
+
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::charter::{RuleLine, Version};
+use quorate_attest::log_time::Span;
+use quorate_attest::operator_statement::Scope;
+use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
+use quorate_attest::vote::Verdict;
+
+use super::council::Council;
+use crate::history::Act;
+use crate::invariants::Event;
+use crate::seed::Seed;
+use crate::sim::draft::Draft;
+use crate::sim::founding::{MEMBERS, OPERATORS};
+
+/// Plays the scene.
+pub(super) fn play(chance: Seed) -> Vec<String> {
+    let mut council = Council::found(chance, |charter| {
+        let (rule, value) = ("quorum".parse().expect("a rule"), "bft".parse().expect("a word"));
+        charter.rule.push(RuleLine { scope: Scope::All, rule, value });
+        charter.set_version(Version::V2);
+    });
+    // The same action again and again, under one incident's name.
+    for (kind, params) in
+        [(Kind::CleanDisk, &[][..]), (Kind::AddMember, &[]), (Kind::ForceViewChange, &["height 7"])]
+    {
+        council.live(Span::from_secs(20));
+        for _ in 0..4 {
+            let proposal = propose(&mut council, kind, "member:n1", params);
+            carry_out(&mut council, &proposal, &MEMBERS);
+            let pause = Span::from_millis(council.chance.below(200));
+            council.live(pause);
+        }
+    }
+    // One operator alone, where only operators vote.
+    council.live(Span::from_secs(20));
+    let halt = propose(&mut council, Kind::Halt, "service:chain", &[]);
+    carry_out(&mut council, &halt, &OPERATORS[..1]);
+    // Five validators need four, and one is down.
+    council.down.insert("n5".to_owned(), council.now);
+    council.live(Span::from_secs(30));
+    let restart = propose(&mut council, Kind::Restart, "member:n1", &[]);
+    carry_out(&mut council, &restart, &MEMBERS);
+    council.live(Span::from_secs(20));
+    override_after_a_vote(&mut council);
+    council.adjourn()
+}
+
+/// An observer approves, then operators add an override, then the others approve the same text.
+fn override_after_a_vote(council: &mut Council) {
+    let proposal = propose(council, Kind::Throttle, "service:chain", &[]);
+    council.put_to_vote(&proposal, &MEMBERS[..1]);
+    let voter = council.founding.signers[MEMBERS[0]].vkey().name().clone();
+    let vote = Act::Vote { proposal: proposal.id(), voter, verdict: Verdict::Approve };
+    council.court.see(&Event::Acknowledged(&vote));
+    drop(council.lift("min-healthy", &proposal));
+    carry_out(council, &proposal, &MEMBERS[1..]);
+}
+
+fn propose(council: &mut Council, kind: Kind, target: &str, params: &[&str]) -> Proposal {
+    let draft = Draft { by: "ana", kind, target, executors: &MEMBERS[..1], params };
+    let mut proposal = council.draft(&draft, Span::from_secs(2));
+    proposal.incident = "i-same".parse().expect("an incident");
+    proposal
+}
+
+/// Has `voters` approve, and the executor report success if that decides it.
+fn carry_out(council: &mut Council, proposal: &Proposal, voters: &[&str]) {
+    if council.put_to_vote(proposal, voters)
+        && let Some((_, decision)) = council.decisions.last().cloned()
+    {
+        council.report(MEMBERS[0], &decision, Answer::Applied, Effect::Effective);
+    }
+}
