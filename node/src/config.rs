@@ -3,6 +3,7 @@
 //! Unknown keys are refused by name, relative paths are relative to the file, and every address is
 //! parsed here, once.
 
+mod include;
 mod probe;
 
 use std::collections::BTreeMap;
@@ -154,6 +155,9 @@ struct File {
     endpoints: Vec<EndpointConfig>,
     tls: TlsFiles,
     playbooks: Option<PathBuf>,
+    /// Already merged in by [`include::read`].
+    #[serde(rename = "include")]
+    _include: Option<PathBuf>,
     #[serde(default)]
     automation: Automation,
     #[serde(default)]
@@ -218,24 +222,15 @@ impl Config {
     /// # Errors
     /// [`ConfigError`], which names the key and the value.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let read = |source| {
-            let path = path.to_owned();
-            if path.exists() {
-                ConfigError::Read { path, source: Box::new(source) }
-            } else {
-                ConfigError::Missing { path }
-            }
-        };
         let overrides = config::Environment::with_prefix("QUORATE")
             .prefix_separator("__")
             .separator("__")
             .try_parsing(true);
-        let file: File = config::Config::builder()
-            .add_source(config::File::new(&path.to_string_lossy(), config::FileFormat::Toml))
+        let file: File = include::read(path)?
             .add_source(overrides)
             .build()
             .and_then(config::Config::try_deserialize)
-            .map_err(read)?;
+            .map_err(|source| include::unreadable(path, source))?;
         Self::check(file, path)
     }
 

@@ -1,6 +1,7 @@
 //! `quorate agent`: run one, list them, enrol a new journal. Also: the operators' signed acts.
 
 mod hold;
+mod start;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -71,6 +72,15 @@ Examples:
 The member may start once nothing that rests on the stop can be decided any more. Nothing is
 released that is declared dead: only `readmit` brings it back.")]
     Release(hold::ReleaseArgs),
+    /// Start this host's member through its gate, as the agent would
+    #[command(after_help = "\
+Examples:
+  quorate agent start-member --config prod/agent-n1/agent.toml
+  quorate agent start-member -- inferadb-ledger --data /var/lib/ledger --single
+
+Use it for the first start of a cluster, and after most of its members went down at once: automation
+restarts single members only.")]
+    StartMember(start::StartArgs),
 }
 
 /// What an agent needs to start.
@@ -122,6 +132,7 @@ pub(crate) fn run(verb: Verb, env: &Env) -> Done {
         Verb::Enrol(args) => block_on(enrol(args, env)),
         Verb::Hold(args) => hold::hold(&args, env),
         Verb::Release(args) => hold::release(&args, env),
+        Verb::StartMember(args) => block_on(start::start(&args, env)),
     }
 }
 

@@ -130,7 +130,7 @@ fn answer(allowed: &Allowed) -> Answer {
 }
 
 /// The refusal with its reason, its facts and what changes it.
-fn failure(refusal: &Refusal, config: &Config) -> Failure {
+pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
     let member = &config.member;
     let readmit = format!(
         "quorate proposal create readmit member:{member} --param member={member} \

@@ -1,19 +1,26 @@
 //! `quorate init`: a charter, keys, and one directory per coordinator, agent and operator.
 
+mod system;
+
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use clap::Args;
 use quorate_attest::id::{AdapterName, ClusterId, MemberId, NetworkName};
+use quorate_node::playbook::Playbook;
+use quorate_node::probe::Probe;
+use quorate_proto::shell;
 use serde::Serialize;
 
+use self::system::{Named, SystemArgs};
 use super::Env;
 use crate::Done;
 use crate::exit::Exit;
 use crate::failure::Failure;
+use crate::layout::system::System;
 use crate::layout::{
-    Deployment, Member, PORT_DEFAULT, Patience, PinnedPlaybook, Policy, addresses,
-    coordinator_threshold, faults_default, warning_lines, write,
+    Addresses, Deployment, Member, PORT_DEFAULT, Patience, PinnedPlaybook, Policy, RecoveryTime,
+    addresses, coordinator_threshold, faults_default, parse_host, warning_lines, write,
 };
 use crate::output::{Paper, Tone, View};
 
@@ -23,7 +30,9 @@ use crate::output::{Paper, Tone, View};
 Examples:
   quorate init ./prod --network example.org/prod --cluster shop --members n1,n2,n3,n4,n5
   quorate init ./q --network q.org --coordinators 4 --hosts a,b,c,d --cluster db --members n1,n2,n3
+  quorate init ./kv --network q.org --hosts a,b,c --cluster kv --adapter etcd --members n1,n2,n3
 
+With --adapter etcd or inferadb-ledger, each agent also gets its gate, adapter and playbooks.
 The network's name begins every name of the deployment; a signature of one is nothing to another.
 Nothing is started, and nothing that exists is touched.")]
 pub(crate) struct InitArgs {
@@ -35,17 +44,19 @@ pub(crate) struct InitArgs {
     /// The guarded cluster
     #[arg(long, value_name = "NAME")]
     cluster: ClusterId,
-    /// Its members, each with its address if that is not its name and port 80; one agent beside
-    /// each
+    /// Members and their client addresses, one agent each [default address: the name, with port
+    /// 2379 for etcd, 50051 for inferadb-ledger, else 80]
     #[arg(long, value_delimiter = ',', required = true, value_name = "NAME[=HOST:PORT],…")]
     members: Vec<NamedMember>,
-    /// What acts on the members
+    /// Adapter that executes remediations, such as `process` or `etcd`
     #[arg(long, default_value = "process", value_name = "NAME")]
     adapter: AdapterName,
-    /// How an agent asks a member whether it works; {member} and {address} stand for the member's
-    #[arg(long, value_name = "URL", default_value = "tcp://{address}")]
-    probe: String,
-    /// How an agent starts its member again, without a shell; {member} and {address} as above
+    /// Health check of a member; may contain {member} and {address} [default: the adapter's own,
+    /// else tcp://{address}]
+    #[arg(long, value_name = "URL")]
+    probe: Option<String>,
+    /// Start command of a member, split at spaces and run without a shell; may contain {member}
+    /// and {address} [default for etcd and inferadb-ledger: generated]
     #[arg(long, value_name = "COMMAND")]
     command: Option<String>,
     /// How many coordinators
@@ -55,24 +66,27 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "F")]
     faults: Option<u32>,
     /// The coordinators' hosts: one for all, or one for each
-    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1", value_name = "HOST,…")]
+    #[arg(long, value_delimiter = ',', default_value = "127.0.0.1", value_name = "HOST,…",
+        value_parser = parse_host)]
     hosts: Vec<String>,
     /// The first coordinator's public port; its peers' port follows it
     #[arg(long, default_value_t = PORT_DEFAULT, value_name = "PORT")]
     port: u16,
-    /// A playbook that agents follow: its digest goes into the charter, a copy to each agent
+    /// Playbook to pin in the charter and copy to each agent [default: the adapter's own]
     #[arg(long = "playbook", value_name = "FILE")]
     playbooks: Vec<PathBuf>,
     /// The people who sign charters and vote
     #[arg(long, value_delimiter = ',', default_value = "ana,ben,chen", value_name = "NAME,…")]
     operators: Vec<String>,
+    #[command(flatten)]
+    system: Box<SystemArgs>,
 }
 
 /// A member, and where it answers.
 #[derive(Debug, Clone)]
 struct NamedMember {
     name: MemberId,
-    address: String,
+    address: Option<String>,
 }
 
 impl FromStr for NamedMember {
@@ -80,9 +94,8 @@ impl FromStr for NamedMember {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (name, address) = text.split_once('=').unwrap_or((text, ""));
-        let name: MemberId = name.parse()?;
-        let address = if address.is_empty() { format!("{name}:80") } else { address.to_owned() };
-        Ok(Self { name, address })
+        let address = (!address.is_empty()).then(|| address.to_owned());
+        Ok(Self { name: name.parse()?, address })
     }
 }
 
@@ -105,6 +118,9 @@ struct InitView {
     operators: Vec<String>,
     agents: Vec<String>,
     endpoints: Vec<String>,
+    playbooks: Vec<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    recovery: Option<RecoveryTime>,
     warnings: Vec<String>,
     next_steps: Vec<String>,
 }
@@ -123,7 +139,11 @@ impl View for InitView {
             ("endpoints", self.endpoints.join(" ")),
             ("operators", self.operators.join(" ")),
             ("agents", self.agents.join(" ")),
+            ("playbooks", self.playbooks.join(" ")),
         ]);
+        if let Some(recovery) = &self.recovery {
+            recovery.draw(paper);
+        }
         for warning in &self.warnings {
             let text = paper.tone(Tone::Warn, format!("● {warning}"));
             paper.line(text);
@@ -140,6 +160,13 @@ pub(crate) fn run(args: InitArgs, env: &Env) -> Done {
     let deployment = deployment(&args)?;
     let written = write(&deployment, &args.dir)?;
     let count = deployment.coordinators.len();
+    let mut warnings = warning_lines(&written.warnings);
+    warnings.extend(incomplete(&args));
+    if System::of(args.adapter.as_str()).is_some_and(|it| args.system.lacks_scratch_vault(it)) {
+        warnings
+            .push("without --scratch-vault the agents cannot recover a dead cluster".to_owned());
+    }
+    let is_complete = deployment.members.iter().all(|member| member.include.is_some());
     let view = InitView {
         origin: written.origin.to_string(),
         charter: written.charter.to_string(),
@@ -154,8 +181,10 @@ pub(crate) fn run(args: InitArgs, env: &Env) -> Done {
             .enumerate()
             .map(|(at, one)| format!("{}={}", at + 1, one.client()))
             .collect(),
-        warnings: warning_lines(&written.warnings),
-        next_steps: next_steps(&args.dir, count, &args.members),
+        playbooks: deployment.playbooks.iter().map(|pinned| pinned.file.clone()).collect(),
+        recovery: is_complete.then_some(written.recovery),
+        warnings,
+        next_steps: next_steps(&args.dir, &deployment),
         directory: args.dir,
     };
     env.printer.print(&view)?;
@@ -168,7 +197,7 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
             "--hosts wants one host for all coordinators, or one for each; ports end at 65535",
         )
     })?;
-    let members = args.members.iter().map(|named| member(args, named)).collect();
+    let members = members(args, &coordinators)?;
     if args.network.as_str().split('/').any(|part| part == "demo") {
         return Err(Failure::usage(
             "a network with the part `demo` is a demo's: its signatures are worth nothing",
@@ -179,12 +208,12 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
         network: args.network.clone(),
         cluster: args.cluster.clone(),
         adapter: args.adapter.clone(),
+        playbooks: playbooks(args, &members)?,
         members,
         coordinators,
         faults: args.faults.unwrap_or_else(|| faults_default(args.coordinators)),
         operators: args.operators.clone(),
         policy: Policy::real(args.members.len()),
-        playbooks: args.playbooks.iter().map(|path| pinned(path)).collect::<Result<_, _>>()?,
         patience: Patience::REAL,
         raft: None,
         reader_listen: None,
@@ -198,31 +227,117 @@ fn pinned(path: &Path) -> Result<PinnedPlaybook, Failure> {
     Ok(PinnedPlaybook { playbook, file, text })
 }
 
-fn member(args: &InitArgs, named: &NamedMember) -> Member {
-    let NamedMember { name, address } = named;
-    let named = |text: &str| text.replace("{member}", name.as_str()).replace("{address}", address);
+/// Returns the playbooks of `--playbook`, or else those shipped for the system.
+fn playbooks(args: &InitArgs, members: &[Member]) -> Result<Vec<PinnedPlaybook>, Failure> {
+    let is_complete = members.iter().all(|member| member.include.is_some());
+    let system = System::of(args.adapter.as_str());
+    let Some(system) = system.filter(|_| is_complete && args.playbooks.is_empty()) else {
+        return args.playbooks.iter().map(|path| pinned(path)).collect();
+    };
+    let mut shipped = Vec::new();
+    for (file, text) in system.playbooks() {
+        let playbook =
+            Playbook::parse(text).map_err(|why| super::playbook::refused(Path::new(file), &why))?;
+        let mut observers = playbook.detect.signals.iter().map(|signal| signal.observers);
+        if observers.all(|needed| usize::try_from(needed).is_ok_and(|n| n <= members.len())) {
+            let (file, text) = ((*file).to_owned(), (*text).to_owned());
+            shipped.push(PinnedPlaybook { playbook, file, text });
+        }
+    }
+    Ok(shipped)
+}
+
+/// Explains why the agents of a known system get no gate and no adapter, if that is so.
+fn incomplete(args: &InitArgs) -> Option<String> {
+    System::of(args.adapter.as_str())?;
+    (args.command.is_some() && !args.system.has_data_dir()).then(|| {
+        format!(
+            "with --command and without --data-dir the agents get no [gate] and no [adapter.{}], \
+             and cannot recover a dead cluster",
+            args.adapter
+        )
+    })
+}
+
+fn members(args: &InitArgs, coordinators: &[Addresses]) -> Result<Vec<Member>, Failure> {
+    let system = System::of(args.adapter.as_str());
+    let port = system.map_or(80, System::client_port);
+    let address = |named: &NamedMember| {
+        named.address.clone().unwrap_or_else(|| format!("{}:{port}", named.name))
+    };
+    let addresses: Vec<String> = args.members.iter().map(address).collect();
+    let each = args.members.iter().zip(&addresses);
+    let mut members: Vec<Member> =
+        each.map(|(named, address)| member(args, &named.name, address)).collect();
+    match (system, incomplete(args)) {
+        (Some(system), None) => {
+            let named = members.iter().zip(&addresses);
+            let named: Vec<Named<'_>> = named
+                .map(|(one, address)| Named { name: &one.name, address, command: &one.command })
+                .collect();
+            let all = args.system.members(system, &named, coordinators)?;
+            for (member, own) in members.iter_mut().zip(&all) {
+                member.include = Some(system.include(&args.adapter, own, &all));
+                if args.probe.is_none() {
+                    member.probe = system.probe(own);
+                }
+            }
+        }
+        (_, why) if args.system.is_given() => {
+            return Err(Failure::usage(why.unwrap_or_else(|| {
+                "--data-dir and the flags listed with it need --adapter etcd or inferadb-ledger"
+                    .to_owned()
+            }))
+            .help("quorate init --help"));
+        }
+        (Some(_) | None, _) => {}
+    }
+    for Member { name, probe, .. } in &members {
+        probe.parse::<Probe>().map_err(|why| {
+            Failure::usage(format!("the probe of {name} is invalid: {why}"))
+                .help("check --probe and the member's address in --members")
+        })?;
+    }
+    Ok(members)
+}
+
+fn member(args: &InitArgs, name: &MemberId, address: &str) -> Member {
+    let filled = |text: &str| text.replace("{member}", name.as_str()).replace("{address}", address);
     let command = args.command.as_deref().unwrap_or_default();
     Member {
         name: name.clone(),
         domain: None,
-        probe: named(&args.probe),
-        command: command.split_whitespace().map(named).collect(),
+        probe: filled(args.probe.as_deref().unwrap_or("tcp://{address}")),
+        command: command.split_whitespace().map(filled).collect(),
         pid_file: PathBuf::from("data/member.pid"),
         ban_list: None,
+        include: None,
     }
 }
 
-fn next_steps(dir: &Path, count: usize, members: &[NamedMember]) -> Vec<String> {
+fn next_steps(dir: &Path, deployment: &Deployment) -> Vec<String> {
     let dir = dir.display();
-    let mut steps: Vec<String> = (1..=count)
-        .map(|id| {
-            format!("quorate coordinator run --config {dir}/coordinator-{id}/coordinator.toml")
+    let command = |noun: &str, verb: &str, id: &dyn std::fmt::Display| {
+        let config = format!("{dir}/{noun}-{id}/{noun}.toml");
+        shell::command(["quorate", noun, verb, "--config", &config])
+    };
+    let coordinators = 1..=deployment.coordinators.len();
+    let mut steps: Vec<String> =
+        coordinators.map(|id| command("coordinator", "run", &id)).collect();
+    steps.extend(deployment.members.iter().map(|member| command("agent", "run", &member.name)));
+    steps.extend(deployment.members.iter().filter_map(|member| {
+        let include = member.include.as_ref()?;
+        let start = command("agent", "start-member", &member.name);
+        Some(match &include.unit {
+            Some(unit) => {
+                format!("{}  # on {}", shell::command(["systemctl", "start", unit]), member.name)
+            }
+            None if include.first_start.is_empty() => start,
+            None => format!("{start} -- {}", shell::command(&include.first_start)),
         })
-        .collect();
-    steps.extend(members.iter().map(|member| {
-        format!("quorate agent run --config {dir}/agent-{}/agent.toml", member.name)
     }));
-    steps.push(format!("export QUORATE_CONFIG={dir}/config.toml"));
+    let config = shell::command([format!("{dir}/config.toml").as_str()]);
+    steps.push(format!("export QUORATE_CONFIG={config}"));
     steps.push("quorate status".to_owned());
     steps
 }

@@ -337,6 +337,7 @@ fn deployment(wishes: &Wishes, ports: &Ports, path: &Path) -> Result<Deployment,
                 command,
                 pid_file: folder.join("pid"),
                 ban_list: Some(format!("http://{}/bans", local(*port))),
+                include: None,
             })
         })
         .collect::<Result<_, IdError>>()?;

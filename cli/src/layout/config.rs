@@ -6,7 +6,7 @@ use std::fmt::Write;
 use super::{Deployment, Member};
 
 /// A TOML string.
-fn quoted(text: &str) -> String {
+pub(super) fn quoted(text: &str) -> String {
     toml::Value::String(text.to_owned()).to_string()
 }
 
@@ -65,6 +65,10 @@ pub(super) fn agent(deployment: &Deployment, own: &Member) -> String {
     line(&mut file, "data_dir", "data");
     line(&mut file, "charter", "charter.leaf");
     line(&mut file, "vote_key", "vote.pem");
+    if let Some(include) = &own.include {
+        file.push_str("# The member's start command, gate and adapter.\n");
+        line(&mut file, "include", &include.file);
+    }
     if !deployment.playbooks.is_empty() {
         file.push_str("# What it follows; only files whose digest the charter pins are used.\n");
         line(&mut file, "playbooks", "playbooks");
@@ -87,7 +91,9 @@ pub(super) fn agent(deployment: &Deployment, own: &Member) -> String {
         patience.failures,
         patience.freshness_ms,
     );
-    if !own.command.is_empty() {
+    if let Some(include) = &own.include {
+        file.push_str(&include.access);
+    } else if !own.command.is_empty() {
         let words: Vec<String> = own.command.iter().map(|word| quoted(word)).collect();
         let _ = write!(
             file,

@@ -4,19 +4,22 @@
 //! config.toml                     contexts of the command line
 //! charter.leaf  ca.pem  ca.key    the root of trust; the authority of the TLS certificates
 //! operators/ID/                   key.pem (votes, charters) and a TLS identity, for one person
-//! each coordinator-ID/                 coordinator.toml, cosign.pem, TLS, data/ with the three
-//! stores agent-ID/                       agent.toml, vote.pem, TLS, data/
+//! coordinator-ID/                 coordinator.toml, cosign.pem, TLS, data/ with the three stores
+//! agent-ID/                       agent.toml, ADAPTER.toml, playbooks/, vote.pem, TLS, data/
 //! ```
 //!
 //! The operators' keys are made here for convenience and leave this directory with the people they
 //! belong to.
 
+mod address;
 mod charter;
 mod config;
+mod recovery_time;
+pub(crate) mod system;
 mod warnings;
 mod write;
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use quorate_attest::charter::{BudgetLine, ClassLine, RuleLine};
@@ -24,7 +27,9 @@ use quorate_attest::id::{AdapterName, ClusterId, Domain, MemberId, NetworkName};
 use quorate_attest::log_time::Span;
 use quorate_node::playbook::Playbook;
 
+pub(crate) use address::{HostPort, parse_host};
 pub(crate) use charter::{Budget, Policy, coordinator_threshold, faults_default};
+pub(crate) use recovery_time::RecoveryTime;
 pub(crate) use warnings::warning_lines;
 pub(crate) use write::{enrol, write};
 
@@ -45,25 +50,21 @@ pub(crate) struct Addresses {
 impl Addresses {
     /// `host:port` for clients.
     pub(crate) fn client(&self) -> String {
-        join(&self.host, self.client_port)
+        self.at(self.client_port).to_string()
     }
 
     /// `host:port` for the other coordinators.
     pub(crate) fn peer(&self) -> String {
-        join(&self.host, self.peer_port)
+        self.at(self.peer_port).to_string()
     }
 
     /// The socket to listen on: the host itself if it is an address, else every interface.
     pub(crate) fn listen(&self, port: u16) -> SocketAddr {
-        let ip = self.host.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
-        SocketAddr::new(ip, port)
+        self.at(port).listen()
     }
-}
 
-fn join(host: &str, port: u16) -> String {
-    match host.parse::<IpAddr>() {
-        Ok(ip) => SocketAddr::new(ip, port).to_string(),
-        Err(_) => format!("{host}:{port}"),
+    fn at(&self, port: u16) -> HostPort {
+        HostPort { host: self.host.clone(), port }
     }
 }
 
@@ -98,6 +99,8 @@ pub(crate) struct Member {
     pub pid_file: PathBuf,
     /// Its ban list, if it has one.
     pub ban_list: Option<String>,
+    /// The tables for its system, if `init` knows that system.
+    pub include: Option<system::Include>,
 }
 
 /// A playbook that the charter pins and every agent gets a copy of.

@@ -20,7 +20,7 @@ use quorate_proto::identity::{Identity, Role};
 use quorate_proto::key_file;
 
 use super::charter::{Keys, first};
-use super::{Deployment, config};
+use super::{Deployment, RecoveryTime, config};
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files;
 
@@ -33,6 +33,8 @@ pub(crate) struct Written {
     pub charter: CharterId,
     /// Where the loss of one person or member makes a class unreachable.
     pub warnings: BTreeSet<CharterWarning>,
+    /// The waits that the charter imposes on the recovery of a dead cluster.
+    pub recovery: RecoveryTime,
 }
 
 /// Writes `deployment` to `directory`, which must not exist.
@@ -111,11 +113,15 @@ impl Writer<'_> {
             enrol(&data, name, self.deployment.cluster.clone())?;
             let text = config::agent(self.deployment, member);
             self.file(&format!("{folder}/agent.toml"), text.as_bytes())?;
+            if let Some(include) = &member.include {
+                self.file(&format!("{folder}/{}", include.file), include.text.as_bytes())?;
+            }
         }
         Ok(Written {
             origin: charter.origin.clone(),
             charter: charter.id(),
             warnings: charter.warnings(),
+            recovery: RecoveryTime::of(&charter, &self.deployment.cluster),
         })
     }
 

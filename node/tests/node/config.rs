@@ -135,3 +135,51 @@ fn contradicting_times_wrong_probes_and_missing_coordinators_are_refused() {
     let name = load(&WHOLE.replace(r#"member = "n1""#, r#"member = "N 1""#));
     assert!(matches!(name, Err(ConfigError::Name { key: "member", .. })), "{name:?}");
 }
+
+const INCLUDED: &str = r#"
+[member_process]
+command = ["/bin/included"]
+pid_file = "included.pid"
+log_file = "included.log"
+[gate]
+directory = "member"
+[adapter.ban-list]
+unknown = "never read, because the main file replaces this table"
+[adapter.etcd]
+url = "http://127.0.0.1:9003"
+data_dir = "member"
+forensic_dir = "copies"
+"#;
+
+fn load_including(included: Option<&str>) -> Result<Config, ConfigError> {
+    let directory = tempfile::tempdir().expect("directory");
+    let path = directory.path().join("agent.toml");
+    std::fs::write(&path, format!("include = \"etcd.toml\"\n{WHOLE}")).expect("write");
+    if let Some(included) = included {
+        std::fs::write(directory.path().join("etcd.toml"), included).expect("write");
+    }
+    Config::load(&path)
+}
+
+#[test]
+fn a_table_of_the_main_file_replaces_the_included_one_whole() {
+    let config = load_including(Some(INCLUDED)).expect("a whole configuration");
+    let process = config.member_process.expect("the main file's process");
+    assert_eq!((process.command[0].as_str(), process.log_file), ("/bin/sleep", None));
+    assert!(config.gate.directory.is_some_and(|directory| directory.ends_with("member")));
+    assert_eq!(config.adapter.keys().collect::<Vec<_>>(), ["ban-list", "etcd"]);
+}
+
+#[test]
+fn a_bad_included_file_is_refused_by_name() {
+    for (included, said) in [
+        (None, "there is no file"),
+        (Some("[gate"), "etcd.toml"),
+        (Some("member = \"n2\""), "it sets member"),
+        (Some("include = \"agent.toml\""), "it sets include"),
+        (Some("[gate]\ndirectry = \"x\""), "directry"),
+    ] {
+        let refused = load_including(included).expect_err(said).to_string();
+        assert!(refused.contains(said), "{refused}");
+    }
+}

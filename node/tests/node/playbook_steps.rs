@@ -49,6 +49,7 @@ const PUBKEY: &str = "pubkey:79be667ef9dcbbac55a06295ce870b07029bfcdb2dce28d959f
 
 #[rustfmt::skip]
 const OPENED: &[Opened] = &[
+    ("e1", "declare", "cluster:demo", ONE_SURVIVES.split_at(7).0),
     ("s1", "isolate", "member:n1", &[]),
     ("s1", "advance", "member:n1", &["epoch 8"]),
     ("s1", "redistribute", "member:n1", &[]),

@@ -1,0 +1,107 @@
+//! `quorate agent start-member`: start this host's member by hand, through its gate.
+
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use quorate_node::clock::Clock;
+use quorate_node::config::Config;
+use quorate_node::gate::{Gate, Means, Refusal};
+use serde::Serialize;
+
+use crate::Done;
+use crate::command::{Env, gate, service};
+use crate::exit::Exit;
+use crate::failure::{Failure, LocalReason, chain};
+use crate::files::AGENT_CONFIG;
+use crate::output::{Paper, View};
+
+/// The longest wait for a newly started agent to hear from the coordinators.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(60);
+/// The time for which the process is watched, to catch a command that fails at once.
+const WATCHED: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_millis(200);
+
+/// Arguments of `agent start-member`.
+#[derive(Debug, Args)]
+pub(crate) struct StartArgs {
+    /// Configuration of the agent on this host
+    #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
+    config: PathBuf,
+    /// Command to run behind the gate instead of the configured one, for this start only
+    #[arg(last = true, value_name = "CMD")]
+    command: Vec<String>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Started {
+    member: String,
+    pid: i32,
+    already_running: bool,
+}
+
+impl View for Started {
+    fn draw(&self, paper: &mut Paper) {
+        let verb = if self.already_running { "is already running" } else { "started" };
+        paper.line(format_args!("{} {verb} as process {}", self.member, self.pid));
+    }
+}
+
+/// Starts `[member_process]` as the agent would, so that the agent finds the process later.
+pub(super) async fn start(args: &StartArgs, env: &Env) -> Done {
+    let mut config =
+        Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
+    if let (Some(process), false) = (&mut config.member_process, args.command.is_empty()) {
+        let words = &mut process.command;
+        let is_gated = words.get(1).is_some_and(|word| word == "gate");
+        let separator = words.iter().position(|word| is_gated && word == "--");
+        words.splice(separator.map_or(0, |at| at + 1).., args.command.iter().cloned());
+    }
+    let Some(adapter) = config.process_adapter() else {
+        let message = format!("{} has no [member_process]", args.config.display());
+        return Err(Failure::local(LocalReason::ConfigInvalid, message)
+            .help("start the member with its service manager, such as `systemctl start etcd`"));
+    };
+    let (supervisor, member) = (adapter.supervisor(), config.member.to_string());
+    if supervisor.find().is_none() {
+        await_open_gate(&config).await?;
+    }
+    if let Some(running) = supervisor.find() {
+        env.printer.print(&Started { member, pid: running.pid, already_running: true })?;
+        return Ok(Exit::Ok);
+    }
+    let failed = |cause: String| {
+        let help = match &supervisor.config().log_file {
+            Some(log) => format!("check [member_process] and read {}", log.display()),
+            None => "check [member_process], and set its log_file to see the output".to_owned(),
+        };
+        let message = format!("cannot start {member}: {cause}");
+        Failure::local(LocalReason::ServerFailed, message).help(help)
+    };
+    let running = supervisor.start().await.map_err(|error| failed(error.to_string()))?;
+    tokio::time::sleep(WATCHED).await;
+    if supervisor.find() != Some(running) {
+        return Err(failed("its process ended at once".to_owned()));
+    }
+    env.printer.print(&Started { member, pid: running.pid, already_running: false })?;
+    Ok(Exit::Ok)
+}
+
+/// Asks the gate first, so that a refusal is shown here and not only in the member's log.
+async fn await_open_gate(config: &Config) -> Result<(), Failure> {
+    let gate = Gate::of(config, Clock::system())
+        .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
+    let end = Instant::now() + AGENT_TIMEOUT;
+    loop {
+        let Err(refusal) = gate.decide(Means::Ordinary).map(drop) else { return Ok(()) };
+        let is_catching_up = matches!(
+            refusal,
+            Refusal::NothingKnown { .. } | Refusal::Unheard { .. } | Refusal::Stale { .. }
+        );
+        if !is_catching_up || Instant::now() >= end {
+            return Err(gate::failure(&refusal, config));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+}

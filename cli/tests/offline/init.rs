@@ -1,0 +1,104 @@
+//! `init` for etcd and InferaDB Ledger: the agents accept what it writes, and it refuses the rest.
+
+use std::fs;
+use std::path::Path;
+
+use quorate_node::config::{Automation, Config};
+
+use crate::support::{Ran, quorate, text};
+
+const MEMBERS: &str = "n1=127.0.0.1:9001,n2=127.0.0.1:9002,n3=127.0.0.1:9003";
+
+fn init(directory: &Path, adapter: &str, more: &[&str]) -> Ran {
+    let prod = directory.join("prod");
+    let base = ["init", text(&prod), "--network", "q.org", "--cluster", "kv", "-o", "json"];
+    let members: &[&str] = if more.contains(&"--members") { &[] } else { &["--members", MEMBERS] };
+    quorate(&[&base[..], &["--adapter", adapter], members, more].concat())
+}
+
+/// Runs `init`; returns its output and the configuration of the second agent.
+fn configured(adapter: &str, more: &[&str]) -> (serde_json::Value, Config) {
+    let directory = tempfile::tempdir().expect("a directory");
+    let said = serde_json::from_str(&init(directory.path(), adapter, more).good()).expect("JSON");
+    let config = Config::load(&directory.path().join("prod/agent-n2/agent.toml"));
+    (said, config.expect("the agent accepts it"))
+}
+
+fn command_of(config: &Config) -> String {
+    config.member_process.as_ref().expect("a start command").command.join(" ")
+}
+
+#[test]
+fn etcd_gets_a_gated_command_an_adapter_playbooks_and_a_recovery_time() {
+    let (said, config) = configured("etcd", &[]);
+    let command = command_of(&config);
+    assert!(command.contains(" gate --config=agent.toml ") && command.contains(" -- etcd "));
+    // The peer ports avoid the client ports, which are consecutive here.
+    let peers = "n1=http://127.0.0.1:9004,n2=http://127.0.0.1:9005,n3=http://127.0.0.1:9006";
+    assert!(command.contains(&format!("--initial-cluster={peers}")), "{command}");
+    assert!(config.adapter.contains_key("etcd") && config.gate.directory.is_some());
+    assert_eq!(config.automation, Automation::Restart);
+    assert_eq!(said["playbooks"].as_array().map(Vec::len), Some(2));
+    assert_eq!(said["recovery"]["attestedWaitMs"], 124_000);
+}
+
+#[test]
+fn a_users_own_command_goes_behind_the_gate_once_its_data_directory_is_known() {
+    let own = ["--command", "etcd --config-file /srv/{member}.yaml"];
+    let (said, config) = configured("etcd", &own);
+    assert_eq!(command_of(&config), "etcd --config-file /srv/n2.yaml");
+    assert!(said["warnings"].to_string().contains("without --data-dir"), "{said}");
+    let (_, config) = configured("etcd", &[&own[..], &["--data-dir", "/srv/{member}"]].concat());
+    assert!(command_of(&config).ends_with(" -- etcd --config-file /srv/n2.yaml"));
+    assert_eq!(config.gate.directory.as_deref(), Some(Path::new("/srv/n2")));
+}
+
+#[test]
+fn etcd_under_its_unit_gets_no_start_command() {
+    let (said, config) = configured("etcd", &["--unit", "etcd.service", "--data-dir", "/{member}"]);
+    assert!(config.member_process.is_none() && config.adapter.contains_key("systemd"));
+    assert!(said["nextSteps"].to_string().contains("systemctl start etcd.service"), "{said}");
+}
+
+#[test]
+fn the_ledger_is_founded_once_and_joins_otherwise() {
+    let (said, config) = configured("inferadb-ledger", &["--scratch-vault", "1/7"]);
+    assert!(command_of(&config).ends_with("--join"));
+    assert_eq!(said["nextSteps"].to_string().matches("--single").count(), 1, "{said}");
+    assert!(!said["warnings"].to_string().contains("--scratch-vault"), "{said}");
+    let (said, _) = configured("inferadb-ledger", &[]);
+    assert!(said["warnings"].to_string().contains("--scratch-vault"), "{said}");
+}
+
+#[test]
+fn an_ipv6_host_may_be_in_brackets() {
+    let directory = tempfile::tempdir().expect("a directory");
+    init(directory.path(), "process", &["--hosts", "[::1]"]).good();
+    let file = fs::read_to_string(directory.path().join("prod/coordinator-1/coordinator.toml"));
+    assert!(file.expect("a file").contains("\nlisten = \"[::1]:7700\"\n"));
+}
+
+#[test]
+fn input_that_no_agent_could_use_is_refused_with_its_cause() {
+    let directory = tempfile::tempdir().expect("a directory");
+    for (adapter, more, cause) in [
+        ("process", &["--probe", "tcp://{adress}"][..], "the probe of n1"),
+        ("process", &["--probe", "redis://{address}"], "the probe of n1"),
+        ("process", &["--hosts", "a:7700"], "without a port"),
+        ("process", &["--data-dir", "/srv"], "need --adapter etcd"),
+        ("etcd", &["--members", "n1=::1:2379,n2,n3"], "in brackets"),
+        ("etcd", &["--members", "n1=a:1,n2=a:1,n3"], "also the address"),
+        ("etcd", &["--port", "9001"], "also the address"),
+        ("etcd", &["--data-dir", "/srv"], "would share it"),
+        ("etcd", &["--data-dir", "/{name}"], "the only placeholder"),
+        ("etcd", &["--data-dir", "/{member}", "--forensic-dir", "/{member}/x"], "is inside"),
+        ("etcd", &["--peer-urls", "n1=http://a:1,n2=http://b:1,n4=http://c:1"], "no URL for n3"),
+        ("etcd", &["--member-ca", "/ca.pem"], "has no certificate"),
+        ("etcd", &["--unit", "etcd", "--data-dir", "/{member}"], "etcd.service"),
+        ("inferadb-ledger", &["--unit", "a.service", "--data-dir", "/{member}"], "etcd only"),
+    ] {
+        let error = init(directory.path(), adapter, more).refused(2, "BAD_ARGUMENT");
+        assert!(error["message"].to_string().contains(cause), "{more:?}: {error}");
+        assert_eq!(fs::read_dir(directory.path()).expect("a directory").count(), 0, "{more:?}");
+    }
+}

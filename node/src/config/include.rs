@@ -1,0 +1,67 @@
+//! The `include` key: a second file with the tables that describe the guarded system.
+//!
+//! A table of the main file replaces the included table of the same name whole. Merging key by key
+//! would combine half of one start command's settings with half of another's.
+
+use std::path::Path;
+
+use config::{ConfigBuilder, Map, Source as _, Value, builder::DefaultState};
+
+use super::ConfigError;
+
+/// The tables that an included file may hold.
+const TABLES: [&str; 3] = ["member_process", "gate", ADAPTERS];
+/// The table whose entries, `[adapter.NAME]`, are replaced one by one.
+const ADAPTERS: &str = "adapter";
+
+/// Reads the configuration at `path` and the file that it includes, if any.
+pub(super) fn read(path: &Path) -> Result<ConfigBuilder<DefaultState>, ConfigError> {
+    let main = source(path).collect().map_err(|error| unreadable(path, error))?;
+    let mut builder = config::Config::builder().add_source(source(path));
+    let Some(name) = main.get("include") else { return Ok(builder) };
+    let name = name.clone().into_string().map_err(|error| unreadable(path, error))?;
+    let included = path.parent().unwrap_or(Path::new(".")).join(&name);
+    let refused = |why: String| ConfigError::Name { key: "include", value: name.clone(), why };
+    if !included.is_file() {
+        return Err(refused(format!(
+            "there is no file {}; copy it from the folder that `quorate init` wrote",
+            included.display()
+        )));
+    }
+    let failed = |error| unreadable(&included, error);
+    for (key, value) in source(&included).collect().map_err(failed)? {
+        if !TABLES.contains(&key.as_str()) {
+            return Err(refused(format!(
+                "it sets {key}, but may hold only [member_process], [gate] and [adapter.NAME]; \
+                 move {key} to {}",
+                path.display()
+            )));
+        }
+        let kept = match main.get(&key) {
+            None => value,
+            Some(own) if key == ADAPTERS => {
+                let own = own.clone().into_table().map_err(|error| unreadable(path, error))?;
+                let mut kept: Map<String, Value> = value.into_table().map_err(failed)?;
+                kept.retain(|name, _| !own.contains_key(name));
+                kept.into()
+            }
+            Some(_) => continue,
+        };
+        builder = builder.set_default(key, kept).map_err(failed)?;
+    }
+    Ok(builder)
+}
+
+fn source(path: &Path) -> config::File<config::FileSourceFile, config::FileFormat> {
+    config::File::new(&path.to_string_lossy(), config::FileFormat::Toml)
+}
+
+/// Builds the error for a file that is missing or cannot be parsed.
+pub(super) fn unreadable(path: &Path, source: config::ConfigError) -> ConfigError {
+    let path = path.to_owned();
+    if path.exists() {
+        ConfigError::Read { path, source: Box::new(source) }
+    } else {
+        ConfigError::Missing { path }
+    }
+}
