@@ -82,3 +82,39 @@ fn the_compose_file_is_accepted_by_compose() {
         assert!(accepted, "{said}");
     }
 }
+
+/// The units make everything but their state directory read-only.
+#[test]
+fn an_installed_folder_lies_where_its_unit_may_write() {
+    let place = tempfile::tempdir().expect("a directory");
+    let prod = place.path().join("prod");
+    let init = ["init", &prod.to_string_lossy(), "--network", "q.org", "--cluster", "kv"];
+    let etcd = ["--adapter", "etcd", "--members", "n1,n2,n3", "--unit", "etcd.service"];
+    let words = [&init[..], &etcd, &["--data-dir", "/var/lib/etcd/default"]].concat();
+    drop(quorate_tests::binary::stdout_of(&words, None));
+    for (kind, name, folder) in
+        [("coordinator", "coordinator", "coordinator-1"), ("etcd", "agent", "agent-n1")]
+    {
+        let root = place.path().canonicalize().expect("a path").join(kind);
+        let install = || {
+            let mut command = Command::new(deploy().join("systemd/install"));
+            command.env("DESTDIR", &root).arg(kind).arg(prod.join(folder));
+            command.output().expect("the script runs")
+        };
+        let first = install();
+        assert!(first.status.success(), "{}", String::from_utf8_lossy(&first.stderr));
+        assert_eq!(install().status.code(), Some(2), "a store in use is never overwritten");
+        let text = std::fs::read_to_string(unit(name)).expect("unit");
+        let value = |key| text.lines().find_map(|line| line.strip_prefix(key)).expect(key);
+        let config = value("ExecStart=").rsplit_once(" /").expect("a configuration").1;
+        let state = root.join("var/lib").join(value("StateDirectory="));
+        // The stores, the journal and the vote guard are all written beside the configuration.
+        let config = root.join(config).canonicalize().expect("the configuration");
+        assert_eq!(config.parent(), Some(state.as_path()));
+        let written = std::fs::read_to_string(config).expect("the configuration");
+        assert!(written.contains("\ndata_dir = \"data\"\n") && state.join("data").is_dir());
+    }
+    let drop_in = place.path().join("etcd/etc/systemd/system/etcd.service.d/quorate-gate.conf");
+    let drop_in = std::fs::read_to_string(drop_in).expect("etcd's drop-in");
+    assert!(drop_in.contains("gate --config /etc/quorate/agent/agent.toml -- /usr/bin/etcd"));
+}
