@@ -139,19 +139,7 @@ impl Etcd {
     /// # Errors
     /// Never: the address is made here.
     pub fn connect(&self, at: usize) -> Result<Channel> {
-        let (host, port) = (self.ground.host(at), self.ports(at).0);
-        let name = ServerName::try_from(host.clone())?;
-        let tls = TlsConnector::from(Arc::clone(&self.tls));
-        let address = format!("{host}:{port}");
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
-        Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_: http::Uri| {
-            let (tls, name, address) = (tls.clone(), name.clone(), address.clone());
-            async move {
-                let stream = TcpStream::connect(address).await?;
-                stream.set_nodelay(true)?;
-                tls.connect(name, stream).await.map(TokioIo::new)
-            }
-        })))
+        connect(&self.ground.host(at), self.ports(at).0, &self.tls)
     }
 
     /// Who leads, once somebody does and every running member knows it.
@@ -219,6 +207,22 @@ impl Etcd {
     pub fn kill(&mut self, at: usize) -> Result<()> {
         self.running[at].take().with_context(|| format!("member {at} does not run"))?.kill()
     }
+}
+
+/// Prepares a TLS connection to a member; it connects when it is first used.
+pub(crate) fn connect(host: &str, port: u16, tls: &Arc<ClientConfig>) -> Result<Channel> {
+    let name = ServerName::try_from(host.to_owned())?;
+    let tls = TlsConnector::from(Arc::clone(tls));
+    let address = format!("{host}:{port}");
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))?;
+    Ok(endpoint.connect_with_connector_lazy(tower::service_fn(move |_: http::Uri| {
+        let (tls, name, address) = (tls.clone(), name.clone(), address.clone());
+        async move {
+            let stream = TcpStream::connect(address).await?;
+            stream.set_nodelay(true)?;
+            tls.connect(name, stream).await.map(TokioIo::new)
+        }
+    })))
 }
 
 /// One key for all members and for who calls them: what is measured is TLS's work, not its names.

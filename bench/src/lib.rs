@@ -8,6 +8,7 @@
 //!   [`idle`]: what waiting costs; [`limits`]: what the machine can do at all;
 //! * [`growth`]: what a long log costs; [`overload`]: what is left of the work when far too much is
 //!   asked for; [`hot`] and [`instructions`]: the pure paths alone;
+//! * [`recover`]: the time to bring back an etcd cluster that has lost its quorum;
 //! * [`all`]: one after the other into [`results`]; [`summary`]: what was asked, tables, plots;
 //! * [`world`]: the charter and the keys of a deployment under load; [`history`]: its decisions,
 //!   each from a member's death to the executor's report; [`fill`]: the same history written to the
@@ -37,6 +38,7 @@ pub mod load;
 pub mod overload;
 pub mod place;
 pub mod process;
+pub mod recover;
 pub mod report;
 pub mod results;
 pub mod shape;

@@ -10,7 +10,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum as _};
 use quorate_bench::all::{self, Item, Sizes};
 use quorate_bench::instructions::Instructions;
 use quorate_bench::results::{self, Results};
-use quorate_bench::{binary, growth, hot, overload, summary};
+use quorate_bench::{binary, growth, hot, overload, recover, summary};
 use serde::Serialize;
 use tempfile::TempDir;
 
@@ -35,6 +35,8 @@ enum Command {
     Growth(GrowthArgs),
     /// What is left of the work when ten times as much is asked for as can be done
     Overload(OverloadArgs),
+    /// Measure the recovery of a real etcd cluster that has lost two of three members
+    Recover(RecoverArgs),
     /// Instructions of the pure paths, compared with the committed baseline
     Instructions(InstructionsArgs),
     /// Does one pure path and says how often: what callgrind looks at
@@ -110,6 +112,17 @@ struct OverloadArgs {
 }
 
 #[derive(Debug, Args)]
+struct RecoverArgs {
+    #[command(flatten)]
+    options: recover::Options,
+    /// End with 1 if a time or count is above its limit
+    #[arg(long, conflicts_with = "debug_short_timers")]
+    assert: bool,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+#[derive(Debug, Args)]
 struct GrowthArgs {
     /// Decisions in the longest log
     #[arg(long, default_value_t = 200_000, value_name = "N")]
@@ -149,6 +162,7 @@ fn run(command: &Command) -> Result<()> {
         Command::All(args) => wait(everything(args)),
         Command::Growth(args) => wait(growth(args)),
         Command::Overload(args) => wait(overload(args)),
+        Command::Recover(args) => wait(recover(args)),
         Command::Report(args) => report(args),
         Command::Instructions(args) => instructions(args),
         Command::Hot { name } => hot(name),
@@ -262,6 +276,17 @@ async fn overload(args: &OverloadArgs) -> Result<()> {
     write(&args.common, &report)?;
     let broken = report.broken();
     ensure!(!args.assert || broken.is_empty(), "not kept: {}", broken.join("; "));
+    Ok(())
+}
+
+async fn recover(args: &RecoverArgs) -> Result<()> {
+    let place = Place::of(&args.common)?;
+    let report = recover::run(&args.options, &place.binary, &place.directory).await?;
+    report.print(&mut std::io::stdout().lock())?;
+    write(&args.common, &report)?;
+    ensure!(report.failed == 0, "{} of {} recoveries failed", report.failed, report.runs.len());
+    let missed = report.missed();
+    ensure!(!args.assert || missed.is_empty(), "above the limit: {}", missed.join("; "));
     Ok(())
 }
 

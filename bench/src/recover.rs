@@ -1,0 +1,104 @@
+//! Measures the recovery of a real etcd cluster that has lost two of its three members.
+//!
+//! A run follows the tutorial: an unedited `quorate init`, then the commands that `quorate status`
+//! prints. etcd comes from the PATH and uses client TLS, peer TLS and authentication.
+//!
+//! * `site`: the hosts and their processes; `etcd_access`: certificates, users, reads and writes.
+//! * `operator`: watches `status` and pastes its commands.
+//! * `scenario`: the loss, the faults and the way back; `writes`: the clients and their checker.
+//! * `report`: the figures and their limits.
+
+mod etcd_access;
+mod operator;
+mod report;
+mod scenario;
+mod site;
+mod writes;
+
+use std::num::NonZeroUsize;
+use std::path::Path;
+
+use anyhow::{Context as _, Result, bail};
+use clap::{Args, ValueEnum};
+use futures::StreamExt as _;
+use serde::Serialize;
+use tokio::signal::unix::{SignalKind, signal};
+
+pub use self::report::{Figures, Report, Run};
+
+/// The evidence that the lost members no longer act.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Evidence {
+    /// Two hosts are lost, and two of three operators attest it
+    Attested,
+    /// Two members are lost, their agents sign a stop, and all operators approve
+    Stopped,
+}
+
+/// The way in which hosts are lost.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Loss {
+    /// Their processes are killed
+    Kill,
+    /// Their packets are dropped; needs network namespaces
+    Drop,
+    /// Dropped packets in the first run, killed processes in the second, and so on
+    Alternate,
+}
+
+/// The runs to make and the faults to add.
+#[derive(Debug, Clone, Args, Serialize)]
+pub struct Options {
+    /// Number of runs of each scenario
+    #[arg(long, default_value = "1", value_name = "N")]
+    runs: NonZeroUsize,
+    /// Number of deployments that run at once; they mostly wait
+    #[arg(long, default_value = "2", value_name = "N")]
+    jobs: NonZeroUsize,
+    /// Seed of the first run's random moments; each further run adds 1
+    #[arg(long, default_value_t = 1, value_name = "N")]
+    seed: u64,
+    /// Run only this scenario
+    #[arg(long, value_enum, value_name = "SCENARIO")]
+    only: Option<Evidence>,
+    /// How the hosts of the attested scenario are lost
+    #[arg(long, value_enum, default_value = "kill", value_name = "HOW")]
+    loss: Loss,
+    /// Kill the coordinators' leader at a random moment after the loss; it stays down
+    #[arg(long)]
+    kill_leader: bool,
+    /// Bring the lost hosts back with their old disks, instead of replacing them
+    #[arg(long)]
+    old_members_return: bool,
+    /// For debugging only: skip the ageing and shorten the charter's timers; the figures do not count
+    #[arg(long)]
+    debug_short_timers: bool,
+}
+
+/// Makes every run in a directory of its own under `directory`.
+///
+/// # Errors
+/// There is no etcd, or a signal ends the benchmark. A run that fails is part of the report.
+pub async fn run(options: &Options, binary: &Path, directory: &Path) -> Result<Report> {
+    let etcd = crate::etcd::version().context("there is no etcd on the PATH")?;
+    let binary = binary.canonicalize().with_context(|| binary.display().to_string())?;
+    let machine = crate::report::Machine::now();
+    let scenarios =
+        options.only.map_or(vec![Evidence::Attested, Evidence::Stopped], |one| vec![one]);
+    let plans = (0..u64::try_from(options.runs.get())?).flat_map(|nth| {
+        scenarios.iter().map(move |evidence| scenario::Plan::new(options, *evidence, nth))
+    });
+    let runs = futures::stream::iter(plans)
+        .map(|plan| Box::pin(scenario::run(plan, &binary, directory)))
+        .buffer_unordered(options.jobs.get())
+        .collect();
+    // Members run in process groups of their own: only dropping the runs ends them.
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
+        runs = runs => Ok(Report::new(machine, etcd, options.clone(), runs)),
+        _ = tokio::signal::ctrl_c() => bail!("interrupted"),
+        _ = terminate.recv() => bail!("terminated"),
+    }
+}

@@ -1,0 +1,156 @@
+//! The figures of the recovery benchmark, and their limits.
+
+use std::io::{self, Write};
+
+use serde::Serialize;
+
+use super::{Evidence, Options};
+use crate::report::Machine;
+
+/// The measurements of one recovery. Times are seconds from the loss.
+#[derive(Debug, Clone, Default, Serialize)]
+pub struct Figures {
+    /// Whether every member and coordinator had a network namespace of its own.
+    pub separate_hosts: bool,
+    /// The time for which the healthy deployment ran before the loss.
+    pub age_seconds: f64,
+    /// The time until etcd acknowledged a write again.
+    pub first_write_seconds: f64,
+    /// The time until all three members were voters again.
+    pub full_size_seconds: f64,
+    /// The time at which the coordinators' leader was killed.
+    pub leader_killed_seconds: Option<f64>,
+    /// The operators' commands before the first write, `status --watch` included.
+    pub commands: Vec<String>,
+    /// Writes that etcd acknowledged, before and after the loss.
+    pub keys_written: usize,
+    /// Those of them that a member of the final cluster lacks.
+    pub keys_lost: usize,
+    /// Acknowledged writes that share a revision with another; only two clusters can cause one.
+    pub revisions_reused: usize,
+}
+
+/// One run of one scenario.
+#[derive(Debug, Serialize)]
+pub struct Run {
+    /// Its scenario.
+    pub scenario: Evidence,
+    /// The seed of its random moments.
+    pub seed: u64,
+    /// Whether the hosts were lost by dropped packets.
+    pub dropped_packets: bool,
+    /// Its measurements, if it got to the end.
+    pub figures: Option<Figures>,
+    /// The reason why it failed.
+    pub error: Option<String>,
+}
+
+/// The results of all runs. A time or command count is the worst of them.
+#[derive(Debug, Serialize)]
+pub struct Report {
+    /// False if the timers were shortened for debugging.
+    pub counts: bool,
+    /// Seconds to the first write, with attestations and two of three operators.
+    pub attested_seconds: Option<f64>,
+    /// Commands that this took.
+    pub attested_commands: Option<usize>,
+    /// Seconds to the first write, with signed stops and all operators.
+    pub stopped_seconds: Option<f64>,
+    /// Seconds until three members vote again.
+    pub full_size_seconds: Option<f64>,
+    /// Acknowledged writes that were lost, in all runs together.
+    pub keys_lost: Option<usize>,
+    /// Runs that reached full size with exactly one cluster taking writes.
+    pub succeeded: usize,
+    /// The other runs.
+    pub failed: usize,
+    /// The version of etcd.
+    pub etcd: String,
+    /// The machine, as it was before the runs.
+    pub machine: Machine,
+    /// The options of the command line.
+    pub options: Options,
+    /// Every run.
+    pub runs: Vec<Run>,
+}
+
+impl Report {
+    pub(super) fn new(
+        machine: Machine,
+        etcd: String,
+        options: Options,
+        mut runs: Vec<Run>,
+    ) -> Self {
+        runs.sort_by_key(|run| (run.seed, run.scenario == Evidence::Stopped));
+        let all = || runs.iter().filter_map(|run| run.figures.as_ref());
+        let of = |scenario| {
+            let runs = runs.iter().filter(move |run| run.scenario == scenario);
+            runs.filter_map(|run| run.figures.as_ref())
+        };
+        let first_write =
+            |scenario| of(scenario).map(|one| one.first_write_seconds).reduce(f64::max);
+        let failed = runs.iter().filter(|run| run.error.is_some()).count();
+        Self {
+            counts: !options.debug_short_timers,
+            attested_seconds: first_write(Evidence::Attested),
+            attested_commands: of(Evidence::Attested).map(|one| one.commands.len()).max(),
+            stopped_seconds: first_write(Evidence::Stopped),
+            full_size_seconds: all().map(|one| one.full_size_seconds).reduce(f64::max),
+            keys_lost: all().map(|one| one.keys_lost).reduce(|sum, lost| sum + lost),
+            succeeded: runs.len() - failed,
+            failed,
+            etcd,
+            machine,
+            options,
+            runs,
+        }
+    }
+
+    /// Returns each figure's name, value and limit.
+    fn bars(&self) -> [(&'static str, Option<f64>, f64); 5] {
+        let count = |count: Option<usize>| count.map(|count| count as f64);
+        [
+            ("attested_seconds", self.attested_seconds, 180.0),
+            ("attested_commands", count(self.attested_commands), 3.0),
+            ("stopped_seconds", self.stopped_seconds, 30.0),
+            ("full_size_seconds", self.full_size_seconds, 360.0),
+            ("keys_lost", count(self.keys_lost), 0.0),
+        ]
+    }
+
+    /// Lists the figures that are above their limits.
+    #[must_use]
+    pub fn missed(&self) -> Vec<String> {
+        let missed = |(name, value, limit): (&str, Option<f64>, f64)| {
+            value.filter(|value| *value > limit).map(|value| format!("{name} {value} > {limit}"))
+        };
+        self.bars().into_iter().filter_map(missed).collect()
+    }
+
+    /// Prints the figures and every failure.
+    ///
+    /// # Errors
+    /// `out` cannot be written.
+    pub fn print(&self, out: &mut impl Write) -> io::Result<()> {
+        if !self.counts {
+            writeln!(out, "DEBUGGING RUN with shortened timers: these figures do not count")?;
+        }
+        writeln!(
+            out,
+            "etcd {}: {} of {} runs succeeded",
+            self.etcd,
+            self.succeeded,
+            self.runs.len()
+        )?;
+        for (name, value, limit) in self.bars() {
+            let value = value.map_or_else(|| "not measured".to_owned(), |value| value.to_string());
+            writeln!(out, "{name:18} {value:>12}  (limit {limit})")?;
+        }
+        for run in &self.runs {
+            if let Some(error) = &run.error {
+                writeln!(out, "{:?}, seed {}: {error}", run.scenario, run.seed)?;
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,265 @@
+//! One run: a healthy deployment, the loss of two members, the declaration and the way back.
+
+use std::hash::{DefaultHasher, Hash as _, Hasher as _};
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use futures::future::try_join_all;
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+
+use super::operator::Operators;
+use super::report::{Figures, Run};
+use super::site::{HOSTS, MEMBERS, Site};
+use super::writes::{self, Writers};
+use super::{Evidence, Loss, Options};
+use crate::ground::Ground;
+
+/// The members that are lost.
+const LOST: [usize; 2] = [1, 2];
+/// The age of the deployment at the loss: every rule that favours a new one has run out by then.
+const AGE: Duration = Duration::from_secs(125);
+const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
+/// The time for which returned hosts keep their old disks while clients try to write to them.
+const RETURN_SPAN: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(500);
+/// The exit code of a gate that refuses.
+const GATE_REFUSED: i32 = 7;
+
+/// The scenario and faults of one run.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Plan {
+    evidence: Evidence,
+    seed: u64,
+    drops_packets: bool,
+    kill_leader_after: Option<Duration>,
+    old_members_return: bool,
+    is_shortened: bool,
+}
+
+impl Plan {
+    /// Plans run `nth` of a scenario.
+    pub(super) fn new(options: &Options, evidence: Evidence, nth: u64) -> Self {
+        let seed = options.seed.wrapping_add(nth);
+        // The least time that the recovery takes, so that the kill always falls into it.
+        let window_ms = match (evidence, options.debug_short_timers) {
+            (Evidence::Attested, false) => 185_000,
+            (Evidence::Attested, true) => 25_000,
+            (Evidence::Stopped, _) => 10_000,
+        };
+        let mut random = DefaultHasher::new();
+        seed.hash(&mut random);
+        let moment = Duration::from_millis(random.finish() % window_ms);
+        let drops = match options.loss {
+            Loss::Kill => false,
+            Loss::Drop => true,
+            Loss::Alternate => nth.is_multiple_of(2),
+        };
+        Self {
+            evidence,
+            seed,
+            drops_packets: drops && evidence == Evidence::Attested,
+            kill_leader_after: options.kill_leader.then_some(moment),
+            old_members_return: options.old_members_return,
+            is_shortened: options.debug_short_timers,
+        }
+    }
+
+    /// Returns the operators who vote after the proposer.
+    fn voters(&self) -> &'static [&'static str] {
+        match self.evidence {
+            Evidence::Attested => &["--context ben"],
+            Evidence::Stopped => &["--context ben", "--context chen"],
+        }
+    }
+}
+
+/// Makes one run in a new directory under `directory`.
+pub(super) async fn run(plan: Plan, binary: &Path, directory: &Path) -> Run {
+    let name = format!("{:?}-{}", plan.evidence, plan.seed).to_lowercase();
+    let (figures, error) = match measure(&plan, binary, &directory.join(&name)).await {
+        Ok(figures) if figures.keys_lost == 0 && figures.revisions_reused == 0 => {
+            (Some(figures), None)
+        }
+        Ok(figures) => {
+            let Figures { keys_lost, revisions_reused, .. } = figures;
+            let error = format!("{keys_lost} keys lost, {revisions_reused} revisions reused");
+            (Some(figures), Some(error))
+        }
+        Err(error) => (None, Some(format!("{error:#}"))),
+    };
+    eprintln!("{name}: {}", error.as_deref().unwrap_or("recovered"));
+    let Plan { evidence: scenario, seed, drops_packets: dropped_packets, .. } = plan;
+    Run { scenario, seed, dropped_packets, figures, error }
+}
+
+async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
+    let ground = match Ground::machines(HOSTS) {
+        Ok(ground) => ground,
+        Err(error) if plan.drops_packets => {
+            return Err(error.context("dropping packets needs network namespaces"));
+        }
+        Err(_) => Ground::Loopback,
+    };
+    let site = Site::init(binary, root, ground).await?;
+    let started = timeout(SETUP_TIMEOUT, start(plan, &site)).await;
+    let (mut writers, healthy) = started.context("the deployment did not start in time")??;
+    if !plan.is_shortened {
+        sleep_until(healthy + AGE).await;
+    }
+    let loss = Instant::now();
+    lose(plan, &site)?;
+    let lost = Instant::now();
+    for at in LOST {
+        writers.add(&site.etcd, at, 0);
+    }
+    let operators = Operators::new(&site)?;
+    let recovery = async {
+        let written = async { anyhow::Ok((writers.first_after(lost).await?, operators.typed())) };
+        let (first, ()) = tokio::try_join!(written, declare(plan, &site, &operators))?;
+        Ok((first, grow_back(plan, &site, &operators).await?))
+    };
+    let faulty = async { tokio::try_join!(recovery, kill_leader(plan, &site, &operators, loss)) };
+    let Ok(recovered) = timeout(RECOVERY_TIMEOUT, Box::pin(faulty)).await else {
+        bail!("not recovered in {RECOVERY_TIMEOUT:?}; status says: {}", operators.advice());
+    };
+    let (((first_write, commands), full_size), leader_killed) = recovered?;
+    let written = writers.stop().await;
+    let members = try_join_all((0..MEMBERS.len()).map(|at| site.etcd.keys(at))).await?;
+    let (keys_lost, revisions_reused) = writes::check(&written, &members);
+    let seconds = |span: Duration| (span.as_secs_f64() * 10.0).ceil() / 10.0;
+    Ok(Figures {
+        separate_hosts: matches!(site.ground, Ground::Machines(_)),
+        age_seconds: seconds(loss - healthy),
+        first_write_seconds: seconds(first_write - loss),
+        full_size_seconds: seconds(full_size - loss),
+        leader_killed_seconds: leader_killed.map(|time| seconds(time - loss)),
+        commands,
+        keys_written: written.len(),
+        keys_lost,
+        revisions_reused,
+    })
+}
+
+/// Starts everything; returns the first client and the time since which the cluster is whole.
+async fn start(plan: &Plan, site: &Site) -> Result<(Writers, Instant)> {
+    if plan.is_shortened {
+        site.shorten_timers().await?;
+    }
+    site.start_coordinators()?;
+    try_join_all((0..MEMBERS.len()).map(async |at| {
+        site.install_host(at).await?;
+        site.start_agent(at)?;
+        site.succeed(Some(at), &["agent", "start-member", "--config", &site.agent_config(at)]).await
+    }))
+    .await?;
+    until_full_size(site).await;
+    site.etcd.enable_authentication().await?;
+    let healthy = Instant::now();
+    Ok((Writers::start(&site.etcd).await?, healthy))
+}
+
+fn lose(plan: &Plan, site: &Site) -> Result<()> {
+    site.note("LOSS of n2 and n3")?;
+    for at in LOST {
+        match (&site.ground, plan.evidence) {
+            (Ground::Machines(machines), _) if plan.drops_packets => machines.cut(at)?,
+            (_, Evidence::Attested) => site.power_off(at),
+            (_, Evidence::Stopped) => site.kill_member(at),
+        }
+    }
+    Ok(())
+}
+
+async fn kill_leader(
+    plan: &Plan,
+    site: &Site,
+    operators: &Operators<'_>,
+    loss: Instant,
+) -> Result<Option<Instant>> {
+    let Some(delay) = plan.kill_leader_after else { return Ok(None) };
+    sleep_until(loss + delay).await;
+    site.kill_coordinator(&operators.leader().await?)?;
+    Ok(Some(Instant::now()))
+}
+
+/// Proposes and approves the declaration, and waits until it is effective.
+async fn declare(plan: &Plan, site: &Site, operators: &Operators<'_>) -> Result<()> {
+    let declaration = match plan.evidence {
+        Evidence::Attested => {
+            let declaration = operators.suggested("declare", None, "").await?;
+            // The attestation says that the hosts are off. One that is only cut off still runs.
+            LOST.into_iter().for_each(|at| site.power_off(at));
+            declaration
+        }
+        Evidence::Stopped => {
+            try_join_all(LOST.map(|at| operators.follow("hold", Some(at), ""))).await?;
+            operators.suggested("declare", None, "n2=stop --dead n3=stop").await?
+        }
+    };
+    operators.paste(&declaration).await?;
+    approve(plan, operators, None).await
+}
+
+async fn approve(plan: &Plan, operators: &Operators<'_>, member: Option<usize>) -> Result<()> {
+    let votes = plan.voters().iter().map(|voter| operators.follow("vote", member, voter));
+    try_join_all(votes).await.map(drop)
+}
+
+/// Brings both members back; returns the time at which all three were voters.
+async fn grow_back(plan: &Plan, site: &Site, operators: &Operators<'_>) -> Result<Instant> {
+    // Both hosts are prepared together: two old members that return together could form a quorum.
+    try_join_all(LOST.map(|at| prepare_host(plan, site, operators, at))).await?;
+    let rejoin = async |at| {
+        operators.follow("rejoin", Some(at), "").await?;
+        approve(plan, operators, Some(at)).await
+    };
+    let full_size = async { Ok(until_full_size(site).await) };
+    let (full_size, _) = tokio::try_join!(full_size, try_join_all(LOST.map(rejoin)))?;
+    operators.until_healthy().await?;
+    Ok(full_size)
+}
+
+/// Gives member `at` a host with a running agent and no data.
+async fn prepare_host(
+    plan: &Plan,
+    site: &Site,
+    operators: &Operators<'_>,
+    at: usize,
+) -> Result<()> {
+    if let (Ground::Machines(machines), true) = (&site.ground, plan.drops_packets) {
+        machines.heal(at)?;
+    }
+    if plan.evidence == Evidence::Attested {
+        if !plan.old_members_return {
+            site.install_host(at).await?;
+            operators.follow("enrol", Some(at), "").await?;
+        }
+        site.start_agent(at)?;
+    }
+    if plan.old_members_return {
+        let words = ["agent", "start-member", "--config", &site.agent_config(at)];
+        let status = site.run(Some(at), &words).await?.status;
+        let name = MEMBERS[at];
+        ensure!(
+            status.code() == Some(GATE_REFUSED),
+            "the start of the old {name} ended with {status}"
+        );
+        sleep(RETURN_SPAN).await;
+    }
+    if plan.old_members_return || plan.evidence == Evidence::Stopped {
+        site.move_data_aside(at)?;
+    }
+    Ok(())
+}
+
+/// Waits until every member answers and knows three voters; returns that time.
+async fn until_full_size(site: &Site) -> Instant {
+    for at in 0..MEMBERS.len() {
+        while site.etcd.voters(at).await.ok() != Some(MEMBERS.len()) {
+            sleep(POLL).await;
+        }
+    }
+    Instant::now()
+}

@@ -1,0 +1,239 @@
+//! Three member hosts and three coordinator hosts, set up by `quorate init` alone.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::{Output, Stdio};
+
+use anyhow::{Context as _, Result, ensure};
+use rustix::process::{Pid, Signal, kill_process};
+use tokio::process::Command;
+use tokio::time::Instant;
+
+use super::etcd_access::{EtcdAccess, USER};
+use crate::ground::Ground;
+use crate::place::free_ports;
+use crate::process::Process;
+use crate::world::NETWORK;
+
+/// The members; the first one survives. Their hosts come before the coordinators'.
+pub(super) const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
+/// The number of hosts.
+pub(super) const HOSTS: usize = 6;
+
+/// A deployment. Dropping it ends every process that it or its agents started.
+pub(super) struct Site {
+    processes: RefCell<BTreeMap<String, Process>>,
+    root: PathBuf,
+    binary: PathBuf,
+    created: Instant,
+    pub(super) ground: Ground,
+    pub(super) etcd: EtcdAccess,
+}
+
+impl Site {
+    /// Runs `quorate init` in the new directory `root`.
+    pub(super) async fn init(binary: &Path, root: &Path, ground: Ground) -> Result<Self> {
+        std::fs::create_dir(root).with_context(|| root.display().to_string())?;
+        let (port, members) = match &ground {
+            Ground::Loopback => {
+                let first = free_ports(16).await?;
+                (first, [first + 10, first + 12, first + 14])
+            }
+            Ground::Machines(_) => (7700, [2379; 3]),
+        };
+        let members = members.iter().enumerate().map(|(at, port)| (ground.host(at), *port));
+        let etcd = EtcdAccess::create(&root.join("pki"), members.collect())?;
+        let (root, binary, created) = (root.to_owned(), binary.to_owned(), Instant::now());
+        let site = Self { processes: RefCell::default(), root, binary, created, ground, etcd };
+        let etcd = &site.etcd;
+        let members: Vec<String> =
+            (0..).zip(MEMBERS).map(|(at, name)| format!("{name}={}", etcd.address(at))).collect();
+        let hosts: Vec<String> = (MEMBERS.len()..HOSTS).map(|at| site.ground.host(at)).collect();
+        let flags = [
+            ("--network", NETWORK.to_owned()),
+            ("--cluster", "kv".to_owned()),
+            ("--adapter", "etcd".to_owned()),
+            ("--hosts", hosts.join(",")),
+            ("--port", port.to_string()),
+            ("--members", members.join(",")),
+            ("--data-dir", "host-{member}/etcd".to_owned()),
+            ("--member-ca", etcd.file("ca.pem")),
+            ("--server-cert", etcd.file("server.pem")),
+            ("--server-key", etcd.file("server.key")),
+            ("--client-cert", etcd.file("agent.pem")),
+            ("--client-key", etcd.file("agent.key")),
+            ("--user", USER.to_owned()),
+            ("--password-file", etcd.file("password")),
+        ];
+        let flags = flags.iter().flat_map(|(flag, value)| [*flag, value]);
+        site.succeed(None, &["init", "prod"].into_iter().chain(flags).collect::<Vec<_>>()).await?;
+        Ok(site)
+    }
+
+    /// Signs the first charter again with waits of seconds. For debugging only.
+    pub(super) async fn shorten_timers(&self) -> Result<()> {
+        let text =
+            self.succeed(None, &["charter", "show", "--file", "prod/charter.leaf", "--text"]);
+        let shorten = |line: &str| {
+            let starts = ["max-age ", "rule * grace ", "class * irreversible "];
+            let is_timer = starts.iter().any(|start| line.starts_with(start));
+            let words =
+                line.split(' ').map(|word| if is_timer && word == "60000" { "8000" } else { word });
+            words.collect::<Vec<_>>().join(" ") + "\n"
+        };
+        let mut note: String = text.await?.lines().map(shorten).collect();
+        for operator in ["ana", "ben", "chen"] {
+            std::fs::write(self.root.join("charter.note"), &note)?;
+            let key = format!("prod/operators/{operator}/key.pem");
+            note = self.succeed(None, &["charter", "sign", "--key", &key, "charter.note"]).await?;
+        }
+        let agents = MEMBERS.map(|member| format!("agent-{member}"));
+        let coordinators = [1, 2, 3].map(|id| format!("coordinator-{id}"));
+        for folder in agents.iter().chain(&coordinators).chain([&String::new()]) {
+            std::fs::write(self.root.join("prod").join(folder).join("charter.leaf"), &note)?;
+        }
+        Ok(())
+    }
+
+    /// Appends to `transcript.log`, which has every command with its output.
+    pub(super) fn note(&self, text: &str) -> Result<()> {
+        let path = self.root.join("transcript.log");
+        let mut file = std::fs::File::options().create(true).append(true).open(path)?;
+        Ok(writeln!(file, "[{:6.1}] {}", self.created.elapsed().as_secs_f64(), text.trim_end())?)
+    }
+
+    /// Builds a `quorate` command for a host, or for the operators' machine.
+    pub(super) fn command(&self, host: Option<usize>, words: &[&str]) -> std::process::Command {
+        let mut command = match host {
+            Some(at) => self.ground.command(at, &self.binary),
+            None => std::process::Command::new(&self.binary),
+        };
+        for (name, _) in std::env::vars_os() {
+            let text = name.to_string_lossy();
+            if text != "QUORATE_LOG" && (text.starts_with("QUORATE") || text.starts_with("ETCD")) {
+                command.env_remove(name);
+            }
+        }
+        command.env("QUORATE_CONFIG", self.root.join("prod/config.toml"));
+        command.args(words).current_dir(&self.root).stdin(Stdio::null());
+        command
+    }
+
+    /// Runs a `quorate` command to its end.
+    pub(super) async fn run(&self, host: Option<usize>, words: &[&str]) -> Result<Output> {
+        self.note(&format!("$ quorate {}", words.join(" ")))?;
+        let output = Command::from(self.command(host, words)).kill_on_drop(true).output().await?;
+        let said =
+            String::from_utf8_lossy(&[&output.stderr[..], &output.stdout].concat()).into_owned();
+        self.note(&format!("{} of quorate {}\n{said}", output.status, words.join(" ")))?;
+        Ok(output)
+    }
+
+    /// Runs a `quorate` command that must succeed; returns its standard output.
+    pub(super) async fn succeed(&self, host: Option<usize>, words: &[&str]) -> Result<String> {
+        successful(words, &self.run(host, words).await?)
+    }
+
+    fn spawn(&self, name: String, host: usize, words: &[&str]) -> Result<()> {
+        self.note(&format!("start {name}"))?;
+        let log = self.root.join(format!("{name}.log"));
+        let process = Process::spawn(&name, self.command(Some(host), words), &log)?;
+        self.processes.borrow_mut().insert(name, process);
+        Ok(())
+    }
+
+    /// Starts the three coordinators.
+    pub(super) fn start_coordinators(&self) -> Result<()> {
+        (1..).zip(MEMBERS.len()..HOSTS).try_for_each(|(id, host)| {
+            let config = format!("prod/coordinator-{id}/coordinator.toml");
+            self.spawn(
+                format!("coordinator-{id}"),
+                host,
+                &["coordinator", "run", "--config", &config],
+            )
+        })
+    }
+
+    /// Kills coordinator `id`.
+    pub(super) fn kill_coordinator(&self, id: &str) -> Result<()> {
+        self.note(&format!("kill coordinator-{id}"))?;
+        let process = self.processes.borrow_mut().remove(&format!("coordinator-{id}"));
+        process.with_context(|| format!("coordinator {id} does not run"))?.kill()
+    }
+
+    fn host(&self, at: usize) -> PathBuf {
+        self.root.join(format!("host-{}", MEMBERS[at]))
+    }
+
+    /// Returns the path of `agent.toml` on the host of member `at`.
+    pub(super) fn agent_config(&self, at: usize) -> String {
+        self.host(at).join("agent/agent.toml").display().to_string()
+    }
+
+    /// Gives member `at` a new host that has only its folder from `init`.
+    pub(super) async fn install_host(&self, at: usize) -> Result<()> {
+        let host = self.host(at);
+        if host.exists() {
+            std::fs::rename(&host, host.with_extension("lost"))?;
+        }
+        std::fs::create_dir(&host)?;
+        let folder = self.root.join(format!("prod/agent-{}", MEMBERS[at]));
+        let copied =
+            Command::new("cp").arg("-a").arg(folder).arg(host.join("agent")).status().await?;
+        ensure!(copied.success(), "cannot copy the agent's folder to {}", host.display());
+        Ok(())
+    }
+
+    /// Moves the data directory of member `at` aside.
+    pub(super) fn move_data_aside(&self, at: usize) -> Result<()> {
+        Ok(std::fs::rename(self.host(at).join("etcd"), self.host(at).join("etcd.old"))?)
+    }
+
+    /// Starts the agent of member `at`.
+    pub(super) fn start_agent(&self, at: usize) -> Result<()> {
+        let words = ["agent", "run", "--config", &self.agent_config(at)];
+        self.spawn(format!("agent-{}", MEMBERS[at]), at, &words)
+    }
+
+    /// Kills the etcd process of member `at`, if it runs.
+    pub(super) fn kill_member(&self, at: usize) {
+        let named = std::fs::read_to_string(self.host(at).join("agent/data/member.pid"));
+        let named = named.unwrap_or_default();
+        let Some((pid, start)) = named.trim().split_once(' ') else { return };
+        // The start time, field 22, tells the member from a later process with the same id.
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+        let started = stat.rsplit_once(") ").and_then(|(_, fields)| fields.split(' ').nth(19));
+        if let Some(pid) = pid.parse().ok().and_then(Pid::from_raw)
+            && started == Some(start)
+        {
+            // It may have ended in between.
+            let _gone = kill_process(pid, Signal::KILL);
+        }
+    }
+
+    /// Kills the agent and the member of host `at`.
+    pub(super) fn power_off(&self, at: usize) {
+        self.processes.borrow_mut().remove(&format!("agent-{}", MEMBERS[at]));
+        self.kill_member(at);
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        (0..MEMBERS.len()).for_each(|at| self.power_off(at));
+    }
+}
+
+/// Returns the standard output of a command that succeeded, or an error with all its output.
+pub(super) fn successful(words: &[&str], output: &Output) -> Result<String> {
+    let [out, error] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
+    ensure!(
+        output.status.success(),
+        "quorate {}: {}\n{error}{out}",
+        words.join(" "),
+        output.status
+    );
+    Ok(out.into_owned())
+}
