@@ -2,8 +2,6 @@
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
-use quorate_attest::log_time::Span;
-use quorate_attest::remediation::Class;
 use serde::Serialize;
 
 use crate::output::Paper;
@@ -25,11 +23,10 @@ pub(crate) struct RecoveryTime {
 impl RecoveryTime {
     /// Computes the waits of `cluster`.
     pub(super) fn of(charter: &Charter, cluster: &ClusterId) -> Self {
-        let grace = charter.rule(cluster, "grace").and_then(|word| word.as_str().parse().ok());
-        let veto = charter.policy(cluster, Class::Irreversible).map(|policy| policy.veto);
-        let decision_wait_ms = grace.max(veto).map_or(0, Span::get);
+        let attested_wait_ms = charter.recovery_wait(cluster).get();
         let start_wait_ms = charter.outdated(cluster).get() + 2 * charter.skew.get();
-        Self { attested_wait_ms: decision_wait_ms + start_wait_ms, decision_wait_ms, start_wait_ms }
+        let decision_wait_ms = attested_wait_ms.saturating_sub(start_wait_ms);
+        Self { attested_wait_ms, decision_wait_ms, start_wait_ms }
     }
 
     /// Draws the times under their own heading.
