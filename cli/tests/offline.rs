@@ -375,3 +375,50 @@ fn what_a_small_charter_cannot_lose_is_said_once_for_each_class_with_the_remedy(
         assert!(words.starts_with("losing ") && words.ends_with("avoids it"), "{words}");
     }
 }
+
+#[test]
+fn the_first_charter_lets_two_operators_recover_within_the_playbooks_times() {
+    use quorate_attest::charter::Charter;
+    use quorate_attest::quorum::Electorate;
+    use quorate_attest::remediation::{Class, Kind};
+    use quorate_attest::signed::Signed;
+    use quorate_node::playbook::Playbook;
+    use std::collections::BTreeSet;
+
+    for size in [3, 4, 5, 7] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let prod = directory.path().join("prod");
+        let members = (1..=size).map(|n| format!("n{n}")).collect::<Vec<_>>().join(",");
+        let arguments = ["init", text(&prod), "--network", "example.org/prod", "--cluster", "shop"];
+        quorate(&[&arguments[..], &["--members", &members]].concat()).good();
+        let leaf = fs::read(prod.join("charter.leaf")).expect("a charter");
+        let charter = Signed::<Charter>::parse(&leaf).expect("a charter").statement;
+        let (cluster, nobody) = (&charter.cluster[0].name, BTreeSet::new());
+        // Two operators, and the observers of a bare majority of the members.
+        let operators = charter.operator[..2].iter().map(|line| &line.key);
+        let live = charter.agent[..=size / 2].iter().map(|line| &line.key);
+        let voters = operators.chain(live).map(|key| key.name().clone()).collect();
+        let targets = charter.member.iter().map(|line| Some(&line.member)).chain([None]);
+        for (target, kind) in targets.flat_map(|it| Kind::ALL.iter().map(move |kind| (it, *kind))) {
+            let electorate = Electorate::of(&charter, cluster, kind, target, &BTreeSet::new());
+            let tally = electorate.expect("an electorate").tally(&voters, &nobody, &nobody);
+            assert!(tally.is_won(), "{kind} on {target:?} of {size}: {tally:?}");
+        }
+        assert_eq!(charter.recovery_wait(cluster).get(), 124_000);
+        let shipped = Path::new(env!("CARGO_MANIFEST_DIR")).join("../deploy/playbooks");
+        let files = fs::read_dir(shipped).expect("a folder").map(|it| it.expect("a file").path());
+        for path in files.filter(|path| path.extension().is_some_and(|it| it == "toml")) {
+            let playbook =
+                Playbook::parse(&fs::read_to_string(&path).expect("a file")).expect("a playbook");
+            let wait =
+                |kind: Kind| match (kind == Kind::DeclareDead, kind.class() == Class::Irreversible)
+                {
+                    (true, _) => charter.recovery_wait(cluster).get(),
+                    (false, true) => charter.decision_wait(cluster).get(),
+                    (false, false) => 0,
+                };
+            let waits: u64 = playbook.steps.iter().map(|step| wait(step.kind)).sum();
+            assert!(playbook.rto.is_none_or(|rto| waits <= rto.target.get()), "{}", path.display());
+        }
+    }
+}

@@ -11,6 +11,7 @@ mod doubt;
 mod etcd;
 mod exec;
 mod execute;
+mod former_age;
 mod found;
 mod gate;
 mod gate_alone;

@@ -10,7 +10,7 @@ use quorate_attest::key::{CosignSigner, NoteSigner, SecretKey};
 use quorate_attest::leaf::{Decision, Leaf, Outcome};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::merkle::{MemoryHashes, prove_inclusion};
-use quorate_attest::number::{DecisionNumber, Epoch, LeafIndex};
+use quorate_attest::number::{DecisionNumber, LeafIndex};
 use quorate_attest::proof::TlogProof;
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
@@ -164,7 +164,7 @@ impl World {
         param.sort_by_key(ToString::to_string);
         let proposal = Proposal {
             origin: self.origin(),
-            epoch: Epoch::MIN,
+            epoch: self.history.epoch(),
             charter: self.history.charter_id(),
             cluster: CLUSTER.parse().expect("a cluster"),
             incident: "incident-1".parse().expect("a label"),
@@ -233,7 +233,7 @@ impl World {
         };
         let decision = Decision {
             origin: self.origin(),
-            epoch: Epoch::MIN,
+            epoch: self.history.epoch(),
             time: self.now,
             cluster,
             number,
