@@ -10,6 +10,7 @@
 //!   [`transport`]: how probes and adapters connect, with TLS and credentials.
 //! * [`watchman`], [`observe`], [`vote`]: suspicions and votes as signed words; the guard, so that no
 //!   two texts are ever signed for one question. [`plan`]: what exactly is voted on.
+//!   [`executors`]: which agents carry it out.
 //! * [`playbook`]: which remediations answer an incident, in which order: data that the charter pins.
 //! * [`trust`], [`tail`]: the pinned charter, the verified log, what it says now.
 //! * [`journal`], [`fence`]: what was accepted, started and done; which orders are taken at all.
@@ -29,6 +30,7 @@ pub mod clock;
 pub mod config;
 pub mod detect;
 pub mod execute;
+pub mod executors;
 pub mod fence;
 pub mod gate;
 pub mod hold;

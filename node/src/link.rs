@@ -255,7 +255,9 @@ fn open_proposal(wire: &pb::Proposal) -> Option<OpenProposal> {
     (proposal.id().to_string() == wire.id).then_some(OpenProposal { proposal, stage })
 }
 
-fn peer_fact(wire: &pb::Fact) -> Option<PeerFact> {
+/// Reads a `member` fact; `None` for any other fact.
+#[must_use]
+pub fn peer_fact(wire: &pb::Fact) -> Option<PeerFact> {
     if wire.key != crate::observe::MEMBER_FACT {
         return None;
     }

@@ -53,6 +53,18 @@ pub const ALL: &[Planted] = &[
         "a decision that expired holds its slot no longer, whoever may still act",
     ),
     planted(
+        "cancel-ignores-claims",
+        "single-effect",
+        "no-show",
+        "a silent executor's decision is cancelled although it was claimed",
+    ),
+    planted(
+        "cancel-sees-newest-claims-only",
+        "single-effect",
+        "no-show",
+        "a re-issue is cancelled although its action was claimed under an earlier number",
+    ),
+    planted(
         "undo-asks-nobody",
         "single-effect",
         "late-undo",
@@ -239,6 +251,18 @@ pub const ALL: &[Planted] = &[
         "dead-stays-dead",
         "gates",
         "the gate does not ask whether its member was declared dead",
+    ),
+    planted(
+        "failed-readmission-stands",
+        "dead-stays-dead",
+        "no-show",
+        "a readmission that is cancelled or fails does not restore its tombstone",
+    ),
+    planted(
+        "started-declaration-revives",
+        "dead-stays-dead",
+        "no-show",
+        "a member may be the next survivor although the declaration that listed it has started",
     ),
     planted(
         "gate-opens-when-offline",

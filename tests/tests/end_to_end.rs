@@ -1,6 +1,9 @@
 //! The demo's story in miniature, with real processes: a member dies and is restarted once, a validator
 //! says two things, a person votes on a machine without a network, an executor is lost for a while.
 
+#[path = "end_to_end/slot.rs"]
+mod slot;
+
 use std::time::Duration;
 
 use quorate_attest::certificate::verify_certificate;

@@ -2,6 +2,7 @@
 
 mod build;
 mod declare;
+mod executors;
 mod list;
 mod open;
 mod rung;

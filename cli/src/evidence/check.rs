@@ -122,7 +122,7 @@ impl<'t> Judge<'t> {
         for (nth, told) in file.voids.iter().enumerate() {
             let place = format!("voids[{nth}].proof");
             let (index, leaf) = self.void(&place, &told.proof)?;
-            if leaf.refused().is_some() {
+            if leaf.decision().is_some() {
                 return Err(at(&place, "it ends a decision, so it stands with that one"));
             }
             if last.is_some_and(|last| last >= index) {
@@ -158,7 +158,7 @@ impl<'t> Judge<'t> {
         if let Some(end) = &told.refused {
             let place = inside("refused.proof");
             let (_, leaf) = self.void(&place, &end.proof)?;
-            let fits = leaf.refused() == Some(decision.number)
+            let fits = leaf.decision() == Some(decision.number)
                 && leaf.proposal.id() == decision.proposal.id();
             if !fits {
                 return Err(at(&place, "it does not end this decision"));

@@ -77,7 +77,7 @@ pub(crate) struct DecisionTold {
     /// The certificate: a tlog-proof file.
     pub certificate: String,
     pub outcomes: Vec<OutcomeTold>,
-    /// The end of a decision that coordinators refused to certify.
+    /// The end of a decision that coordinators refused to certify, or cancelled.
     pub refused: Option<EndTold>,
     /// The operators' decision that gave it up.
     pub abandoned: Option<EndTold>,

@@ -69,7 +69,7 @@ pub(crate) async fn gather(session: &Session, wanted: &Wanted) -> Result<(File, 
             }
             Leaf::Void(void) => {
                 let void = Proved { leaf: void.clone(), proof };
-                let ended = void.leaf.refused().and_then(|number| find(&mut source, number));
+                let ended = void.leaf.decision().and_then(|number| find(&mut source, number));
                 match ended {
                     Some(ended) => ended.refused = Some(void),
                     None => source.voids.push(void),

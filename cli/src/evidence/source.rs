@@ -27,7 +27,7 @@ pub(crate) struct DecisionSource {
     pub decision: Proved<Decision>,
     /// In the order of their leaves.
     pub outcomes: Vec<OutcomeSource>,
-    /// The void of a decision that coordinators refused to certify.
+    /// The void of a decision that coordinators refused to certify, or cancelled.
     pub refused: Option<Proved<Void>>,
     /// The decision that gave it up.
     pub abandoned: Option<Proved<Decision>>,

@@ -134,7 +134,10 @@ fn outcome(one: &OutcomeSource) -> OutcomeTold {
 }
 
 fn refused(end: &Proved<Void>) -> EndTold {
-    let why = format!("coordinators refused to certify it: {}", end.leaf.cause);
+    let why = match end.leaf.cancelled() {
+        Some((_, cause)) => format!("cancelled before any executor claimed it: {cause}"),
+        None => format!("coordinators refused to certify it: {}", end.leaf.cause),
+    };
     EndTold { at: time(end.leaf.time), why, proof: end.proof.clone() }
 }
 

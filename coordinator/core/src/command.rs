@@ -121,6 +121,14 @@ pub enum Body {
     },
     /// Nothing but the passage of time.
     Tick,
+    /// Cancel a certified decision that no executor has claimed (rules version 2). Only the leader
+    /// proposes it.
+    Cancel {
+        /// The guarded cluster.
+        cluster: ClusterId,
+        /// The decision that holds its slot.
+        number: DecisionNumber,
+    },
 }
 
 /// Bytes that are no command this replica can apply.

@@ -96,6 +96,7 @@ impl Display for Body {
                 write!(f, "support {version} by coordinator {coordinator}")
             }
             Self::Tick => f.write_str("tick"),
+            Self::Cancel { cluster, number } => write!(f, "cancel {cluster} {number}"),
         }
     }
 }

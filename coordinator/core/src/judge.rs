@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use quorate_attest::agent_statement::Observe;
-use quorate_attest::id::{ClusterId, KeyName, Word};
+use quorate_attest::id::{ClusterId, KeyName, MemberId, ProposalId, Word};
 use quorate_attest::key::VerifierKey;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
@@ -85,9 +85,34 @@ pub(crate) fn scene<'a>(
             approved: open.approved(),
             votes: open.votes().said(),
             pinned: pinned(state, ledger, open),
+            operators_next: ledger.charter().agent(&open.proposal().proposer).and_then(|_| {
+                operators_waiting(state, ledger, &open.proposal().cluster, now, rule::ends_soon)
+            }),
         },
         now,
     }
+}
+
+/// Returns an operator's approved proposal for the slot of `cluster` whose blockers all satisfy `only`
+/// (rules version 2).
+pub(crate) fn operators_waiting(
+    state: &State,
+    ledger: &Ledger,
+    cluster: &ClusterId,
+    now: LogTime,
+    only: impl Fn(&Rejection) -> bool,
+) -> Option<ProposalId> {
+    if !ledger.is_v2() {
+        return None;
+    }
+    let waits = |open: &&OpenProposal| {
+        let proposal = open.proposal();
+        proposal.cluster == *cluster
+            && proposal.kind.takes_slot()
+            && ledger.charter().agent(&proposal.proposer).is_none()
+            && blockers(&scene(state, ledger, &state.observations, open, now)).iter().all(&only)
+    };
+    state.open.approved().find(waits).map(OpenProposal::id)
 }
 
 /// The backups that other proposals and the running decision of its cluster name: asked only of what deletes some.
@@ -145,8 +170,12 @@ pub(crate) fn dead_parties(ledger: &Ledger, proposal: &Proposal) -> Vec<Rejectio
         .iter()
         .filter_map(|name| ledger.charter().agent(name).map(|line| line.member.clone()));
     let target = proposal.target_member().filter(|_| !brings_back(proposal.kind));
+    let survivor = proposal.single("survivor").map(|param| param.value.as_str());
+    let revives = |member: &MemberId| {
+        survivor == Some(member.as_str()) && ledger.history().may_survive(cluster, member)
+    };
     executors
-        .filter(|_| proposal.kind != Kind::Readmit)
+        .filter(|member| proposal.kind != Kind::Readmit && !revives(member))
         .chain(target)
         .filter_map(|member| {
             let decision = ledger.tombstone(cluster, &member)?;

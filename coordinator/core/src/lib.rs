@@ -1,6 +1,7 @@
 #![doc = include_str!("protocol.md")]
 #![deny(clippy::float_arithmetic)] // Rounding differs between machines.
 
+mod cancel;
 mod claim;
 mod command;
 mod deadline;
@@ -27,6 +28,7 @@ mod v2;
 mod version;
 mod votes;
 
+pub use cancel::Cancellable;
 pub use claim::{Claims, Journal};
 pub use command::{Body, Command, CommandError, LogId, MachineVersion, Request};
 pub use effect::{Alarm, Effect};

@@ -5,6 +5,7 @@ use quorate_attest::id::{ClusterId, Digest, ProposalId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::DecisionNumber;
 
+use crate::cancel::{self, Cancellable};
 use crate::command::{Body, Command, LogId, Request};
 use crate::grounds::{Grounds, NoGrounds};
 use crate::ledger::Ledger;
@@ -160,6 +161,20 @@ impl Machine {
         deadline::next(&self.state)
     }
 
+    /// Returns the decisions that a [`Body::Cancel`] would cancel at `now`.
+    #[must_use]
+    pub fn cancellable(&self, now: LogTime) -> Vec<Cancellable> {
+        let running = self.state.ledger.iter().flat_map(Ledger::all_running);
+        running.filter_map(|(cluster, _)| cancel::due(&self.state, cluster, now)).collect()
+    }
+
+    /// Returns whether the slot of `cluster` holds a decision that is cancelled if an executor falls
+    /// silent. The leader replicates repeated observations meanwhile.
+    #[must_use]
+    pub fn awaits_claim(&self, cluster: &ClusterId) -> bool {
+        cancel::is_unclaimed(&self.state, cluster)
+    }
+
     /// The state as bytes, format byte first.
     #[must_use]
     pub fn snapshot(&self) -> Vec<u8> {
@@ -211,6 +226,7 @@ impl Step<'_> {
             Body::Continue { cluster, number } => self.reissue(&cluster, number),
             Body::Support { coordinator, version } => self.support(coordinator, version),
             Body::Tick => Ok(Outcome::Ticked),
+            Body::Cancel { cluster, number } => self.cancel(&cluster, number),
         }
     }
 }

@@ -304,6 +304,10 @@ impl Script {
                 cluster: "c".parse().expect("a cluster"),
                 number: number.parse().expect("a number"),
             },
+            ["cancel", number] => Body::Cancel {
+                cluster: "c".parse().expect("a cluster"),
+                number: number.parse().expect("a number"),
+            },
             ["support", coordinator, version] => Body::Support {
                 coordinator: coordinator.parse().expect("an id"),
                 version: MachineVersion(version.parse().expect("a version")),

@@ -300,7 +300,11 @@ fn lane(body: &Body) -> admission::Lane {
         | Body::Amend(_)
         | Body::Continue { .. } => Lane::Texts,
         // Coordinators say these for themselves.
-        Body::Found(_) | Body::Refuse(_) | Body::Support { .. } | Body::Tick => Lane::Free,
+        Body::Found(_)
+        | Body::Refuse(_)
+        | Body::Support { .. }
+        | Body::Tick
+        | Body::Cancel { .. } => Lane::Free,
     }
 }
 

@@ -7,6 +7,7 @@
 //! else leads; and when its clock is far behind the log's time it hands leadership over. (The other
 //! fences are the followers' door and the cosigners.)
 
+mod cancels;
 mod clock;
 
 use std::{
@@ -23,14 +24,14 @@ use quorate_attest::{
     number::Sequence,
     signed::Signed,
 };
-use quorate_core::{Body, Machine, MachineVersion};
+use quorate_core::{Body, Cancellable, Machine, MachineVersion};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, sleep_until},
 };
 use tokio_util::sync::CancellationToken;
 
-use self::clock::ClockGuard;
+use self::{cancels::Cancels, clock::ClockGuard};
 use crate::{
     handle::{Asked, Handle},
     signer::SignerHandle,
@@ -79,6 +80,7 @@ pub async fn lead(parts: Parts, stop: CancellationToken) {
         }
         if !parts.handle.leads() {
             memory.rejected.clear();
+            memory.cancels = Cancels::default();
             // Whoever begins to lead while it is behind lets the others' elections settle.
             memory.rest_at_least(HAND_OVER_EVERY);
         } else if let Some(next) = parts.tend(&guard, &mut memory).await {
@@ -105,6 +107,7 @@ struct Memory {
     /// The observation of each agent that the machine has rejected: it would again, and a rejection
     /// is an entry too.
     rejected: BTreeMap<KeyName, Sequence>,
+    cancels: Cancels,
     /// To whom leadership was last handed over.
     handed_over: Option<u64>,
     /// Not again before this, and how long after the next.
@@ -133,6 +136,7 @@ struct Due {
     time: LogTime,
     deadline: Option<LogTime>,
     observes: Vec<Signed<Observe>>,
+    cancellable: Vec<Cancellable>,
 }
 
 impl Parts {
@@ -147,6 +151,7 @@ impl Parts {
                 founded: machine.state().ledger().is_some(),
                 time,
                 deadline: machine.next_deadline(),
+                cancellable: machine.cancellable(stamp),
                 observes: held.into_iter().filter(|seen| is_due(machine, seen, stamp)).collect(),
             }
         });
@@ -169,6 +174,12 @@ impl Parts {
                 Proposed::Applied => {}
                 Proposed::Rejected => drop(memory.rejected.insert(agent, sequence)),
                 Proposed::NotAppended => return Some(Instant::now() + RETRY_AFTER),
+            }
+        }
+        let certified = self.signer.certified().borrow().as_ref().map_or(0, |head| head.size);
+        for cancel in memory.cancels.ready(due.cancellable, certified) {
+            if self.propose(cancel).await == Proposed::NotAppended {
+                return Some(Instant::now() + RETRY_AFTER);
             }
         }
         let deadline = due.deadline?;
@@ -226,7 +237,7 @@ impl Parts {
 }
 
 /// Whether an observation has to be replicated: it says something else than what is known, or a
-/// proposal of its cluster is open and what is known has reached half of its freshness. `stamp` is the
+/// proposal of its cluster is open or a claim is awaited, and what is known has reached half of its freshness. `stamp` is the
 /// time it would get.
 fn is_due(machine: &Machine, held: &Signed<Observe>, stamp: LogTime) -> bool {
     let Some(ledger) = machine.state().ledger() else { return false };
@@ -249,7 +260,8 @@ fn is_due(machine: &Machine, held: &Signed<Observe>, stamp: LogTime) -> bool {
         return true;
     }
     let open = machine.state().open().values();
-    let is_watched = open.map(|open| open.proposal()).any(|open| open.cluster == observe.cluster);
+    let is_watched = open.map(|open| open.proposal()).any(|open| open.cluster == observe.cluster)
+        || machine.awaits_claim(&observe.cluster);
     is_watched && observe.observed.since(known.observed).get() >= window.get() / 2
 }
 

@@ -66,6 +66,7 @@ impl Agents for Context {
         let claim: Signed<Claim> =
             verify::verified(&self.handle, &self.verifiers, &request.note).await?;
         own_text(&caller, &claim.statement.agent)?;
+        let cluster = claim.statement.cluster.clone();
         let body = Body::Claim(claim);
         let asked = Asked {
             body: body.clone(),
@@ -73,6 +74,7 @@ impl Agents for Context {
             request_id: super::request_id(&request.request_id)?,
         };
         let written = self.handle.propose(asked).await.map_err(|error| self.unclaimed(error))?;
+        self.hold_claim(cluster).await?;
         let Outcome::Claimed { token, fresh, by, .. } = self.claimed_here(written.index, body)?
         else {
             return Err(Status::internal("a claim was answered like something else"));
@@ -202,6 +204,24 @@ impl Agents for Context {
 }
 
 impl Context {
+    /// Tells the signer of a claim on the decision in the slot, before any agent is told.
+    async fn hold_claim(&self, cluster: ClusterId) -> Result<(), Status> {
+        let claimed = self.machine(move |machine| {
+            let ledger = machine.state().ledger()?;
+            let slot = ledger.slot(&cluster).filter(|_| ledger.history().may_cancel(&cluster))?;
+            let proposal = slot.proposal;
+            machine
+                .state()
+                .claims()
+                .is_claimed(&cluster, slot.token.number)
+                .then_some((cluster, proposal))
+        })?;
+        if let Some((cluster, proposal)) = claimed {
+            self.signer.hold_claim(cluster, proposal).await;
+        }
+        Ok(())
+    }
+
     /// What this replica's own state says of a claim, once it has come as far as the leader had. What the
     /// leader itself says is passed on neither way.
     ///

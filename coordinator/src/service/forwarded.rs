@@ -79,7 +79,7 @@ pub(crate) async fn verify(
             verify::operator_in_force(handle, caller)?;
             body
         }
-        body @ (Body::Found(_) | Body::Tick) => {
+        body @ (Body::Found(_) | Body::Tick | Body::Cancel { .. }) => {
             return Err(Status::permission_denied(format!("only a leader proposes: {body}")));
         }
     })

@@ -70,7 +70,13 @@ fn summary(leaf: &Leaf) -> String {
             format!("decision {}: {} {}", decision.token(), proposal.kind, proposal.target)
         }
         Leaf::Void(void) => {
-            format!("{} {} ended: {}", void.proposal.kind, void.proposal.target, void.cause)
+            let Proposal { kind, target, .. } = &void.proposal;
+            match void.cancelled() {
+                Some((number, cause)) => {
+                    format!("decision {number} ({kind} {target}) cancelled: {cause}")
+                }
+                None => format!("{kind} {target} ended: {}", void.cause),
+            }
         }
         Leaf::Outcome(outcome) => {
             let effect = outcome.report.statement.effect;
@@ -194,7 +200,7 @@ pub(crate) fn ended_proposal(index: u64, bytes: &[u8], full: bool) -> Option<pb:
             let votes = decision.votes.to_bytes();
             (decision.proposal, ProposalState::Decided, token, number, (votes, Vec::new()))
         }
-        Leaf::Void(void) if void.refused().is_none() => {
+        Leaf::Void(void) if void.decision().is_none() => {
             let note = |note: Option<quorate_attest::signed::Signed<_>>| {
                 note.map(|note| note.to_bytes()).unwrap_or_default()
             };

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use quorate_attest::{
     agent_statement::Report,
-    leaf::{Decision, Leaf, LeafKind as Kind},
+    leaf::{CancelCause, Decision, Leaf, LeafKind as Kind},
     number::DecisionNumber,
     operator_statement::{Act, Subject},
     remediation::Kind as Remediation,
@@ -24,6 +24,8 @@ const STORY_MAX: u64 = 4_096;
 pub(super) struct Story {
     pub(super) outcomes: Vec<(u64, Report)>,
     pub(super) voided: bool,
+    /// Set if the void is a cancellation.
+    pub(super) cancelled: Option<CancelCause>,
     pub(super) abandoned: bool,
     pub(super) continued_by: Option<DecisionNumber>,
     pub(super) acknowledged: Option<(String, String)>,
@@ -86,7 +88,10 @@ impl Story {
             }
             Leaf::Void(void) if void.cluster == decision.cluster => {
                 let refused = void.refused();
-                self.voided |= refused == Some(decision.number);
+                if void.decision() == Some(decision.number) {
+                    self.voided = true;
+                    self.cancelled = void.cancelled().map(|(_, cause)| cause);
+                }
                 // A continuation that was never certified: this decision holds the slot again.
                 self.continued_by = self.continued_by.filter(|number| Some(*number) != refused);
             }

@@ -9,6 +9,7 @@
 //! what stands against it), `exchange` (straight to the other coordinators).
 
 pub mod book;
+mod cancels;
 mod certified;
 mod clocks;
 mod cosign;
@@ -36,8 +37,13 @@ mod window;
 use std::sync::Arc;
 
 use quorate_attest::{
-    agent_statement::Observe, head::CosignedHead, log_time::LogTime, refusal::Refusal,
-    signed::Signed, vote::Veto,
+    agent_statement::Observe,
+    head::CosignedHead,
+    id::{ClusterId, ProposalId},
+    log_time::LogTime,
+    refusal::Refusal,
+    signed::Signed,
+    vote::Veto,
 };
 use tokio::{
     sync::{mpsc, oneshot, watch},
@@ -65,6 +71,8 @@ enum Message {
     Veto(Signed<Veto>),
     /// An observation, verified at the door.
     Observe(Signed<Observe>),
+    /// A claim on this proposal that is about to be confirmed to an agent.
+    Claim(ClusterId, ProposalId, oneshot::Sender<()>),
     /// Every line known for a size; 0 is the newest certified head.
     HeadAt(u64, oneshot::Sender<Option<CosignedHead>>),
     /// The largest head that a coordinator has cosigned.
@@ -126,6 +134,11 @@ impl SignerHandle {
     /// Keeps an observation, so that no decision it contradicts is cosigned.
     pub async fn hold_observe(&self, observe: Signed<Observe>) {
         self.send(Message::Observe(observe)).await;
+    }
+
+    /// Records a claim, so that no cancellation of its proposal is cosigned after this returns.
+    pub(crate) async fn hold_claim(&self, cluster: ClusterId, proposal: ProposalId) {
+        self.ask(|answer| Message::Claim(cluster, proposal, answer)).await;
     }
 
     /// Hands over a note with cosignature lines; each line is verified.

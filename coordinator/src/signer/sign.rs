@@ -127,7 +127,9 @@ impl Task {
         let voids = verifier.voids().filter(|(_, decision)| !is_refused(*decision));
         let voids =
             voids.map(|(void, decision)| if decision < self.signed { void } else { decision });
-        let barred = decisions.chain(voids).min();
+        let certified = self.book.certified_size();
+        let cancels = verifier.cancels().filter(|cancel| !self.claims.allow(cancel, certified));
+        let barred = decisions.chain(voids).chain(cancels.map(|cancel| cancel.index)).min();
         barred.map_or(judged, |index| index.min(judged))
     }
 

@@ -28,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 use super::{
     HeldCopy, Message, QUEUE_MAX, SignerHandle, SignerState,
     book::{Book, Certified},
+    cancels::ConfirmedClaims,
     clocks::PeerClocks,
     exchange::Outbox,
     held::Held,
@@ -88,6 +89,7 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
         book: Book::new(policy),
         verifier: Some(Verifier::new(Pinned::of(&parts.charter), signed_size)),
         held: Held::default(),
+        claims: ConfirmedClaims::default(),
         charter: parts.charter,
         handle: parts.handle,
         sign_once: parts.sign_once,
@@ -163,6 +165,7 @@ pub(super) struct Task {
     /// In the blocking pool while it judges.
     pub(super) verifier: Option<Verifier>,
     pub(super) held: Held,
+    pub(super) claims: ConfirmedClaims,
     pub(super) outbox: watch::Sender<Outbox>,
     pub(super) permitted: watch::Receiver<bool>,
     pub(super) calm: watch::Receiver<Option<Calm>>,
@@ -283,6 +286,10 @@ impl Task {
                 let history = self.verifier.as_ref().and_then(Verifier::history);
                 let charter = history.map_or(&self.charter, |history| history.charter());
                 self.held.observe(observe, charter);
+            }
+            Message::Claim(cluster, proposal, answer) => {
+                self.claims.insert(cluster, proposal);
+                let _gone = answer.send(());
             }
             // A caller that went away needs no answer.
             Message::HeadAt(0, answer) => {

@@ -25,6 +25,7 @@ use quorate_core::{Ledger, LedgerRefused};
 use quorate_store::LeavesView;
 
 use super::{
+    cancels::Cancel,
     lie::{Differs, Lie, VerifyError},
     pinned::Pinned,
     suspect::Suspect,
@@ -54,6 +55,7 @@ pub struct Verifier {
     newest_of: BTreeMap<ClusterId, (DecisionNumber, u64)>,
     /// Voids of refused decisions by their own index, with the decision's.
     voids: BTreeMap<u64, u64>,
+    cancels: Vec<Cancel>,
     charters: Vec<(u64, Charter)>,
     /// The time of each leaf that may still lie ahead of our clock.
     newest: Option<LogTime>,
@@ -73,6 +75,7 @@ impl Verifier {
             suspects: BTreeMap::new(),
             newest_of: BTreeMap::new(),
             voids: BTreeMap::new(),
+            cancels: Vec::new(),
             charters: Vec::new(),
             newest: None,
             expected: None,
@@ -114,10 +117,16 @@ impl Verifier {
         self.voids.iter().map(|(void, decision)| (*void, *decision))
     }
 
+    /// Returns the cancellations that are neither certified nor cosigned here before a restart.
+    pub(super) fn cancels(&self) -> impl Iterator<Item = &Cancel> {
+        self.cancels.iter()
+    }
+
     /// Forgets decisions below `size`: they are certified.
     pub fn settle_below(&mut self, size: u64) {
         self.suspects = self.suspects.split_off(&size);
         self.voids = self.voids.split_off(&size);
+        self.cancels.retain(|cancel| cancel.index >= size);
     }
 
     /// Others must have certified so many leaves before anything is signed here: decisions among them were
@@ -184,13 +193,23 @@ impl Verifier {
         self.pinned.check(bytes).map_err(|refused| lie(refused.into()))?;
         let leaf =
             CanonicalLeaf::parse(bytes).map_err(|error| lie(LeafRefused::from(error).into()))?;
+        let cancel = self.cancel_by(index, &leaf).filter(|_| index >= self.trusted);
         match &mut self.ledger {
             Some(ledger) => drop(ledger.append(&leaf, signatures).map_err(lie)?),
             None => self.ledger = Some(Ledger::found(&leaf, signatures).map_err(lie)?),
         }
         self.newest = self.history().map(History::time).or(self.newest);
+        self.cancels.extend(cancel);
         self.note(index, leaf.into_leaf());
         Ok(self.compare()?)
+    }
+
+    /// Returns the cancellation that the next leaf would be.
+    fn cancel_by(&self, index: u64, leaf: &Leaf) -> Option<Cancel> {
+        let Leaf::Void(void) = leaf else { return None };
+        let slot = void.cancelled().and(self.ledger.as_ref()?.slot(&void.cluster))?;
+        let (decision, proposal) = (slot.leaf.get(), slot.proposal);
+        Some(Cancel { index, decision, cluster: void.cluster.clone(), proposal })
     }
 
     fn note(&mut self, index: u64, leaf: Leaf) {

@@ -54,6 +54,19 @@ impl Agreement {
         self.fresh(member, own, now, freshness).filter(|reading| *reading == Reading::Up).count()
     }
 
+    /// Returns an agent's newest reading of a member and its time, however old.
+    #[must_use]
+    pub fn of(&self, agent: &KeyName, member: &MemberId) -> Option<(Reading, LogTime)> {
+        self.facts.get(&(member.clone(), agent.clone())).copied()
+    }
+
+    /// Returns the time of an agent's newest fact about any member.
+    #[must_use]
+    pub fn last_heard(&self, agent: &KeyName) -> Option<LogTime> {
+        let own = self.facts.iter().filter(|((_, by), _)| by == agent);
+        own.map(|(_, (_, observed))| *observed).max()
+    }
+
     fn fresh<'a>(
         &'a self,
         member: &'a MemberId,

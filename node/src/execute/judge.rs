@@ -1,16 +1,28 @@
 //! Steps 7, 10 and 11: whether an order may be started now, later or never.
 
+use std::time::Duration;
+
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::certificate::{HeadRelation, OutsideWindow, judge_window, relate_heads};
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::Declaration;
 use quorate_attest::history::{History, Orders};
 use quorate_attest::id::KeyName;
+use quorate_attest::log_time::Span;
 
+use super::act::Unprepared;
 use super::{Executor, Order, Settled, orders_of};
+use crate::adapters::Prepared;
 use crate::journal::Entry;
 use crate::plan::{self, plan_of};
 use crate::trust::Standing;
+
+/// The time after a decision's not-before for which an agent tries to take its witness.
+const PREPARE_WITHIN: Span = Span::from_secs(15);
+/// The number of further attempts once that time is over.
+const LAST_RETRIES: u32 = 2;
+/// The pause before each of them.
+const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// Whether a decision's time to start is over.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -94,6 +106,27 @@ impl Executor {
                 May::Never(Answer::RefusedPrecondition, format!("OUTSIDE_WINDOW: {late}"))
             }
         }
+    }
+
+    /// Returns whether an order that cannot be prepared now is tried again instead of declined.
+    ///
+    /// Under version 1 a decline spends the budget, so the agent tries until the decision expires.
+    pub(super) fn may_prepare_again(&self, order: &Order) -> bool {
+        let is_v2 = self.view.borrow().history().is_some_and(|history| history.charter().is_v2());
+        !is_v2 || self.clock.now() < order.decision().not_before.saturating_add(PREPARE_WITHIN)
+    }
+
+    /// Prepares an order. An agent that comes to it late still gets a few attempts before it declines.
+    pub(super) async fn prepare_with_retries(&self, order: &Order) -> Result<Prepared, Unprepared> {
+        let mut prepared = self.prepare(order).await;
+        for _ in 0..LAST_RETRIES {
+            if !matches!(prepared, Err(Unprepared::Waits(_))) || self.may_prepare_again(order) {
+                break;
+            }
+            tokio::time::sleep(RETRY_AFTER).await;
+            prepared = self.prepare(order).await;
+        }
+        prepared
     }
 
     /// The seat of a `reseat` comes after its survivor: not before the log has the outcome of the

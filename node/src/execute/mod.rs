@@ -199,11 +199,13 @@ impl Executor {
             return self.refuse(&order, answer, &why).await;
         }
         // Witness and preconditions, taken before; then the claim, confirmed by the quorum.
-        let prepared = match self.prepare(&order).await {
+        let prepared = match self.prepare_with_retries(&order).await {
             Ok(prepared) => prepared,
-            Err(Unprepared::Waits(why)) => return Ok(Settled::Waits(why)),
-            // No time mends it: it does not keep the slot until it expires.
-            Err(Unprepared::Never(why)) => {
+            Err(Unprepared::Waits(why)) if self.may_prepare_again(&order) => {
+                return Ok(Settled::Waits(why));
+            }
+            // Declining frees the slot and puts the cause on record.
+            Err(Unprepared::Waits(why) | Unprepared::Never(why)) => {
                 return self.refuse(&order, Answer::RefusedPrecondition, &why).await;
             }
         };

@@ -15,6 +15,7 @@ use thiserror::Error;
 
 use crate::adapters::Action;
 use crate::detect::{Agreement, Liveness, MemberView, Surroundings, Suspicion, surroundings};
+use crate::executors::can_perform;
 use crate::journal::Accused;
 use crate::plan::{self, PlanDiffers, plan_of};
 use crate::playbook::{Answer, Due, Lookup, Playbook, Shelf};
@@ -239,12 +240,8 @@ impl Bench<'_> {
         if playbook.is_busy(self.history, (self.cluster, &proposal.target), self.now) {
             return Err(not_due(format!("{} goes on at another member", rung.playbook)));
         }
-        // The honest action of a member is its own agent's.
-        if let Some(member) = proposal.target_member() {
-            let beside = |name: &KeyName| charter.agent(name).is_some_and(|a| a.member == member);
-            if !proposal.executor.iter().all(beside) {
-                return Err(Abstains::Executors { target: proposal.target.to_string() });
-            }
+        if !can_perform(charter, proposal) {
+            return Err(Abstains::Executors { target: proposal.target.to_string() });
         }
         Ok(playbook)
     }
@@ -304,10 +301,7 @@ impl Bench<'_> {
     /// off. Only the member's own agents may carry it out.
     fn restart(&self, proposal: &Proposal, member: &MemberId) -> Result<Ballot, Abstains> {
         let target = proposal.target.to_string();
-        let charter = self.history.charter();
-        let beside =
-            |name: &KeyName| charter.agent(name).is_some_and(|line| line.member == *member);
-        if !proposal.executor.iter().all(beside) {
+        if !can_perform(self.history.charter(), proposal) {
             return Err(Abstains::Executors { target });
         }
         let suspicion = match self.liveness.view(member, self.now) {

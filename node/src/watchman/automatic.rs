@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{AgentLine, Charter};
 use quorate_attest::history::History;
 use quorate_attest::id::{Digest, IncidentId, KeyName, MemberId, Nonce, Word};
 use quorate_attest::ladder::Rung;
@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use super::{Beliefs, News, Question, Watchman, beside};
 use crate::config::Automation;
 use crate::detect::{Surroundings, Suspicion, surroundings};
+use crate::executors::Roster;
 use crate::plan::{ROLLBACK_PARAM, plan};
 use crate::playbook::{Due, Lookup, Playbook};
 use crate::probe::Reading;
@@ -40,7 +41,8 @@ pub(super) struct Wish {
     pub(super) open_for: Span,
     /// Observers that must see it themselves, this one included.
     pub(super) observers: usize,
-    pub(super) executor: Vec<KeyName>,
+    /// When the target's failure began, if this agent's probes show one.
+    pub(super) failing_since: Option<LogTime>,
     pub(super) reason: String,
     pub(super) evidence: Vec<Digest>,
 }
@@ -95,10 +97,16 @@ impl Watchman {
     ) {
         let place = wish.rung.as_ref().map(|rung| (rung.step, rung.attempt));
         let question: Question = (target.clone(), place);
-        if beliefs.opening.contains_key(&question) {
+        if beliefs.opening.contains_key(&question)
+            || history.left_alone(&self.cluster, target, &wish.incident).is_some()
+        {
             return;
         }
-        let Some(proposal) = self.proposal(history, (target, wish)) else { return };
+        let Some(executor) = self.executors(beliefs, history, (target, &wish)) else {
+            tracing::debug!(kind = %wish.kind, %target, "not proposed: its executor is silent");
+            return;
+        };
+        let Some(proposal) = self.proposal(history, (target, wish), executor) else { return };
         // Until the answer is here; it sets the time after which it may be asked again.
         beliefs.opening.insert(question.clone(), LogTime::MAX);
         let (quorum, tell, target) = (Arc::clone(&self.quorum), tell.clone(), target.clone());
@@ -154,8 +162,7 @@ impl Watchman {
     ) -> Option<Wish> {
         let charter = history.charter();
         let member = suspicion.member.as_str();
-        let beside = charter.agents(&self.cluster).filter(|line| line.member == suspicion.member);
-        let executor: Vec<_> = beside.map(|line| line.key.name().clone()).collect();
+        let failing_since = Some(suspicion.since);
         let reason = format!(
             "{member} is {} for {}, {} failures in a row",
             suspicion.reading.word(),
@@ -174,7 +181,7 @@ impl Watchman {
                     incident: format!("restart-{member:.40}-{seconds}").parse().ok()?,
                     open_for: EXPIRES,
                     observers: OBSERVERS,
-                    executor,
+                    failing_since,
                     reason,
                     evidence: Vec::new(),
                 });
@@ -202,7 +209,7 @@ impl Watchman {
             incident,
             open_for: step.deadline,
             observers: answer.observers,
-            executor,
+            failing_since,
             reason,
             evidence: Vec::new(),
         })
@@ -232,9 +239,37 @@ impl Watchman {
         !self.is_under_way(beliefs, history, (wish.kind, target))
     }
 
-    /// The proposal: of the charter in force, its plan computed like everybody's. `None` if nobody would
-    /// carry it out.
-    fn proposal(&self, history: &History, (target, wish): (&Word, Wish)) -> Option<Proposal> {
+    /// Chooses the executors; `None` if an agent that is needed is silent.
+    fn executors(
+        &self,
+        beliefs: &Beliefs,
+        history: &History,
+        (target, wish): (&Word, &Wish),
+    ) -> Option<Vec<KeyName>> {
+        let (charter, tombstoned) = (history.charter(), &history.tombstoned(&self.cluster));
+        let (cluster, facts, now) = (&self.cluster, &beliefs.agreement, self.clock.now());
+        let roster = Roster { charter, cluster, tombstoned, facts, now };
+        // Trouble that concerns no single member is handled by each agent on its own member.
+        let each = || roster.running().map(|line| line.key.name().clone()).collect();
+        let chosen = roster.choose(wish.kind, target, &wish.params).unwrap_or_else(each);
+        let is_silent = |line: &AgentLine| match wish.failing_since {
+            Some(since) if target_of(&line.member).as_ref() == Some(target) => {
+                roster.is_silent_since(line, since)
+            }
+            Some(_) | None => roster.is_silent(line),
+        };
+        let others = chosen.iter().filter(|name| **name != self.name);
+        let waits = others.filter_map(|name| charter.agent(name)).any(is_silent);
+        (!waits && !chosen.is_empty()).then_some(chosen)
+    }
+
+    /// The proposal: of the charter in force, its plan computed like everybody's.
+    fn proposal(
+        &self,
+        history: &History,
+        (target, wish): (&Word, Wish),
+        executor: Vec<KeyName>,
+    ) -> Option<Proposal> {
         let charter = history.charter();
         let adapter = &charter.cluster(&self.cluster)?.adapter;
         let mut param = wish.params;
@@ -255,7 +290,7 @@ impl Watchman {
             kind: wish.kind,
             target: target.clone(),
             proposer: self.name.clone(),
-            executor: wish.executor,
+            executor,
             param,
             plan: plan.digest,
             reason: wish.reason.parse().ok()?,
@@ -265,7 +300,7 @@ impl Watchman {
         };
         // What does not read back as itself is nothing anybody could vote on.
         proposal.check().ok()?;
-        (!proposal.executor.is_empty()).then_some(proposal)
+        Some(proposal)
     }
 }
 

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
-use quorate_attest::id::{ClusterId, KeyName, Word};
+use quorate_attest::id::Word;
 use quorate_attest::log_time::{LogTime, Span};
-use quorate_attest::proposal::Target;
 use quorate_attest::remediation::Kind;
 use tokio::sync::mpsc;
 
@@ -134,7 +133,7 @@ impl Watchman {
             incident,
             open_for: step.deadline,
             observers: answer.observers,
-            executor: executors(charter, &self.cluster, &finding.target),
+            failing_since: None,
             reason: format!("{} for {}", finding.signal, now.since(*since).words()),
             evidence: finding.evidence.clone(),
         })
@@ -145,16 +144,4 @@ impl Watchman {
         let before = charter.agents(&self.cluster).filter(|line| *line.key.name() < self.name);
         Span::from_millis(STAGGER.get().saturating_mul(before.count() as u64))
     }
-}
-
-/// Who acts: a member's own agents on it, and on whatever is no member everybody, each at its own.
-fn executors(charter: &Charter, cluster: &ClusterId, target: &Word) -> Vec<KeyName> {
-    let member = match Target::of(target) {
-        Target::Member(member) => Some(member),
-        Target::Key(_) | Target::Decision(_) | Target::Other => None,
-    };
-    let acts = charter
-        .agents(cluster)
-        .filter(|line| member.as_ref().is_none_or(|member| line.member == *member));
-    acts.map(|line| line.key.name().clone()).collect()
 }

@@ -299,6 +299,13 @@ impl Watchman {
         })
     }
 
+    /// Returns whether a decision awaits this agent and is cancelled if the agent seems silent.
+    fn may_be_cancelled(&self) -> bool {
+        let view = self.view.borrow();
+        view.order_for(&self.cluster, &self.name).is_some()
+            && view.history().is_some_and(|history| history.may_cancel(&self.cluster))
+    }
+
     /// Signs the facts that are due and hands them to every coordinator.
     async fn publish(
         &self,
@@ -312,7 +319,8 @@ impl Watchman {
         let calm = beliefs.open.is_empty()
             && beliefs.liveness.suspicions(now).is_empty()
             && !matches!(own, Standstill::Releasing(_))
-            && !self.has_incident(now);
+            && !self.has_incident(now)
+            && !self.may_be_cancelled();
         let attention = if calm { Attention::Idle } else { Attention::Open };
         let (said, facts) = self.own_facts(beliefs, own, now);
         let due = beliefs.observer.is_due(&facts, attention, now);

@@ -24,6 +24,10 @@ impl Watchman {
         let mut facts = facts(beliefs.liveness.readings(now), (&self.member, said), &fenced);
         if let Some(history) = self.view.borrow().history() {
             add_supported_version(&mut facts, history.charter());
+            // Nothing is decided for a silent agent, so one without probes still reports.
+            if facts.is_empty() && history.charter().is_v2() {
+                facts.extend(format!("agent {} running", self.member).parse::<Fact>().ok());
+            }
         }
         (said, facts)
     }

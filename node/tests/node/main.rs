@@ -12,6 +12,7 @@ mod etcd;
 mod exec;
 mod execute;
 mod former_age;
+mod executors;
 mod found;
 mod gate;
 mod gate_alone;

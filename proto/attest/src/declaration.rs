@@ -133,6 +133,14 @@ pub enum DeclarationRefused {
         /// The member.
         member: MemberId,
     },
+    /// A re-admission that the member's own agent does not carry out (rules version 2).
+    #[error(
+        "{member} is readmitted by its own agent: leave out --executor, or name that agent too"
+    )]
+    ReadmissionExecutor {
+        /// The member.
+        member: MemberId,
+    },
 }
 
 impl Declaration {
@@ -274,7 +282,20 @@ impl Readmission {
         if !fits {
             return Err(DeclarationRefused::ReadmitsOther { member: readmission.member });
         }
+        // Only its own agent's claim opens the member's gate.
+        let is_own = |name| charter.agent(name).is_some_and(|it| it.member == readmission.member);
+        if charter.is_v2() && !proposal.executor.iter().any(is_own) {
+            return Err(DeclarationRefused::ReadmissionExecutor { member: readmission.member });
+        }
         Ok(Some(readmission))
+    }
+
+    /// Returns whether a proposal is a `readmit` with `method join` under rules version 2, which also
+    /// adds the member to its cluster.
+    pub fn joins(charter: &Charter, proposal: &Proposal) -> bool {
+        proposal.kind == Kind::Readmit
+            && charter.is_v2()
+            && proposal.single("method").is_some_and(|method| method.value.as_str() == "join")
     }
 
     fn read(proposal: &Proposal) -> Result<Self, DeclarationRefused> {

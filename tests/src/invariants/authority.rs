@@ -110,6 +110,10 @@ impl Authority {
             let member = value.split(' ').next()?;
             ["dead", "fenced"].contains(&key).then(|| (member.to_owned(), number))
         });
+        // A member that only a cancelled declaration listed may be the next survivor.
+        for survivor in proposal.words("param").filter_map(|it| it.strip_prefix("survivor ")) {
+            self.tombstones.remove(survivor);
+        }
         for (member, number) in gone {
             // A later declaration names the earlier dead again: should it be refused, they stay dead.
             self.tombstones.entry(member).or_insert(number);

@@ -1,14 +1,30 @@
 //! **dead-stays-dead**: whoever a declaration lists as dead or fenced is not started again.
+//!
+//! Under rules version 2 a readmission counts only if it ends effective, and a member that only unstarted
+//! declarations listed may be the next survivor.
 
 use std::collections::BTreeSet;
 
+use super::text::Leaf;
 use super::{Event, Guarantee};
 
 #[derive(Debug, Default)]
 pub(super) struct DeadStaysDead {
-    dead: BTreeSet<String>,
-    /// Who was dead before the newest decision, and its number.
-    before: (u64, BTreeSet<String>),
+    is_v2: bool,
+    now: Dead,
+    /// The state before the newest decision, and its number.
+    before: (u64, Dead),
+}
+
+#[derive(Debug, Clone, Default)]
+struct Dead {
+    members: BTreeSet<String>,
+    /// Those of them that a declaration listed which may have started.
+    for_good: BTreeSet<String>,
+    /// The members that the declaration in the slot lists.
+    listed: BTreeSet<String>,
+    /// The member that the decision in the slot readmits, and whether it was dead.
+    readmits: Option<(String, bool)>,
 }
 
 impl Guarantee for DeadStaysDead {
@@ -18,35 +34,80 @@ impl Guarantee for DeadStaysDead {
 
     fn see(&mut self, event: &Event<'_>) -> Result<(), String> {
         match event {
-            Event::Leaf(leaf) if leaf.kind() == "decision" => {
-                let Some(proposal) = leaf.part("proposal") else { return Ok(()) };
-                self.before = (leaf.number("number"), self.dead.clone());
-                for param in proposal.words("param") {
-                    let words: Vec<&str> = param.split(' ').collect();
-                    match words[..] {
-                        ["dead" | "fenced", member, ..] => {
-                            self.dead.insert(member.to_owned());
-                        }
-                        ["member", member, ..] if proposal.word("kind") == "readmit" => {
-                            self.dead.remove(member);
-                        }
-                        _ => {}
-                    }
-                }
-                Ok(())
-            }
-            // A decision that the coordinators refused to sign has killed nobody.
-            Event::Leaf(leaf) if leaf.kind() == "void" => {
-                let (number, before) = &self.before;
-                if leaf.word("detail") == format!("refused {number}") {
-                    self.dead.clone_from(before);
-                }
-                Ok(())
-            }
-            Event::MemberStarted { member, .. } if self.dead.contains(*member) => {
+            Event::Leaf(leaf) => self.leaf(leaf),
+            Event::MemberStarted { member, .. } if self.now.members.contains(*member) => {
                 Err(format!("{member} was declared dead and starts"))
             }
             _ => Ok(()),
+        }
+    }
+}
+
+impl DeadStaysDead {
+    fn leaf(&mut self, leaf: &Leaf) -> Result<(), String> {
+        match leaf.kind() {
+            "charter" => self.is_v2 = leaf.parts[0].is_version_2(),
+            "decision" => return self.decided(leaf),
+            "outcome" if leaf.is_decline() => self.ended(false, false),
+            "outcome" => {
+                let report = leaf.part("report");
+                self.ended(true, report.is_some_and(|report| report.word("effect") == "effective"));
+            }
+            // A decision that the coordinators refused to sign has killed nobody.
+            "void" if leaf.word("detail") == format!("refused {}", self.before.0) => {
+                self.now = self.before.1.clone();
+            }
+            "void" if leaf.cancelled().is_some() => self.ended(false, false),
+            _ => {}
+        }
+        Ok(())
+    }
+
+    fn decided(&mut self, leaf: &Leaf) -> Result<(), String> {
+        let Some(proposal) = leaf.part("proposal") else { return Ok(()) };
+        self.before = (leaf.number("number"), self.now.clone());
+        if proposal.word("kind") == "abandon" {
+            self.ended(true, false);
+        }
+        if leaf.number("continues") != 0 {
+            return Ok(());
+        }
+        let dead = &mut self.now;
+        for param in proposal.words("param") {
+            match param.split(' ').collect::<Vec<_>>()[..] {
+                ["dead" | "fenced", member, ..] => {
+                    dead.members.insert(member.to_owned());
+                    dead.listed.insert(member.to_owned());
+                }
+                ["survivor", member] => {
+                    let is_final = !self.is_v2 || dead.for_good.contains(member);
+                    if dead.members.remove(member) && is_final {
+                        return Err(format!("{member} was declared dead and is the survivor"));
+                    }
+                }
+                ["member", member, ..] if proposal.word("kind") == "readmit" => {
+                    dead.readmits = Some((member.to_owned(), dead.members.remove(member)));
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    fn ended(&mut self, started: bool, effective: bool) {
+        let dead = &mut self.now;
+        let listed = std::mem::take(&mut dead.listed);
+        if started {
+            dead.for_good.extend(listed);
+        }
+        let Some((member, was_dead)) = dead.readmits.take() else { return };
+        if effective || !self.is_v2 {
+            dead.for_good.remove(&member);
+        } else if started {
+            dead.for_good.insert(member.clone());
+            dead.members.insert(member);
+        } else if was_dead {
+            dead.members.insert(member);
         }
     }
 }

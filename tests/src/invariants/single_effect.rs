@@ -26,6 +26,8 @@ pub(super) struct SingleEffect {
     slots: BTreeMap<String, Slot>,
     /// What each agent carries out.
     under_way: BTreeMap<String, Action>,
+    /// Proposals that an agent has started.
+    started: BTreeSet<String>,
 }
 
 impl Guarantee for SingleEffect {
@@ -37,6 +39,7 @@ impl Guarantee for SingleEffect {
         match event {
             Event::Leaf(leaf) => self.leaf(leaf),
             Event::Started(action) => {
+                self.started.insert(action.proposal.clone());
                 let before = self.under_way.insert(action.agent.clone(), (*action).clone());
                 match self.under_way.values().find(|other| other.number != action.number) {
                     Some(other) => Err(format!(
@@ -81,6 +84,7 @@ impl SingleEffect {
                 self.reported(&cluster, leaf);
                 Ok(())
             }
+            "void" if leaf.cancelled().is_some() => self.cancelled(&cluster, leaf),
             "void" => {
                 self.refused(&cluster, leaf);
                 Ok(())
@@ -133,6 +137,21 @@ impl SingleEffect {
             // Its terminal record was written before: it had nothing more to measure.
             let label = agent.rsplit('/').next().unwrap_or_default();
             self.under_way.retain(|of, deed| of != label || deed.number != slot.number);
+        }
+    }
+
+    /// A cancellation frees the slot, and only of an action that nobody has started.
+    fn cancelled(&mut self, cluster: &str, leaf: &Leaf) -> Result<(), String> {
+        let number = leaf.cancelled().unwrap_or_default();
+        match self.slots.remove(cluster) {
+            Some(slot) if slot.number != number => {
+                Err(format!("decision {number} is cancelled, {} holds the slot", slot.number))
+            }
+            Some(slot) if self.started.contains(&slot.proposal) => {
+                Err(format!("decision {number} is cancelled after its action has started"))
+            }
+            Some(_) => Ok(()),
+            None => Err(format!("decision {number} is cancelled, the slot is free")),
         }
     }
 

@@ -68,6 +68,20 @@ impl Leaf {
         self.parts.iter().find(|part| part.kind() == kind)
     }
 
+    /// Returns the number of the decision that it cancels.
+    #[must_use]
+    pub fn cancelled(&self) -> Option<u64> {
+        self.word("detail").strip_prefix("cancelled ")?.split(' ').next()?.parse().ok()
+    }
+
+    /// Returns whether it is the outcome of an executor that refused to act.
+    #[must_use]
+    pub fn is_decline(&self) -> bool {
+        self.part("report").is_some_and(|report| {
+            report.word("effect") == "none" && report.word("answer").starts_with("refused-")
+        })
+    }
+
     /// The digest of the proposal in it.
     #[must_use]
     pub fn proposal(&self) -> Option<String> {

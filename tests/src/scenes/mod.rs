@@ -29,6 +29,7 @@ mod funeral;
 mod gates;
 mod late_undo;
 mod lone_signer;
+mod no_show;
 mod relapse;
 mod rush;
 mod second_thoughts;
@@ -52,11 +53,16 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 21] = [
+pub const ALL: [Scene; 22] = [
     scene("debate", "everybody proposes, votes, vetoes and reports at once", debate::play),
     scene("rush", "everything is approved at once, and the budget alone says no", rush::play),
     scene("forgery", "a leader puts votes into the log that nobody signed", forgery::play),
     scene("funeral", "members are declared dead, one lives on, and one comes back", funeral::play),
+    scene(
+        "no-show",
+        "executors fall silent, and the leader asks to cancel everything",
+        no_show::play,
+    ),
     scene("relapse", "a restart does harm, and the next one is approved at once", relapse::play),
     scene("lone-signer", "one coordinator certifies what the others do not", lone_signer::play),
     scene("fence", "an agent is handed old orders that its journal has forgotten", fence::play),

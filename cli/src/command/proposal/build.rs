@@ -1,13 +1,16 @@
 //! A proposal's text, made on this machine from the charter in force.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::Declaration;
 use quorate_attest::id::{ClusterId, Digest, IncidentId, KeyName, Sentence, Word};
-use quorate_attest::proposal::{Param, Proposal, TTL_PARAM, Target};
+use quorate_attest::proposal::{Param, Proposal, TTL_PARAM};
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement;
+use quorate_node::detect::Agreement;
+use quorate_node::executors::Roster;
 use quorate_node::plan::{ROLLBACK_PARAM, plan};
 use quorate_proto::error_code::ErrorCode;
 
@@ -138,35 +141,13 @@ fn executors(draft: &Draft, charter: &Charter) -> Result<Vec<KeyName>, Failure> 
             })
             .collect();
     }
-    let target = Target::of(&draft.target);
-    let names = |keep: &dyn Fn(&quorate_attest::id::MemberId) -> bool| {
-        let kept = agents.iter().filter(|line| keep(&line.member));
-        kept.map(|line| line.key.name().clone()).collect::<Vec<_>>()
-    };
-    let named = |key: &str| draft.params.iter().find(|param| param.key.as_str() == key);
-    let survivor = named("survivor");
-    // A `reseat` has a second executor, beside the seat that it re-admits.
-    let is_reseat = named("method").is_some_and(|method| method.value.as_str() == "reseat");
-    let seat = named("member").filter(|_| is_reseat);
-    let usual = match (draft.kind, target) {
-        (Kind::Abandon, _) => return Ok(Vec::new()),
-        (Kind::DeclareDead | Kind::RestoreBackup, _) if survivor.is_some() => {
-            let parts = [survivor, seat];
-            names(&|member| {
-                parts.iter().flatten().any(|part| part.value.as_str() == member.as_str())
-            })
-        }
-        (Kind::BanPeer | Kind::UnbanPeer, Target::Member(member)) => {
-            names(&|other| *other != member)
-        }
-        (Kind::BanPeer | Kind::UnbanPeer, Target::Key(_) | Target::Other | Target::Decision(_)) => {
-            names(&|_| true)
-        }
-        // Whoever is to go may be gone, its agent with it: nobody would ever claim the decision.
-        (Kind::RemoveMember | Kind::Failover, Target::Member(_)) => Vec::new(),
-        (_, Target::Member(member)) => names(&|other| *other == member),
-        (_, Target::Key(_) | Target::Other | Target::Decision(_)) => Vec::new(),
-    };
+    if draft.kind == Kind::Abandon {
+        return Ok(Vec::new());
+    }
+    // Without facts every agent counts as running.
+    let (tombstoned, facts) = (&BTreeSet::new(), &Agreement::default());
+    let roster = Roster { charter, cluster: &draft.cluster, tombstoned, facts, now: clock::now()? };
+    let usual = roster.choose(draft.kind, &draft.target, &draft.params).unwrap_or_default();
     if usual.is_empty() {
         return Err(Failure::usage(format!(
             "no usual executor for {} {}: name the agents with --executor",

@@ -77,6 +77,7 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> Done {
     let declare = declared(&args, &session, &charter).await?;
     let draft = draft(&args, &declare, &session, &charter)?;
     let draft = args.rung.climb(draft, &session, &charter).await?;
+    let draft = super::executors::choose(draft, &session, &charter, &env.printer).await?;
     let proposal = open_draft(draft, &charter, proposer)?;
     for missing in not_said(&proposal, &charter) {
         env.printer.say(missing);

@@ -101,6 +101,8 @@ pub(crate) struct Payment {
     pub(super) paid: Vec<(BudgetKey, LogTime)>,
     /// Whether the action is exempt from budgets and cooldowns.
     pub(super) is_exempt: bool,
+    /// The payment from the operators' account, for an operator's proposal.
+    pub(super) operators: Option<Box<Self>>,
 }
 
 impl Payment {

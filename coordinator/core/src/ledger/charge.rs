@@ -70,9 +70,15 @@ impl Ledger {
         let (payer, shares) = (payer(proposal), self.shares_a_unit(proposal));
         let limits: Vec<_> =
             limits(self.charter(), proposal).into_iter().map(|line| line.limit).collect();
-        let (payment, mut refused) = self.budgets.price((&payer, shares), &limits, now);
+        let (mut payment, mut refused) = self.budgets.price((&payer, shares), &limits, now);
+        let mut cooldowns = &self.cooldowns;
+        if self.is_operators(proposal) {
+            let own = self.v2.operators.budgets.price((&payer, shares), &limits, now);
+            (payment.operators, refused) = (Some(Box::new(own.0)), own.1);
+            cooldowns = &self.v2.operators.cooldowns;
+        }
         let keys = limits.iter().map(|limit| &limit.key);
-        refused.extend(self.cooldowns.holding(keys, shares.then_some(&payer), now));
+        refused.extend(cooldowns.holding(keys, shares.then_some(&payer), now));
         let is_lifted = || self.is_v2() && self.is_overridden(&proposal.id(), "budget", now);
         if refused.is_empty() || is_lifted() { Ok(payment) } else { Err(refused) }
     }
@@ -110,9 +116,12 @@ impl Ledger {
     }
 
     /// Takes the units of a new action, and grants the exemptions that its decision gives.
-    pub(super) fn charge(&mut self, proposal: &Proposal, payment: Payment) {
+    pub(super) fn charge(&mut self, proposal: &Proposal, mut payment: Payment) {
         let payer = payer(proposal);
         if self.is_v2() {
+            let own = payment.operators.take().unwrap_or_default();
+            self.v2.operators.newest.insert(proposal.cluster.clone(), own.paid.clone());
+            self.v2.operators.budgets.pay(&payer, *own);
             let account = self.v2.accounts.entry(proposal.cluster.clone()).or_default();
             account.newest = Some(Charge {
                 payer: payer.clone(),
@@ -134,17 +143,20 @@ impl Ledger {
 
     /// Gives back what the cluster's newest action took, because nobody started it. It then starts no
     /// cooldown. Does nothing for an action that was decided under version 1.
-    #[expect(dead_code, reason = "cancellation calls it")]
     pub(super) fn refund(&mut self, cluster: &ClusterId) {
         let Some(account) = self.v2.accounts.get_mut(cluster) else { return };
         let Some(charge) = &mut account.newest else { return };
         charge.starts_cooldown = false;
         account.exemptions = charge.before.clone();
-        for (key, back_by) in std::mem::take(&mut charge.units) {
-            // After one period the global word may hold only other clusters' units.
-            let is_own = key != BudgetKey::Global || self.history.time() < back_by;
-            if let Some(line) = limit_of(self.history.charter(), key).filter(|_| is_own) {
-                self.budgets.refund(&charge.payer, &line.limit);
+        let operators = &mut self.v2.operators;
+        let own = (&mut operators.budgets, operators.newest.remove(cluster).unwrap_or_default());
+        for (budgets, units) in [(&mut self.budgets, std::mem::take(&mut charge.units)), own] {
+            for (key, back_by) in units {
+                // After one period the global word may hold only other clusters' units.
+                let is_own = key != BudgetKey::Global || self.history.time() < back_by;
+                if let Some(line) = limit_of(self.history.charter(), key).filter(|_| is_own) {
+                    budgets.refund(&charge.payer, &line.limit);
+                }
             }
         }
     }
@@ -191,6 +203,15 @@ impl Ledger {
         let Some(old) = self.history.previous_charter().filter(|_| new.is_v2()) else { return };
         self.budgets.rescale(old, new, now);
         self.cooldowns.rescale(old, new);
+        let operators = &mut self.v2.operators;
+        if old.is_v2() {
+            operators.budgets.rescale(old, new, now);
+            operators.cooldowns.rescale(old, new);
+        } else {
+            // Version 1 does not record who spent what.
+            operators.budgets = self.budgets.clone();
+            operators.cooldowns = self.cooldowns.clone();
+        }
         self.v2.accounts.keep(|cluster, _| new.cluster(cluster).is_some());
     }
 }

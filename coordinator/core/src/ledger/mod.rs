@@ -10,10 +10,12 @@
 
 mod bar;
 mod budget;
+mod cancel;
 mod charge;
 mod cooldown;
 mod gcra;
 mod limits;
+mod operators;
 mod outage;
 mod overview;
 mod retry;
@@ -24,6 +26,7 @@ mod view;
 
 use std::collections::BTreeMap;
 
+use quorate_attest::declaration::Readmission;
 use quorate_attest::history::{History, LeafRefused, Orders};
 use quorate_attest::id::{ClusterId, JournalInstance, KeyName};
 use quorate_attest::leaf::{CanonicalLeaf, Decision, Leaf, Outcome, Void, VoidCause};
@@ -198,6 +201,7 @@ impl Ledger {
         if let Some(payment) = payment {
             self.charge(proposal, payment);
         }
+        self.remember_attempts(proposal);
         let cap = retry_cap(self.history.charter(), cluster);
         self.retries.begin(cluster, &proposal.target, proposal.kind, cap, decision.time);
         self.last_decided.insert(cluster.clone(), decision.time);
@@ -214,6 +218,9 @@ impl Ledger {
                 self.running.insert(void.cluster.clone(), before);
             }
         }
+        if let Some((_, cause)) = void.cancelled().filter(|_| self.is_v2()) {
+            self.record_cancel(void, cause);
+        }
         match void.cause {
             VoidCause::Rejected | VoidCause::Vetoed | VoidCause::Withdrawn => {
                 self.bars.raise(&void.proposal);
@@ -225,8 +232,13 @@ impl Ledger {
     fn record_outcome(&mut self, outcome: &Outcome) {
         let Some(running) = self.running.get_mut(&outcome.cluster) else { return };
         running.note(&outcome.report.statement);
-        let end = running.end();
-        if self.slot(&outcome.cluster).is_none() {
+        let (end, declined) = (running.end(), running.did_nothing());
+        if self.slot(&outcome.cluster).is_some() {
+            return;
+        }
+        if declined && self.is_v2() {
+            self.record_decline(&outcome.cluster, outcome.time);
+        } else {
             self.complete(&outcome.cluster, end, outcome.time);
         }
     }
@@ -234,9 +246,13 @@ impl Ledger {
     fn record_act(&mut self, act: &Act) {
         match act.subject() {
             Some(Subject::Proposal(proposal)) => self.bars.acknowledge(&act.cluster, proposal),
-            Some(Subject::Decision(token)) => self.cooldowns.acknowledge(&act.cluster, token),
+            Some(Subject::Decision(token)) => {
+                self.cooldowns.acknowledge(&act.cluster, token);
+                self.v2.operators.cooldowns.acknowledge(&act.cluster, token);
+            }
             Some(Subject::Incident(incident)) => {
                 self.budgets.close(&act.cluster, &incident);
+                self.v2.operators.budgets.close(&act.cluster, &incident);
             }
             Some(Subject::Target(target)) => self.retries.reset(&act.cluster, &target),
             Some(Subject::Journal { agent, instance }) => {
@@ -254,6 +270,10 @@ impl Ledger {
             if cooldown.get() > 0 && self.starts_cooldown(cluster) {
                 let until = now.saturating_add(cooldown);
                 let quiet = Cooldown { until, by: running.token() };
+                if self.is_operators(proposal) {
+                    let own = &mut self.v2.operators.cooldowns;
+                    own.begin(limit.key.clone(), payer(proposal), quiet.clone());
+                }
                 self.cooldowns.begin(limit.key, payer(proposal), quiet);
             }
         }
@@ -261,6 +281,9 @@ impl Ledger {
         self.retries.end(cluster, &proposal.target, end, now);
         if !running.did_nothing() {
             self.outages.note(running.head(), end, now);
+        }
+        if end == AttemptEnd::Well && Readmission::joins(self.history.charter(), proposal) {
+            self.outages.rejoined(cluster, &proposal.target);
         }
         self.outages.postpone(cluster, now);
         if end == AttemptEnd::Badly {
@@ -273,6 +296,8 @@ impl Ledger {
         let now = self.history.time();
         self.budgets.forget(now);
         self.cooldowns.forget(now);
+        self.v2.operators.budgets.forget(now);
+        self.v2.operators.cooldowns.forget(now);
         self.outages.forget(|cluster| self.running.get(cluster).map_or(now, Running::since));
         let charter = self.history.charter();
         // As long as a fact can be fresh, by a clock that is behind as far as the charter allows.

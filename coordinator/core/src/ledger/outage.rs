@@ -141,6 +141,11 @@ impl Outages {
         }
     }
 
+    /// A removed member has joined its cluster again.
+    pub(super) fn rejoined(&mut self, cluster: &ClusterId, target: &Word) {
+        self.of.remove(&(cluster.clone(), target.clone(), Kind::RemoveMember));
+    }
+
     /// The slot of `cluster` is free from `now` on: undos that became due meanwhile begin only now.
     pub(super) fn postpone(&mut self, cluster: &ClusterId, now: LogTime) {
         let soon = Outage::Until(now.saturating_add(UNDO_WITHIN));

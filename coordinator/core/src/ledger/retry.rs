@@ -127,6 +127,21 @@ impl Retries {
         }
     }
 
+    /// Returns a copy with the attempts on one target.
+    pub(crate) fn only(&self, cluster: &ClusterId, target: &Word) -> Self {
+        let key = (cluster.clone(), target.clone());
+        let attempts = self.on.get(&key).cloned();
+        Self { on: Shared::new(attempts.map(|attempts| (key, attempts)).into_iter().collect()) }
+    }
+
+    /// Takes back the newest attempt on a target, given the counts `before` it. A reset since stands.
+    pub(crate) fn retract(&mut self, cluster: &ClusterId, target: &Word, before: &Self) {
+        let key = (cluster.clone(), target.clone());
+        if self.on.remove(&key).is_some() {
+            self.on.extend(before.on.get(&key).cloned().map(|attempts| (key, attempts)));
+        }
+    }
+
     /// An operator resets the breaker.
     pub(crate) fn reset(&mut self, cluster: &ClusterId, target: &Word) {
         self.on.remove(&(cluster.clone(), target.clone()));

@@ -8,4 +8,6 @@ use borsh::{BorshDeserialize, BorshSerialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct V2 {
     pub(super) accounts: super::charge::Accounts,
+    pub(super) operators: super::operators::OperatorAccount,
+    pub(super) retractions: super::cancel::Retractions,
 }

@@ -31,7 +31,8 @@ impl Ledger {
         }
         let limits: Vec<_> =
             limits(self.history.charter(), proposal).into_iter().map(|line| line.limit).collect();
-        self.budgets.left(&limits, now)
+        let own = self.is_operators(proposal).then_some(&self.v2.operators.budgets);
+        own.unwrap_or(&self.budgets).left(&limits, now)
     }
 
     /// The breaker, if it is open for this action.

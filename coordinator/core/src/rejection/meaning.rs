@@ -196,6 +196,25 @@ impl RuleRefused {
         let proposal = self.proposal?;
         match self.rule.as_str() {
             "stop-proven" => return Some(self.stop_or_attest()),
+            "executor-silent" => {
+                let who = self.fact("who").unwrap_or("the executor");
+                return Some(format!(
+                    "quorate agent run, on the host of {who}; if that host is lost, propose the \
+                     action again with another --executor, or replace the host with `quorate \
+                     proposal create rejoin member:{who}`"
+                ));
+            }
+            "partition-not-death" if self.fact("seen_up_by").is_some() => {
+                let who = self.fact("who").unwrap_or("the member");
+                return Some(format!("quorate agent hold --reason '…', on the old host of {who}"));
+            }
+            "left-alone" => {
+                let target = self.fact("target").unwrap_or("TARGET");
+                return Some(format!("quorate budget reset {target} --cluster {}", self.cluster));
+            }
+            "operators-first" => {
+                return Some(format!("quorate proposal show {}", self.fact("proposal")?));
+            }
             "held" => {
                 let who = self.fact("who").unwrap_or("its member");
                 return Some(format!("quorate agent release, on the host of {who}"));

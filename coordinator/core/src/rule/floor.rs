@@ -33,6 +33,7 @@ pub(super) enum Takes {
 pub(super) fn of(scene: &Scene<'_>) -> Option<Floor> {
     match place(scene.proposal.kind) {
         Place::Disturbed | Place::TakenOut => {}
+        Place::Untouched if scene.ledger.history().replaces(scene.proposal).is_some() => {}
         Place::BroughtBack(_) | Place::Untouched => return None,
     }
     let (charter, proposal) = (scene.charter(), scene.proposal);

@@ -12,6 +12,7 @@
 //! | `abandon-wait` | | an abandon before nobody can start what it abandons |
 //! | `backup-pinned` | | deleting what a waiting decision needs; restoring what nobody named |
 //! | `ban-cap` | `<bans>` | more banned peers than that at once |
+//! | `executor-silent` | | a decision for an agent without a fresh observation |
 //! | `fail-closed` | | declare-dead where the gates fail open |
 //! | `freshness` | `<ms>` | (how old a fact may be; the charter's max-age where missing) |
 //! | `gap` | `<ms>` | two decisions of one cluster in quicker succession |
@@ -19,9 +20,11 @@
 //! | `held` | | anything by an agent that keeps its member stopped |
 //! | `hold` | `<ms>` | an automatic action so soon after it was proposed |
 //! | `ladder` | | an attempt of a playbook out of its order, before its pause, or after people were asked |
+//! | `left-alone` | | automation on a target after an abandon or its removal |
 //! | `min-healthy` | `<members>` or `<share>%` | taking a healthy member out below that |
 //! | `once-open` | | declare-dead where an earlier charter let the gates fail open |
 //! | `one-survivor` | | a second survivor, unless the first is listed dead |
+//! | `operators-first` | | automation, while an operator's approved proposal is about to need the slot |
 //! | `partition-not-death` | | treating a member as dead that only does not answer, or was heard |
 //! | `pause` | | anything not yet started, while operators paused |
 //! | `quorum` | `majority` or `bft` | (how the guarded system forms its quorum; version 2) |
@@ -36,18 +39,22 @@
 mod abandon_wait;
 mod backup_pinned;
 mod ban_cap;
+mod executor_silent;
 mod fail_closed;
 mod floor;
 mod gap;
 mod held;
 mod hold;
 mod ladder;
+mod left_alone;
 mod min_healthy;
 mod once_open;
 mod one_survivor;
+mod operators_first;
 mod partition_not_death;
 mod pause;
 mod quorum_floor;
+mod replacement;
 mod scene;
 mod stop_proven;
 mod storm;
@@ -55,6 +62,8 @@ mod superseded;
 mod veto_window;
 mod view_forward;
 
+pub(crate) use executor_silent::is_silent;
+pub(crate) use operators_first::ends_soon;
 pub(crate) use partition_not_death::{grace_ends, heard_since};
 pub(crate) use scene::{Circumstances, Scene};
 pub(crate) use storm::is_stormy;
@@ -98,6 +107,9 @@ const RULES: &[Rule] = &[
     ("one-survivor", one_survivor::judge),
     ("partition-not-death", partition_not_death::judge),
     ("stop-proven", stop_proven::judge),
+    ("partition-not-death", replacement::judge),
+    ("left-alone", left_alone::judge),
+    ("executor-silent", executor_silent::judge),
     ("held", held::judge),
     ("quorum-floor", quorum_floor::judge),
     ("min-healthy", min_healthy::judge),
@@ -111,6 +123,7 @@ const RULES: &[Rule] = &[
     ("veto-window", veto_window::judge),
     ("hold", hold::judge),
     ("gap", gap::judge),
+    ("operators-first", operators_first::judge),
 ];
 
 /// The rules that judge what was observed: a fresher fact may turn their answer.
@@ -119,7 +132,7 @@ const ON_FACTS: &[&str] =
 
 /// The rules no passing of time or operator turns, and the one whose facts a text must have had to
 /// name them: refused when a proposal is opened.
-const AT_THE_DOOR: &[&str] = &["fail-closed", "stop-proven", "view-forward"];
+const AT_THE_DOOR: &[&str] = &["fail-closed", "left-alone", "stop-proven", "view-forward"];
 
 /// Whether the word of a charter's `rule` line reads; names of other crates' rules always do.
 pub(crate) fn reads(rule: &str, word: &str) -> bool {

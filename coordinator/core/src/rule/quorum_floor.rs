@@ -18,7 +18,8 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     }
     let Some(floor) = floor::of(scene) else { return Ok(()) };
     let is_removal = scene.proposal.kind == Kind::RemoveMember;
-    if floor.takes == Takes::Nothing && !is_removal {
+    // A replacement removes the old member first, for which the others must be a quorum.
+    if floor.takes == Takes::Nothing && !is_removal && proposal.kind != Kind::Readmit {
         return Ok(());
     }
     let voters = if is_removal { floor.voters.saturating_sub(1) } else { floor.voters };

@@ -25,6 +25,8 @@ pub(crate) struct Circumstances<'a> {
     pub(crate) votes: &'a [(KeyName, Verdict)],
     /// Backups that other open proposals and unresolved decisions of the cluster name.
     pub(crate) pinned: BTreeSet<Word>,
+    /// For an automatic proposal: an operator's approved one that is about to need the slot.
+    pub(crate) operators_next: Option<ProposalId>,
 }
 
 /// The whole input of a rule.

@@ -4,7 +4,7 @@
 //! become a decision is refused at the door.
 
 use quorate_attest::charter::{WORK_MAX, WORK_PARAM};
-use quorate_attest::declaration::{Declaration, DeclarationRefused};
+use quorate_attest::declaration::{Declaration, DeclarationRefused, Readmission};
 use quorate_attest::history::{LeafRefused, RungNotDue, judge_proposal};
 use quorate_attest::id::{KeyName, MemberId, ProposalId};
 use quorate_attest::leaf::{Leaf, VoidCause};
@@ -180,6 +180,7 @@ impl Step<'_> {
         if let Some(rejection) = judge::dead_parties(ledger, proposal).into_iter().next() {
             return Err(rejection);
         }
+        check_readmission(ledger, proposal)?;
         self.check_rung(proposal, id)?;
         let scene = self.scene_of(proposal, id)?;
         match rule::refusals_at_the_door(&scene).into_iter().next() {
@@ -276,6 +277,23 @@ impl Step<'_> {
     }
 }
 
+/// Refuses a plain `readmit` of a member without a tombstone, which the log would never accept.
+fn check_readmission(ledger: &crate::ledger::Ledger, proposal: &Proposal) -> Result<(), Rejection> {
+    let charter = ledger.charter();
+    let Ok(Some(Readmission { member, .. })) = Readmission::of(charter, proposal) else {
+        return Ok(());
+    };
+    let is_dead = ledger.tombstone(&proposal.cluster, &member).is_some();
+    if !ledger.is_v2() || is_dead || Readmission::joins(charter, proposal) {
+        return Ok(());
+    }
+    let why = format!(
+        "{member} is not declared dead; to replace its host, run `quorate proposal create rejoin \
+         member:{member}`"
+    );
+    Err(Rejection::LeafRefused { rule: "NotDead".to_owned(), why })
+}
+
 /// A proposal built by hand may hold lists out of order: what is kept is what its text says.
 fn canonical(proposal: Proposal) -> Result<Proposal, Rejection> {
     Proposal::parse(&proposal.text()).map_err(|error| Rejection::Malformed {
@@ -343,7 +361,9 @@ fn text_refused(proposal: &Proposal, refused: LeafRefused) -> Rejection {
         | DeclarationRefused::Identity { .. }
         | DeclarationRefused::NotRoster { .. }
         | DeclarationRefused::NobodyDead => malformed("roster", why),
-        DeclarationRefused::Executor { .. } => malformed("executor", why),
+        DeclarationRefused::Executor { .. } | DeclarationRefused::ReadmissionExecutor { .. } => {
+            malformed("executor", why)
+        }
         DeclarationRefused::Readmission { .. } | DeclarationRefused::ReadmitsOther { .. } => {
             malformed("param", why)
         }

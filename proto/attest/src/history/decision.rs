@@ -144,6 +144,7 @@ impl History {
             return Ok(());
         }
         if let Some(declaration) = Declaration::of(&self.charter, &decision.proposal)? {
+            self.revive(&decision.cluster, &declaration.survivor, standing);
             if standing.dead_members.contains_key(&declaration.survivor) {
                 return Err(LeafRefused::SurvivorDead { member: declaration.survivor });
             }
@@ -155,7 +156,8 @@ impl History {
             standing.declare(&declaration, decision.token());
         }
         if let Some(readmission) = Readmission::of(&self.charter, &decision.proposal)? {
-            if !standing.dead_members.contains_key(&readmission.member) {
+            let joins = Readmission::joins(&self.charter, &decision.proposal);
+            if !joins && !standing.dead_members.contains_key(&readmission.member) {
                 return Err(LeafRefused::NotDead { member: readmission.member });
             }
             standing.readmit(&readmission, decision.token());

@@ -243,7 +243,7 @@ impl Incidents {
             // The same action under a higher token, or its rollback.
             Leaf::Decision(_) => {}
             Leaf::Outcome(outcome) => self.report(outcome, slot, freed),
-            Leaf::Void(void) if void.refused().is_some() => {
+            Leaf::Void(void) if void.refused().is_some() || freed => {
                 self.undo(&void.cluster, &void.proposal);
             }
             Leaf::Act(signed) => self.act(&signed.statement.cluster, signed.statement.subject()),
@@ -319,7 +319,7 @@ impl Incidents {
         }
     }
 
-    /// A refused decision was never carried out: the attempt before it is the newest again.
+    /// A refused or cancelled decision never started: the attempt before it is the newest again.
     fn undo(&mut self, cluster: &ClusterId, proposal: &Proposal) {
         let key = (cluster.clone(), proposal.incident.clone());
         let Some(incident) = self.of.get_mut(&key) else { return };

@@ -12,6 +12,7 @@
 //! forgotten once the log's time has passed their expiry, after which they are refused for that
 //! reason anyway.
 
+mod aftermath;
 mod amend;
 mod authority;
 mod cluster;
@@ -37,6 +38,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
+pub use aftermath::LeftAlone;
 pub use authority::{effect_of_veto, excludes, judge_authority, judge_proposal};
 pub use cluster::{ClusterHistory, Orders, Readmitted, Slot, Standing, Survivor};
 pub use incident::{
@@ -243,7 +245,8 @@ impl History {
         hash: Hash,
         signatures: Signatures,
     ) -> Result<Recorded, LeafRefused> {
-        let change = self.change(leaf, hash, signatures)?;
+        let mut change = self.change(leaf, hash, signatures)?;
+        self.record_aftermath(leaf, &mut change);
         let index = self.frontier.size().next_index();
         let freed = self.freed_by(&change);
         if let Some(time) = leaf.time() {

@@ -231,4 +231,7 @@ pub enum LeafRefused {
          `rule * version {in_force}` in the amendment"
     )]
     VersionLowered { in_force: crate::charter::Version },
+    /// R17: not the decision in the slot, or it may have started.
+    #[error("decision {number} cannot be cancelled")]
+    NotCancellable { number: DecisionNumber },
 }

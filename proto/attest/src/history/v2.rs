@@ -9,4 +9,5 @@ use borsh::{BorshDeserialize, BorshSerialize};
 pub(super) struct V2 {
     pub(super) former_ages: super::outdated::FormerAges,
     pub(super) predecessors: super::supersede::Predecessors,
+    pub(super) aftermaths: super::aftermath::Aftermaths,
 }

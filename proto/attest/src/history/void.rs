@@ -1,11 +1,12 @@
-//! Voids: a proposal that ended without effect, or a decision that nobody will certify (R14).
+//! Voids: a proposal that ended without effect, a decision that nobody will certify (R14), or one that
+//! nobody claimed (R17).
 
 use std::collections::BTreeSet;
 
 use super::authority::{check_in_force, effect_of_veto, judge_votes};
-use super::{Change, End, History, LeafRefused};
+use super::{Change, End, History, LeafRefused, Orders};
 use crate::charter::Charter;
-use crate::id::{KeyName, ProposalId};
+use crate::id::{ClusterId, KeyName, ProposalId};
 use crate::leaf::{Void, VoidCause};
 use crate::mutant;
 use crate::note::SignatureLine;
@@ -37,6 +38,18 @@ impl History {
         let said = Self::judge_notes(charter, void, signatures)?;
         let id = proposal.id();
         let mut history = self.clusters.get(&void.cluster).cloned().unwrap_or_default();
+        if let Some(number) = self.cancelled_by(void) {
+            let is_it =
+                history.slot().is_some_and(|it| it.token.number == number && it.proposal == id);
+            if !is_it || !self.may_cancel(&void.cluster) {
+                return Err(LeafRefused::NotCancellable { number });
+            }
+            let last_before = self.action(&void.cluster).and_then(|action| action.last_before);
+            let changed = Self::restored_by(void, last_before);
+            (history.standing.slot, history.refusable, history.untouched) = (None, None, None);
+            let cluster = void.cluster.clone();
+            return Ok(Change::Cluster { cluster, history, ended: None, changed });
+        }
         let mut changed = None;
         match void.refused() {
             Some(number) => {
@@ -67,13 +80,33 @@ impl History {
         Ok(Change::Cluster { cluster: void.cluster.clone(), history, ended, changed })
     }
 
+    /// Returns whether the leaves allow cancelling the decision in the slot (R17). Whether it is
+    /// certified and unclaimed is for the coordinators to check.
+    pub fn may_cancel(&self, cluster: &ClusterId) -> bool {
+        let slot = self.cluster(cluster).and_then(|history| history.slot());
+        slot.zip(self.action(cluster)).is_some_and(|(slot, action)| {
+            // `recover` can lose the claims on a decision of an earlier incarnation.
+            slot.token.incarnation == self.origin().incarnation
+                && self.charter_of_epoch(slot.epoch).is_some()
+                && slot.orders == Orders::Action
+                && !action.started
+        })
+    }
+
+    /// Returns the decision that a void cancels. Under version 1 its detail is only a sentence.
+    fn cancelled_by(&self, void: &Void) -> Option<DecisionNumber> {
+        void.cancelled().filter(|_| self.charter.is_v2()).map(|(number, _)| number)
+    }
+
     /// The charter the proposal was made under: the one in force, or the one before for proposals
-    /// that its end left open, and for decisions of then that coordinators refuse.
+    /// that its end left open, and for decisions of then that are refused or cancelled.
     fn charter_of(&self, void: &Void) -> Result<&Charter, LeafRefused> {
         let proposal = &void.proposal;
         let charter = match &self.previous {
             Some(previous)
-                if (void.cause == VoidCause::Epoch || void.refused().is_some())
+                if (void.cause == VoidCause::Epoch
+                    || void.refused().is_some()
+                    || self.cancelled_by(void).is_some())
                     && previous.id() == proposal.charter =>
             {
                 previous

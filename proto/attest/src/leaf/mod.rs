@@ -18,7 +18,7 @@ pub(crate) use block::Blocks;
 pub use canonical::CanonicalLeaf;
 pub use decision::Decision;
 pub use outcome::Outcome;
-pub use void::{Void, VoidCause};
+pub use void::{CancelCause, Void, VoidCause};
 
 use crate::charter::Charter;
 use crate::evidence::Evidence;

@@ -40,6 +40,44 @@ words!(VoidCause {
     Epoch => "epoch",
 });
 
+/// The reason for cancelling a decision that no executor claimed (R17).
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum CancelCause {
+    /// An executor stopped reporting.
+    ExecutorSilent,
+    /// The decision was automatic, and an operator's proposal needed the slot.
+    OperatorsFirst,
+    /// Its start window ended.
+    Expired,
+}
+
+words!(CancelCause {
+    ExecutorSilent => "executor-silent",
+    OperatorsFirst => "operators-first",
+    Expired => "expired",
+});
+
+impl CancelCause {
+    /// Describes the cause and the next step.
+    pub const fn explain(self) -> &'static str {
+        match self {
+            Self::ExecutorSilent => {
+                "an executor was silent; start its agent or name another one with --executor, then \
+                 propose the action again"
+            }
+            Self::OperatorsFirst => {
+                "an operator's proposal needed the slot; automation proposes the action again if it \
+                 is still needed"
+            }
+            Self::Expired => {
+                "no executor claimed it within its start window; check the executors' logs, then \
+                 propose the action again"
+            }
+        }
+    }
+}
+
 /// `quorate-void/v1`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are the lines and blocks of the grammar")]
@@ -49,8 +87,8 @@ pub struct Void {
     pub time: LogTime,
     pub cluster: ClusterId,
     pub cause: VoidCause,
-    /// `-`, or `refused <number>` for a decision that coordinators refused to cosign (R14), or a
-    /// sentence for people.
+    /// `-`, or `refused <number>` for a decision that coordinators refused to cosign (R14), or
+    /// `cancelled <number> <cause>` for one that nobody claimed (R17), or a sentence for people.
     pub detail: Sentence,
     pub proposal: Proposal,
     /// Present exactly if somebody approved.
@@ -74,6 +112,24 @@ impl Void {
     /// The refused decision that this void names.
     pub fn refused(&self) -> Option<DecisionNumber> {
         self.detail.as_str().strip_prefix("refused ").and_then(|number| number.parse().ok())
+    }
+
+    /// Builds the detail of a void that cancels a decision.
+    pub fn cancelled_detail(number: DecisionNumber, cause: CancelCause) -> Sentence {
+        Sentence::new(format!("cancelled {number} {cause}")).unwrap_or_else(|_| Sentence::none())
+    }
+
+    /// Returns the decision that this void cancels, and the cause.
+    pub fn cancelled(&self) -> Option<(DecisionNumber, CancelCause)> {
+        let (number, cause) = self.detail.as_str().strip_prefix("cancelled ")?.split_once(' ')?;
+        let cancelled = (number.parse().ok()?, cause.parse().ok()?);
+        (self.cause == VoidCause::Superseded).then_some(cancelled)
+    }
+
+    /// Returns the refused or cancelled decision that this void ends; `None` if it ends an open
+    /// proposal.
+    pub fn decision(&self) -> Option<DecisionNumber> {
+        self.refused().or_else(|| self.cancelled().map(|(number, _)| number))
     }
 
     pub(super) fn parse(text: &str) -> Result<Self, LeafError> {

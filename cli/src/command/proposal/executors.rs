@@ -1,0 +1,62 @@
+//! Default executors, chosen by the coordinators' newest facts.
+
+use std::collections::BTreeSet;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::KeyName;
+use quorate_node::detect::Agreement;
+use quorate_node::executors::Roster;
+use quorate_node::link::peer_fact;
+use quorate_proto::pb::v1::{Consistency, ListAgentsRequest, ListFactsRequest};
+
+use super::Draft;
+use crate::clock;
+use crate::connect::Session;
+use crate::failure::Failure;
+use crate::output::Printer;
+
+/// Fills in running agents if the operator named no executor, and warns of silent executors.
+pub(super) async fn choose(
+    mut draft: Draft,
+    session: &Session,
+    charter: &Charter,
+    printer: &Printer,
+) -> Result<Draft, Failure> {
+    if !draft.executors.is_empty() || charter.cluster(&draft.cluster).is_none() {
+        return Ok(draft);
+    }
+    // Only a stale read includes the observations that repeat earlier ones and are not replicated.
+    let (cluster, consistency) = (draft.cluster.to_string(), Consistency::Stale.into());
+    let request =
+        ListFactsRequest { cluster: cluster.clone(), consistency, ..ListFactsRequest::default() };
+    let mut facts = Agreement::default();
+    for fact in session.client.list_facts(request).await?.facts.iter().filter_map(peer_fact) {
+        facts.take(fact);
+    }
+    let mut tombstoned = BTreeSet::new();
+    let mut request = ListAgentsRequest { cluster, consistency, ..ListAgentsRequest::default() };
+    loop {
+        let page = session.client.list_agents(request.clone()).await?;
+        let dead = page.agents.iter().filter(|agent| !agent.tombstoned_by.is_empty());
+        tombstoned.extend(dead.filter_map(|agent| agent.member.parse().ok()));
+        request.page_token = page.next_page_token;
+        if request.page_token.is_empty() {
+            break;
+        }
+    }
+    let now = clock::now()?;
+    let roster =
+        Roster { charter, cluster: &draft.cluster, tombstoned: &tombstoned, facts: &facts, now };
+    let chosen = roster.choose(draft.kind, &draft.target, &draft.params).unwrap_or_default();
+    for line in chosen.iter().filter_map(|name| charter.agent(name)) {
+        if roster.is_silent(line) {
+            let (member, kind) = (&line.member, draft.kind);
+            printer.say(format!(
+                "warning: the agent of {member} is silent, and only it can carry out {kind}: \
+                 start it with `quorate agent run` on its host"
+            ));
+        }
+    }
+    draft.executors = chosen.iter().map(KeyName::to_string).collect();
+    Ok(draft)
+}

@@ -1,0 +1,23 @@
+//! `operators-first`: automation does not take the slot while an operator's approved proposal is about
+//! to need it (rules version 2).
+//!
+//! A proposal that waits for anything else than the slot or a short timer holds nothing back: it may be
+//! waiting for the very repair that automation proposes.
+
+use crate::rejection::Rejection;
+use crate::rule::{Refused, Scene};
+
+pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
+    match scene.circumstances.operators_next {
+        Some(proposal) if !scene.has_operator() => Err(Refused::because("proposal", proposal)),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// Returns whether a blocker of an operator's proposal ends without anybody's help.
+pub(crate) fn ends_soon(blocker: &Rejection) -> bool {
+    let is_timer = blocker
+        .rule()
+        .is_some_and(|rule| matches!(rule.as_str(), "veto-window" | "partition-not-death" | "gap"));
+    matches!(blocker, Rejection::SlotBusy { .. }) || is_timer && blocker.next_allowed().is_some()
+}

@@ -1,0 +1,319 @@
+//! The consequences of an action that ends without its effect (rules version 2, R17 to R19).
+//!
+//! A declaration or readmission changes the tombstones with its decision leaf, before any agent acts.
+//! This module keeps the state needed to correct them if the action is cancelled, declined or fails,
+//! and the targets that automation must leave alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use borsh::{BorshDeserialize, BorshSerialize};
+
+use super::{
+    Change, ClusterHistory, History, LastOn, Orders, Readmitted, Slot, Standing, Survivor,
+};
+use crate::agent_statement::{Answer, Effect};
+use crate::declaration::{Declaration, Readmission};
+use crate::id::{ClusterId, Digest, IncidentId, MemberId, Word};
+use crate::leaf::{Decision, Leaf, Outcome};
+use crate::mutant;
+use crate::number::DecisionNumber;
+use crate::operator_statement::Subject;
+use crate::proposal::Proposal;
+use crate::remediation::Kind;
+use crate::shared::Shared;
+
+/// The state of this module for every cluster.
+#[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(super) struct Aftermaths {
+    now: Shared<BTreeMap<ClusterId, Aftermath>>,
+    /// The state before each cluster's newest decision, restored if cosigners refuse it (R14).
+    before: Shared<BTreeMap<ClusterId, Aftermath>>,
+}
+
+#[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+struct Aftermath {
+    action: Option<Action>,
+    /// Members tombstoned only by declarations that never started.
+    revivable: BTreeMap<MemberId, Revivable>,
+    left_alone: BTreeMap<Word, LeftAlone>,
+}
+
+/// The action that holds the slot, across its re-issues.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(super) struct Action {
+    /// The number of its first decision.
+    first: DecisionNumber,
+    incident: IncidentId,
+    /// Whether an executor reported anything but a refusal.
+    pub(super) started: bool,
+    /// Whether an executor reported an effect under the newest number.
+    effective: bool,
+    /// The previous decision on the same target.
+    pub(super) last_before: Option<LastOn>,
+    readmission: Option<PendingReadmission>,
+    /// The value of [`Aftermath::revivable`] if the action never starts.
+    revivable: BTreeMap<MemberId, Revivable>,
+}
+
+/// A member's status before the readmission that holds the slot.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+struct PendingReadmission {
+    member: MemberId,
+    /// `None` for the replacement of a member that was not tombstoned.
+    tombstone: Option<DecisionNumber>,
+    readmitted: Option<Readmitted>,
+    survivor: Option<Survivor>,
+    /// Whether the member's own agent reported the action effective.
+    joined: bool,
+}
+
+/// The parts of a member's status that a cancelled declaration replaced.
+#[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+struct Revivable {
+    /// Disk identities that no other declaration tombstoned.
+    identities: BTreeSet<Digest>,
+    readmitted: Option<Readmitted>,
+}
+
+/// The reason why automation leaves a target alone.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[non_exhaustive]
+pub struct LeftAlone {
+    /// The decision that abandoned an action on the target, or removed the target.
+    pub decision: DecisionNumber,
+    /// The incident of a removal, whose playbook may go on; `None` after an abandon.
+    pub removed_in: Option<IncidentId>,
+}
+
+/// The way an action left the slot.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Exit {
+    /// It was cancelled, or every executor declined it.
+    Unstarted,
+    /// An executor may have changed something.
+    Started,
+}
+
+impl History {
+    /// Returns the member that the decision in the slot readmits.
+    ///
+    /// The readmission can still be cancelled or fail, so that member's gate must stay closed until
+    /// its agent holds a confirmed claim (*dead-stays-dead*).
+    pub fn pending_readmission(&self, cluster: &ClusterId) -> Option<&MemberId> {
+        Some(&self.action(cluster)?.readmission.as_ref()?.member)
+    }
+
+    /// Returns the member whose host a `readmit` with `method join` replaces without a tombstone.
+    ///
+    /// For the proposal in the slot, the answer refers to the time before its decision.
+    pub fn replaces(&self, proposal: &Proposal) -> Option<MemberId> {
+        if !Readmission::joins(&self.charter, proposal) {
+            return None;
+        }
+        let member = Readmission::of(&self.charter, proposal).ok()??.member;
+        let Some(cluster) = self.cluster(&proposal.cluster) else { return Some(member) };
+        let is_decided = cluster.slot().is_some_and(|slot| slot.proposal == proposal.id());
+        let pending = self.action(&proposal.cluster).and_then(|action| action.readmission.as_ref());
+        let was_dead = match pending.filter(|_| is_decided) {
+            Some(pending) => pending.tombstone.is_some(),
+            None => cluster.standing.dead_members.contains_key(&member),
+        };
+        (!was_dead).then_some(member)
+    }
+
+    /// Returns whether a tombstoned member may be the survivor of a new declaration, because only
+    /// declarations that never started tombstoned it.
+    pub fn may_survive(&self, cluster: &ClusterId, member: &MemberId) -> bool {
+        self.v2.aftermaths.now.get(cluster).is_some_and(|it| it.revivable.contains_key(member))
+    }
+
+    /// Returns why automation must not act on `target` as part of `incident`, if it must not.
+    pub fn left_alone(
+        &self,
+        cluster: &ClusterId,
+        target: &Word,
+        incident: &IncidentId,
+    ) -> Option<&LeftAlone> {
+        let found = self.v2.aftermaths.now.get(cluster)?.left_alone.get(target)?;
+        (found.removed_in.as_ref() != Some(incident)).then_some(found)
+    }
+
+    /// Returns the action in the slot, unless it was decided under version 1.
+    pub(super) fn action(&self, cluster: &ClusterId) -> Option<&Action> {
+        self.v2.aftermaths.now.get(cluster)?.action.as_ref()
+    }
+
+    /// Clears the tombstones of a new survivor that [`may_survive`](Self::may_survive).
+    pub(super) fn revive(&self, cluster: &ClusterId, member: &MemberId, standing: &mut Standing) {
+        let aftermath = self.v2.aftermaths.now.get(cluster);
+        let Some(revivable) = aftermath.and_then(|it| it.revivable.get(member)) else { return };
+        standing.dead_members.remove(member);
+        standing.dead_identities.retain(|identity, _| !revivable.identities.contains(identity));
+        // An earlier readmission still keeps the member's older disks from starting.
+        standing.readmitted.extend(revivable.readmitted.clone().map(|it| (member.clone(), it)));
+    }
+
+    /// Records an accepted leaf before `change` is applied, and corrects the tombstones in `change`.
+    pub(super) fn record_aftermath(&mut self, leaf: &Leaf, change: &mut Change) {
+        if !self.charter.is_v2() {
+            return;
+        }
+        if let Leaf::Act(act) = leaf
+            && let Some(Subject::Target(target)) = act.statement.subject()
+            && let Some(aftermath) = self.v2.aftermaths.now.get_mut(&act.statement.cluster)
+        {
+            aftermath.left_alone.remove(&target);
+        }
+        let Change::Cluster { cluster, history: after, .. } = change else { return };
+        let none = ClusterHistory::default();
+        let before = self.clusters.get(cluster).unwrap_or(&none);
+        let mut aftermath = self.v2.aftermaths.now.get(cluster).cloned().unwrap_or_default();
+        if let Leaf::Decision(decision) = leaf {
+            self.v2.aftermaths.before.insert(cluster.clone(), aftermath.clone());
+            self.decided(&mut aftermath, decision, before, after);
+        } else if let (Leaf::Outcome(outcome), Some(slot)) = (leaf, before.slot()) {
+            let beside = self.charter.agent(&outcome.agent).map(|line| &line.member);
+            aftermath.reported(outcome, beside, slot, &mut after.standing);
+        } else if let Leaf::Void(void) = leaf {
+            if void.refused().is_some() {
+                aftermath = self.v2.aftermaths.before.remove(cluster).unwrap_or_default();
+            } else if void.cancelled().is_some() {
+                aftermath.end(Exit::Unstarted, &mut after.standing);
+            } else {
+                return;
+            }
+        }
+        self.v2.aftermaths.now.insert(cluster.clone(), aftermath);
+    }
+
+    fn decided(
+        &self,
+        aftermath: &mut Aftermath,
+        decision: &Decision,
+        before: &ClusterHistory,
+        after: &mut ClusterHistory,
+    ) {
+        if decision.proposal.kind == Kind::Abandon {
+            if let Some(slot) = before.slot() {
+                let why = LeftAlone { decision: decision.number, removed_in: None };
+                aftermath.left_alone.insert(slot.target.clone(), why);
+            }
+            aftermath.end(Exit::Started, &mut after.standing);
+        } else if decision.continues.is_none() {
+            aftermath.action = Some(self.begin(aftermath, decision, &before.standing));
+        } else if let Some(action) = &mut aftermath.action {
+            // Every executor reports again under the new number.
+            action.effective = false;
+            let rolls_back = after.slot().is_some_and(|slot| slot.orders == Orders::Rollback);
+            if let Some(readmission) = action.readmission.as_mut().filter(|_| rolls_back) {
+                readmission.joined = false;
+            }
+        }
+    }
+
+    fn begin(&self, aftermath: &mut Aftermath, decision: &Decision, before: &Standing) -> Action {
+        let proposal = &decision.proposal;
+        let mut action = Action {
+            first: decision.number,
+            incident: proposal.incident.clone(),
+            started: false,
+            effective: false,
+            last_before: self.last_on(&decision.cluster, &proposal.target),
+            readmission: None,
+            revivable: aftermath.revivable.clone(),
+        };
+        if let Ok(Some(Readmission { member, .. })) = Readmission::of(&self.charter, proposal) {
+            aftermath.revivable.remove(&member);
+            action.readmission = Some(PendingReadmission {
+                tombstone: before.dead_members.get(&member).copied(),
+                readmitted: before.readmitted.get(&member).cloned(),
+                survivor: before.survivor.clone(),
+                joined: false,
+                member,
+            });
+        }
+        if let Ok(Some(declaration)) = Declaration::of(&self.charter, proposal) {
+            // A declaration covers the roster, so once it starts nobody is revivable.
+            aftermath.revivable.clear();
+            action.revivable.remove(&declaration.survivor);
+            for (member, ended) in declaration.dead.iter().chain(&declaration.fenced) {
+                if !before.dead_members.contains_key(member) {
+                    let readmitted = before.readmitted.get(member).cloned();
+                    let revivable = Revivable { readmitted, ..Revivable::default() };
+                    action.revivable.insert(member.clone(), revivable);
+                }
+                if let Some(revivable) = action.revivable.get_mut(member) {
+                    let is_new = |identity: &Digest| !before.dead_identities.contains_key(identity);
+                    revivable.identities.extend(ended.identity.filter(is_new));
+                }
+            }
+            action.readmission = declaration.readmits.map(|seat| PendingReadmission {
+                member: seat.member,
+                tombstone: Some(decision.number),
+                readmitted: None,
+                survivor: None,
+                joined: false,
+            });
+        }
+        action
+    }
+}
+
+impl Aftermath {
+    /// Records a report by the agent `beside` a member. `slot` is the slot before the report.
+    fn reported(
+        &mut self,
+        outcome: &Outcome,
+        beside: Option<&MemberId>,
+        slot: &Slot,
+        standing: &mut Standing,
+    ) {
+        let Some(action) = &mut self.action else { return };
+        let report = &outcome.report.statement;
+        let refuses =
+            matches!(report.answer, Answer::RefusedPrecondition | Answer::RefusedStaleFence);
+        // A refusal of a re-issue does not prove that nothing started under an earlier number.
+        action.started |=
+            !refuses || report.effect != Effect::None || outcome.number != action.first;
+        if report.effect == Effect::Effective && slot.orders == Orders::Action {
+            action.effective = true;
+            if let Some(readmission) = &mut action.readmission {
+                readmission.joined |= beside == Some(&readmission.member);
+            }
+        }
+        if standing.slot.is_some() {
+            return;
+        }
+        let restores = matches!(slot.kind, Kind::AddMember | Kind::Readmit | Kind::Restart);
+        if slot.kind == Kind::RemoveMember && action.started {
+            let removed_in = Some(action.incident.clone());
+            let why = LeftAlone { decision: outcome.number, removed_in };
+            self.left_alone.insert(slot.target.clone(), why);
+        } else if restores && action.effective {
+            self.left_alone.remove(&slot.target);
+        }
+        let exit = if action.started { Exit::Started } else { Exit::Unstarted };
+        self.end(exit, standing);
+    }
+
+    /// Ends the action in the slot, and takes back a readmission that did not succeed.
+    fn end(&mut self, exit: Exit, standing: &mut Standing) {
+        let Some(action) = self.action.take() else { return };
+        if exit == Exit::Unstarted || mutant::is("started-declaration-revives") {
+            self.revivable = action.revivable;
+        }
+        let Some(pending) = action.readmission.filter(|pending| !pending.joined) else { return };
+        if mutant::is("failed-readmission-stands") {
+            return;
+        }
+        // A replacement that started may have removed the old member, so that one stays out.
+        let tombstone = pending.tombstone.or((exit == Exit::Started).then_some(action.first));
+        standing.readmitted.remove(&pending.member);
+        match (tombstone, pending.readmitted) {
+            (Some(number), _) => drop(standing.dead_members.insert(pending.member, number)),
+            (None, Some(former)) => drop(standing.readmitted.insert(pending.member, former)),
+            (None, None) => {}
+        }
+        standing.survivor = standing.survivor.take().or(pending.survivor);
+    }
+}
