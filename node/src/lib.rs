@@ -18,6 +18,7 @@
 //! * [`record`]: what is kept of each executed decision, before its report is signed.
 //! * [`report`], [`undo`], [`work`]: what is sent, what takes itself back, one thing at a time.
 //! * [`hold`], [`stopper`]: the own member kept stopped, and who must have heard before it starts again.
+//! * [`launch`]: a member's start settings, which the gate inspects and overrides.
 //! * [`quorum`], [`link`]: what is asked of the coordinators. [`config`], [`app`]: the wiring.
 //!
 //! This crate knows neither the decision machine nor the store. **single-effect** and
@@ -35,6 +36,7 @@ pub mod fence;
 pub mod gate;
 pub mod hold;
 pub mod journal;
+pub mod launch;
 pub mod link;
 pub mod observe;
 pub mod plan;

@@ -283,6 +283,12 @@ pub const ALL: &[Planted] = &[
         "the gate does not write down that it has started its member alone",
     ),
     planted(
+        "gate-trusts-the-command",
+        "one-survivor",
+        "gates",
+        "the gate lets a member start whose own command has a start-alone setting",
+    ),
+    planted(
         "starts-before-its-time",
         "one-survivor",
         "gates",

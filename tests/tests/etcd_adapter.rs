@@ -12,6 +12,7 @@ use quorate_node::adapters::{
 };
 use quorate_node::gate::Permits;
 use quorate_node::plan::plan_of;
+use quorate_node::probe::{Probe, Reading};
 use quorate_tests::etcd::{self, Seat};
 use quorate_tests::process::{Process, Spec};
 use quorate_tests::scenario::WITHIN;
@@ -308,4 +309,105 @@ async fn a_healthy_leader_without_the_keys_is_harmful_and_the_copy_goes_back() {
     let back = stage.adapter.rollback(&prepared, &order).await;
     assert_eq!(back.answer, Answer::Applied, "{back:?}");
     assert!(std::fs::read(&db).expect("its keys") == before, "the keys are back");
+}
+
+fn etcdctl(url: &str, words: &[&str]) -> bool {
+    let mut command = std::process::Command::new("etcdctl");
+    command.args(["--endpoints", url]).args(words).output().expect("etcdctl").status.success()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd-server and etcd-client; .ci/run installs them and runs this"]
+async fn the_witness_from_disk_equals_etcds_own_and_outlasts_a_compaction() {
+    if !etcd::is_installed("etcd_adapter") {
+        return;
+    }
+    let mut stage = Stage::start().await;
+    let url = stage.seats[0].client_url();
+    // Enough for branch and overflow pages, with overwritten and deleted keys.
+    for key in 0..300 {
+        assert!(etcd::put(&url, &format!("many/{}", key % 200), &"x".repeat(key * 40)).await);
+    }
+    assert!(etcdctl(&url, &["del", "--prefix", "many/1"]));
+    assert!(etcdctl(&url, &["compact", "--physical", "250"]));
+    stage.lose_two().await;
+    let probe: Probe = url.replace("http", "etcd").parse().expect("a probe");
+    assert_eq!(probe.read(MEASURE).await, Reading::Up, "without a quorum it is alive");
+    let held = etcd::held(&url, None).await.expect("its keys");
+    stage.kill_own().await;
+    assert_eq!(probe.read(MEASURE).await, Reading::Down);
+
+    let prepared = stage.prepare(&declaration()).await;
+    assert_eq!(prepared.unmet(), None, "{prepared:?}");
+    let witnessed = ["revision", "keys", "hash"].map(|name| prepared.witness.get(name).value());
+    let served = [held.revision, held.keys, held.hash.into()].map(|number| number.to_string());
+    assert_eq!(witnessed, served.each_ref().map(|text| Some(text.as_str())));
+    assert_eq!(stage.adapter.position(MEASURE).await, u64::try_from(held.revision).ok());
+
+    let voters: Vec<&Seat> = stage.seats.iter().take(3).collect();
+    let mut command = stage.seats[0].command(&voters, "new");
+    command.push("--force-new-cluster".to_owned());
+    let mut alone = process_of(&stage.seats[0], &command);
+    alone.start();
+    stage.has_leader(0).await;
+    for key in ["k1", "k2"] {
+        assert!(etcd::put(&url, key, "y").await);
+    }
+    assert!(etcdctl(&url, &["compact", "--physical", &(held.revision + 2).to_string()]));
+    let verdict = stage.adapter.verify(&prepared, WITHIN).await;
+    assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
+    assert!(verdict.difference.contains("sampled keys"), "{verdict:?}");
+    assert!(etcdctl(&url, &["del", "--prefix", ""]));
+    let verdict = stage.adapter.verify(&prepared, Duration::ZERO).await;
+    assert_eq!(verdict.effect, Effect::Inconclusive, "no sampled key is left: {verdict:?}");
+
+    // Damage anywhere in the file gives a refusal or a witness, never a panic.
+    alone.kill();
+    let db = stage.seats[0].data.join("member/snap/db");
+    let whole = std::fs::read(&db).expect("the store");
+    let plan = plan_of(&"etcd".parse().expect("a name"), &declaration());
+    let mut refusals = 0;
+    for offset in [8, 10, 12, 16, 20, 24, 28] {
+        let mut damaged = whole.clone();
+        damaged.chunks_mut(4096).skip(2).for_each(|page| page[offset..offset + 2].fill(0xff));
+        std::fs::write(&db, damaged).expect("a write");
+        if let Err(refused) = stage.adapter.prepare(&declaration(), &plan, MEASURE).await {
+            assert!(!refused.to_string().contains("panic"), "{refused}");
+            refusals += 1;
+        }
+    }
+    assert!(refusals >= 3, "{refusals}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd-server and etcd-client; .ci/run installs them and runs this"]
+async fn a_learner_is_alive_and_has_a_witness() {
+    if !etcd::is_installed("etcd_adapter") {
+        return;
+    }
+    let stage = Stage::start().await;
+    let (url, seat) = (stage.seats[0].client_url(), &stage.seats[3]);
+    let add = ["member", "add", "n4", "--learner", "--peer-urls", &seat.peer_url()];
+    wait::until("a learner", WITHIN, async || etcdctl(&url, &add).then_some(())).await;
+    let seats: Vec<&Seat> = stage.seats.iter().collect();
+    let mut learner = process_of(seat, &seat.command(&seats, "existing"));
+    learner.start();
+    stage.has_leader(3).await;
+    let probe: Probe = seat.client_url().replace("http", "etcd").parse().expect("a probe");
+    assert_eq!(probe.read(MEASURE).await, Reading::Up);
+    let config = EtcdConfig {
+        url: seat.client_url(),
+        data_dir: seat.data.clone(),
+        forensic_dir: stage.root.path().join("forensic"),
+        peers: stage.seats[..3].iter().map(|it| (it.name.clone(), it.client_url())).collect(),
+    };
+    let adapter = EtcdAdapter::new("n4", config, None, Permits::default()).expect("an adapter");
+    let remove = action(Kind::RemoveMember, "member:n3", &[]);
+    let plan = plan_of(&"etcd".parse().expect("a name"), &remove);
+    wait::until("a witness with all keys", WITHIN, async || {
+        let prepared = adapter.prepare(&remove, &plan, MEASURE).await.ok()?;
+        (prepared.unmet().is_none() && prepared.witness.get("keys").value() == Some("20"))
+            .then_some(())
+    })
+    .await;
 }

@@ -1,9 +1,7 @@
 //! `quorate gate`: may this member start, and how? Then it becomes the member's own command.
 
 use std::ffi::OsString;
-use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use clap::Args;
@@ -11,6 +9,7 @@ use quorate_attest::failpoint::Failpoint;
 use quorate_node::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::gate::{Allowed, Gate, Means, Refusal, Start};
+use quorate_node::launch::{FORCE_NEW_CLUSTER, Launch, LaunchError};
 use quorate_proto::error_code::ErrorCode;
 use serde::Serialize;
 
@@ -30,12 +29,13 @@ const POLL: Duration = Duration::from_millis(250);
 #[command(after_help = "\
 Examples:
   quorate gate --config /etc/quorate/agent/agent.toml -- etcd --data-dir /var/lib/etcd
-  quorate gate --config agent.toml --alone-argument=--force-new-cluster -- etcd --data-dir n1
+  quorate gate --config agent.toml --alone-argument=--single -- ledger --data n1
   quorate gate --config /etc/quorate/agent/agent.toml
 
 The last line starts nothing and answers by its exit code, as ExecCondition= of systemd asks:
 0 lets the unit start, 7 skips it. A start alone is permitted once, by a declare-dead decision
-that its agent is carrying out; only then the arguments of --alone-argument are appended.")]
+that its agent is carrying out; only then the arguments of --alone-argument are appended, or
+etcd's force-new-cluster is set. Any other start that has such a setting is refused.")]
 pub(crate) struct GateArgs {
     /// The configuration of the agent beside this member
     #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
@@ -82,27 +82,87 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> Done {
         Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
     let gate = Gate::of(&config, Clock::system())
         .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
-    let means = match args.command.first() {
-        Some(program) if !args.alone_arguments.is_empty() => Means::Alone { program },
-        Some(_) | None => Means::Ordinary,
+    let launch = Launch::new(&args.command, std::env::vars_os(), None);
+    // Built before the permission is taken, so that none is spent on a start that would not be alone.
+    let alone = alone_launch(args, &config, &launch);
+    let means = match (args.command.first(), &alone) {
+        (Some(program), Some(Ok(_))) => Means::Alone { program },
+        _ => Means::Ordinary,
     };
-    let allowed = decide(&gate, means).map_err(|refusal| failure(&refusal, &config))?;
-    let Some((program, arguments)) = args.command.split_first() else {
+    let mut allowed = decide(&gate, means).map_err(|refusal| match (&refusal, &alone) {
+        (Refusal::Alone(_), Some(Err(cause))) => refused_alone("argument", chain(cause), &config),
+        _ => failure(&refusal, &config),
+    })?;
+    let launch = match (allowed.start, alone) {
+        (Start::Alone(token), Some(Ok(alone))) => {
+            env.printer.say(format!("gate: {} starts alone under decision {token}", config.member));
+            alone
+        }
+        _ => {
+            allowed.warnings.extend(check_not_alone(args, &config, &launch)?);
+            launch
+        }
+    };
+    let Some(program) = args.command.first() else {
         env.printer.print(&answer(&allowed))?;
         return Ok(Exit::Ok);
     };
     for warning in &allowed.warnings {
         env.printer.say(format!("gate: {warning}"));
     }
-    let mut command = Command::new(program);
-    command.args(arguments);
-    if let Start::Alone(token) = allowed.start {
-        env.printer.say(format!("gate: {} starts alone under decision {token}", config.member));
-        command.args(&args.alone_arguments);
-    }
     Failpoint::MemberToStart.reach();
     // The same process goes on under another program: a pid file that names it stays right.
-    Err(Failure::file(program.as_ref(), command.exec()))
+    Err(Failure::file(program.as_ref(), launch.exec()))
+}
+
+/// Returns whether an alone argument is etcd's own.
+fn is_force_new_cluster(argument: &OsString) -> bool {
+    let name = argument.to_str().and_then(|word| word.trim_start_matches('-').split('=').next());
+    name == Some(FORCE_NEW_CLUSTER)
+}
+
+fn guards_etcd(args: &GateArgs, config: &Config) -> bool {
+    config.adapter.contains_key("etcd") || args.alone_arguments.iter().any(is_force_new_cluster)
+}
+
+/// Builds the start alone; `None` if this gate knows no way to start the command alone.
+fn alone_launch(
+    args: &GateArgs,
+    config: &Config,
+    launch: &Launch,
+) -> Option<Result<Launch, LaunchError>> {
+    let others = args.alone_arguments.iter().filter(|word| !is_force_new_cluster(word));
+    let launch = launch.clone().with_arguments(others.cloned());
+    if guards_etcd(args, config) {
+        return Some(launch.with_etcd_settings(&[(FORCE_NEW_CLUSTER, "true")]));
+    }
+    (!args.alone_arguments.is_empty()).then_some(Ok(launch))
+}
+
+/// Refuses an ordinary start that has a start-alone setting. Returns a warning if that cannot be told.
+fn check_not_alone(
+    args: &GateArgs,
+    config: &Config,
+    launch: &Launch,
+) -> Result<Option<String>, Failure> {
+    match launch.start_alone_setting(&args.alone_arguments, guards_etcd(args, config)) {
+        Ok(None) => Ok(None),
+        Ok(Some(setting)) => {
+            let member = &config.member;
+            let words =
+                format!("{setting} would start {member} alone, and no decision permits that");
+            let help =
+                "remove the setting; the gate adds it to the one start that a declare-dead permits";
+            Err(refused_alone("unpermitted", words, config).help(help))
+        }
+        // The path may be one inside a container. If it is simply wrong, etcd does not start either.
+        Err(unread) => Ok(Some(format!("{FORCE_NEW_CLUSTER} was not checked: {unread}"))),
+    }
+}
+
+fn refused_alone(why: &str, words: String, config: &Config) -> Failure {
+    let failure = Failure::known(ErrorCode::StartAloneRefused, words).with("why", why);
+    failure.with("cluster", &config.cluster).with("member", &config.member)
 }
 
 /// After a boot the member comes up together with its agent, which has yet to hear the coordinators.

@@ -78,6 +78,23 @@ impl Copies {
         forensic::check_space(&self.data_dir, &self.forensic_dir)
     }
 
+    /// Returns the bytes that a copy needs and the bytes that are free for it. Fails if the data cannot
+    /// be read or the copy cannot be written.
+    pub(super) fn space(&self) -> Result<(u64, u64), ForensicError> {
+        let disk = |source| ForensicError::Disk { path: self.forensic_dir.clone(), source };
+        std::fs::create_dir_all(&self.forensic_dir).map_err(disk)?;
+        forensic::space(&self.data_dir, &self.forensic_dir)
+    }
+
+    /// Returns the data directory inside the most recent copy.
+    pub(super) fn newest(&self) -> Option<PathBuf> {
+        let copies = std::fs::read_dir(&self.forensic_dir).ok()?.flatten().map(|it| it.path());
+        let made = |copy: PathBuf| {
+            Some((copy.join("manifest").metadata().ok()?.modified().ok()?, copy.join("data")))
+        };
+        copies.filter_map(made).max().map(|(_, data)| data)
+    }
+
     /// Keeps the copy of this proposal. The member must not run.
     pub(super) async fn keep(
         &self,

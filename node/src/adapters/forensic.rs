@@ -3,21 +3,30 @@
 //! A copy is a directory `<name>/` with `data/` and a `manifest`: one line per file, digest, length
 //! and path, in the order of the paths. It is built beside its place and renamed when all of it is
 //! fsynced, so a copy that is there is whole. The digest of a copy is that of its manifest.
+//!
+//! An empty or unreadable `lost+found` belongs to the volume, not to the data, and is left alone.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::id::Digest;
+use rustix::fs::{Access, AtFlags, CWD, accessat};
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
 use super::copies::Awaited;
 
 /// What is left free on the file system beside a copy.
-const SPARE_BYTES: u64 = 16 * 1024 * 1024;
+pub(super) const SPARE_BYTES: u64 = 16 * 1024 * 1024;
+/// The prefix of a directory inside a data directory in which its next contents are built.
+pub(super) const STAGING: &str = ".quorate-restoring-";
+/// The prefix of a directory inside a data directory that keeps the contents that a rollback replaced.
+const REFUTED: &str = ".quorate-refuted-";
+const LOST_AND_FOUND: &str = "lost+found";
 
 /// Why there is no copy, or no way back. What was to be copied is as it was.
 #[derive(Debug, Error)]
@@ -146,6 +155,9 @@ pub(super) fn put_back(
 ) -> Result<Digest, ForensicError> {
     let kept = into.join(name);
     let wanted = digest_of(&kept)?;
+    if directory.exists() && !is_movable(directory) {
+        return put_back_inside(directory, &kept.join("data"), name, wanted, awaited);
+    }
     let beside = |ending: &str| {
         let file = directory.file_name().unwrap_or_default().to_string_lossy();
         directory.with_file_name(format!("{file}.{ending}-{name}"))
@@ -172,6 +184,55 @@ pub(super) fn put_back(
     Ok(found)
 }
 
+/// Returns false for a mount point, a link, and a directory whose parent this user cannot write.
+fn is_movable(directory: &Path) -> bool {
+    let parent = directory.join("..");
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let real = directory.canonicalize().unwrap_or_default().to_string_lossy().replace(' ', "\\040");
+    let is_mounted = mounts.lines().any(|line| line.split(' ').nth(4) == Some(real.as_str()));
+    !is_mounted
+        && !directory.is_symlink()
+        && !directory.join(LOST_AND_FOUND).exists()
+        && may(&parent, Access::WRITE_OK).is_ok()
+}
+
+/// Replaces the contents of a directory that cannot be renamed. The old contents stay inside it.
+fn put_back_inside(
+    directory: &Path,
+    copy: &Path,
+    name: &str,
+    wanted: Digest,
+    awaited: &Awaited,
+) -> Result<Digest, ForensicError> {
+    let restoring = directory.join(format!("{STAGING}{name}"));
+    if restoring.exists() {
+        fs::remove_dir_all(&restoring).map_err(disk(&restoring))?;
+    }
+    check_space(copy, directory)?;
+    copy_tree(copy, &restoring, awaited)?;
+    let found = tree_digest(&restoring)?;
+    if found != wanted {
+        return Err(ForensicError::Differs { path: restoring, found, wanted });
+    }
+    // An attempt that crashed has left its own directory, which is kept too.
+    let mut attempts =
+        (1_u32..).map(|attempt| directory.join(format!("{REFUTED}{name}-{attempt}")));
+    let refuted = attempts.find(|path| !path.exists()).unwrap_or_default();
+    awaited.step(|| {
+        fs::create_dir(&refuted).map_err(disk(&refuted))?;
+        for (from, to) in [(directory, refuted.as_path()), (restoring.as_path(), directory)] {
+            for entry in entries(from)? {
+                fs::rename(entry.path(), to.join(entry.file_name()))
+                    .map_err(disk(&entry.path()))?;
+            }
+            sync(to)?;
+        }
+        fs::remove_dir(&restoring).map_err(disk(&restoring))
+    })?;
+    sync(directory)?;
+    Ok(found)
+}
+
 /// Whether `directory` is what the copy `<into>/<name>` holds, byte for byte. One that is not there
 /// is not.
 ///
@@ -190,17 +251,70 @@ pub(super) fn is_back(directory: &Path, into: &Path, name: &str) -> Result<bool,
 /// # Errors
 /// [`ForensicError::NoSpace`] if there is not.
 pub(super) fn check_space(directory: &Path, into: &Path) -> Result<(), ForensicError> {
-    let mut need = 0;
-    for (path, _) in files(directory)? {
-        need += fs::metadata(&path).map_err(disk(&path))?.len();
-    }
-    let stat = rustix::fs::statvfs(into).map_err(|errno| disk(into)(errno.into()))?;
-    let free = stat.f_bavail.saturating_mul(stat.f_frsize);
-    if free < need.saturating_add(SPARE_BYTES) {
+    let (needed, free) = space(directory, into)?;
+    if free < needed {
+        let need = needed - SPARE_BYTES;
         let (directory, into) = (directory.to_owned(), into.to_owned());
         return Err(ForensicError::NoSpace { directory, into, need, free });
     }
     Ok(())
+}
+
+/// Returns the bytes that a copy of `directory` needs, spare included, and the free bytes in `into`.
+///
+/// # Errors
+/// [`ForensicError`] if this user cannot read every file, or cannot write `into`.
+pub(super) fn space(directory: &Path, into: &Path) -> Result<(u64, u64), ForensicError> {
+    let mut needed = SPARE_BYTES;
+    for (path, _) in files(directory)? {
+        may(&path, Access::READ_OK)?;
+        needed = needed.saturating_add(fs::metadata(&path).map_err(disk(&path))?.len());
+    }
+    may(into, Access::WRITE_OK)?;
+    Ok((needed, free_bytes(into)?))
+}
+
+/// Returns the bytes that an unprivileged user can still write to the volume of `path`.
+pub(super) fn free_bytes(path: &Path) -> Result<u64, ForensicError> {
+    let stat = rustix::fs::statvfs(path).map_err(|errno| disk(path)(errno.into()))?;
+    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+}
+
+/// Returns whether both paths exist and lie on one file system.
+pub(super) fn share_a_volume(one: &Path, other: &Path) -> bool {
+    let device = |path| fs::metadata(path).ok().map(|metadata| metadata.dev());
+    device(one).is_some() && device(one) == device(other)
+}
+
+fn may(path: &Path, access: Access) -> Result<(), ForensicError> {
+    accessat(CWD, path, access, AtFlags::EACCESS).map_err(|errno| disk(path)(errno.into()))
+}
+
+/// Lists the entries of a directory that belong to the member's data.
+fn entries(directory: &Path) -> Result<Vec<fs::DirEntry>, ForensicError> {
+    let is_foreign = |entry: &fs::DirEntry| match entry.file_name().to_str() {
+        Some(LOST_AND_FOUND) => {
+            entry.path().is_dir()
+                && fs::read_dir(entry.path()).map_or(true, |mut found| found.next().is_none())
+        }
+        Some(name) => name.starts_with(STAGING) || name.starts_with(REFUTED),
+        None => false,
+    };
+    let all: io::Result<Vec<_>> = fs::read_dir(directory).and_then(Iterator::collect);
+    Ok(all.map_err(disk(directory))?.into_iter().filter(|entry| !is_foreign(entry)).collect())
+}
+
+/// Gives a copy the owner of its original, so that a member with a user of its own can open it again.
+fn keep_owner(original: &Path, copy: &Path) -> Result<(), ForensicError> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let owner = fs::metadata(original).map_err(disk(original))?;
+    match lchown(copy, Some(owner.uid()), Some(owner.gid())) {
+        // Some file systems store no owners; the copy is still worth having.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        result => result.map_err(disk(copy)),
+    }
 }
 
 /// The digest of a directory's manifest: of all its files, their names and lengths.
@@ -232,8 +346,7 @@ fn files(directory: &Path) -> Result<Vec<(PathBuf, PathBuf)>, ForensicError> {
     let mut open = vec![PathBuf::new()];
     while let Some(name) = open.pop() {
         let here = directory.join(&name);
-        for entry in fs::read_dir(&here).map_err(disk(&here))? {
-            let entry = entry.map_err(disk(&here))?;
+        for entry in entries(&here)? {
             let (path, kind) = (entry.path(), entry.file_type().map_err(disk(&here))?);
             let name = name.join(entry.file_name());
             if kind.is_dir() {
@@ -267,8 +380,8 @@ fn copy_tree(from: &Path, to: &Path, awaited: &Awaited) -> Result<(), ForensicEr
     fs::create_dir_all(to).map_err(disk(to))?;
     let permissions = fs::metadata(from).map_err(disk(from))?.permissions();
     fs::set_permissions(to, permissions).map_err(disk(to))?;
-    for entry in fs::read_dir(from).map_err(disk(from))? {
-        let entry = entry.map_err(disk(from))?;
+    keep_owner(from, to)?;
+    for entry in entries(from)? {
         let (path, kind) = (entry.path(), entry.file_type().map_err(disk(from))?);
         let copy = to.join(entry.file_name());
         awaited.step(|| Ok(()))?;
@@ -276,6 +389,7 @@ fn copy_tree(from: &Path, to: &Path, awaited: &Awaited) -> Result<(), ForensicEr
             copy_tree(&path, &copy, awaited)?;
         } else if kind.is_file() {
             fs::copy(&path, &copy).map_err(disk(&copy))?;
+            keep_owner(&path, &copy)?;
             sync(&copy)?;
         } else {
             return Err(ForensicError::NotPlain { path });

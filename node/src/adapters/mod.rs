@@ -32,9 +32,11 @@ mod preflight;
 mod process;
 mod qfs;
 mod registry;
+mod service;
 mod supervisor;
 mod systemd;
 mod systemd_bus;
+mod systemd_unit;
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -112,6 +112,8 @@ pub struct Table {
     name: String,
     file: PathBuf,
     value: config::Value,
+    /// All tables of the configuration.
+    all: Arc<BTreeMap<String, config::Value>>,
 }
 
 impl Table {
@@ -120,12 +122,17 @@ impl Table {
     /// # Errors
     /// [`AdapterConfigError::Read`] for an unknown key or a value of another type.
     pub fn read<T: DeserializeOwned>(self) -> Result<T, AdapterConfigError> {
-        let Self { name: adapter, file, value } = self;
+        let Self { name: adapter, file, value, .. } = self;
         let refused = |source| {
             let source = Box::new(source);
             AdapterConfigError::Read { adapter, file, source }
         };
         value.try_deserialize().map_err(refused)
+    }
+
+    /// Returns another adapter's table of the same configuration.
+    pub(super) fn sibling(&self, name: &str) -> Option<&config::Value> {
+        self.all.get(name)
     }
 
     /// Removes the tables `tls` and `auth` and checks them, so that [`Self::read`] sees only the
@@ -249,9 +256,11 @@ pub fn build(
 ) -> Result<Adapters, AdapterConfigError> {
     let mut adapters = Adapters::none();
     let mut carried_out: BTreeMap<Kind, &String> = BTreeMap::new();
+    let all = Arc::new(tables.clone());
     for (name, value) in tables {
         let file = site.file.to_owned();
-        let table = Table { name: name.clone(), file: file.clone(), value: value.clone() };
+        let (value, all) = (value.clone(), Arc::clone(&all));
+        let table = Table { name: name.clone(), file: file.clone(), value, all };
         let known = REGISTRY.iter().find(|(known, ..)| known == name);
         let (_, build, _) = known.ok_or_else(|| AdapterConfigError::Unknown {
             name: name.clone(),

@@ -235,8 +235,18 @@ impl Supervisor {
     /// # Errors
     /// [`SupervisorError`] if it cannot be signalled or does not end.
     pub async fn stop(&self, running: Running) -> Result<(), SupervisorError> {
+        self.stop_within(running, Duration::MAX).await
+    }
+
+    /// Stops `running` like [`Self::stop`], with a grace of at most `grace`.
+    pub(super) async fn stop_within(
+        &self,
+        running: Running,
+        grace: Duration,
+    ) -> Result<(), SupervisorError> {
         signal(running, Signal::TERM)?;
-        if self.gone_within(running, Duration::from_millis(self.config.stop_grace_ms)).await {
+        let grace = grace.min(Duration::from_millis(self.config.stop_grace_ms));
+        if self.gone_within(running, grace).await {
             return Ok(());
         }
         self.kill(running).await

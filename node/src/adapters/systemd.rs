@@ -17,6 +17,7 @@ use zbus::OwnedObjectPath;
 
 use super::registry::{AdapterConfigError, Site, Table};
 use super::systemd_bus::{BusFailed, State, call, connect, within};
+use super::systemd_unit::MemberUnit;
 use super::{
     Action, Adapter, Description, Execution, Held, Observation, Order, Parameters, Precondition,
     PrepareRefused, Prepared, Verdict,
@@ -79,6 +80,13 @@ fn stable_ms() -> u64 {
 struct Unit {
     name: String,
     probe: Option<Probe>,
+}
+
+/// Returns the member's own unit, for the adapter of another `table`. [`build`] reports mistakes.
+pub(super) fn member_unit(table: &Table) -> Option<MemberUnit> {
+    let mut keys = table.sibling("systemd")?.clone().into_table().ok()?;
+    let mut text = |key: &str| keys.remove(key)?.into_string().ok();
+    Some(MemberUnit { name: text("unit")?, address: text("address").unwrap_or_else(system_bus) })
 }
 
 /// The adapter of a table.

@@ -13,7 +13,7 @@ use crate::witness::{Measure, Witness};
 const MANAGER: &str = "org.freedesktop.systemd1";
 const MANAGER_PATH: &str = "/org/freedesktop/systemd1";
 const UNIT: &str = "org.freedesktop.systemd1.Unit";
-const SERVICE: &str = "org.freedesktop.systemd1.Service";
+pub(super) const SERVICE: &str = "org.freedesktop.systemd1.Service";
 
 /// What the manager and the probe say of a unit.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -53,6 +53,11 @@ impl State {
     /// `activating` alone is none of it, for so is a unit between two crashes.
     pub(super) fn is_changing(&self) -> bool {
         self.job != 0 || self.active == "deactivating"
+    }
+
+    /// Returns whether the unit has no process and systemd will not start one by itself.
+    pub(super) fn is_at_rest(&self) -> bool {
+        self.pid == 0 && self.job == 0 && matches!(self.active.as_str(), "inactive" | "failed")
     }
 
     pub(super) fn works(&self) -> bool {
@@ -109,7 +114,7 @@ pub(super) async fn within<T>(
 }
 
 /// One property, as it is now: nothing is cached.
-async fn property<T>(
+pub(super) async fn property<T>(
     bus: &Connection,
     path: &OwnedObjectPath,
     interface: &str,
@@ -136,7 +141,15 @@ pub(super) async fn call<B: Serialize + DynamicType + Sync>(
     method: &str,
     body: &B,
 ) -> Result<OwnedObjectPath, BusFailed> {
+    Ok(send(bus, method, body).await?.body().deserialize()?)
+}
+
+/// Calls a method of the manager.
+pub(super) async fn send<B: Serialize + DynamicType + Sync>(
+    bus: &Connection,
+    method: &str,
+    body: &B,
+) -> Result<zbus::Message, BusFailed> {
     let manager = Some("org.freedesktop.systemd1.Manager");
-    let answer = bus.call_method(Some(MANAGER), MANAGER_PATH, manager, method, body).await?;
-    Ok(answer.body().deserialize()?)
+    Ok(bus.call_method(Some(MANAGER), MANAGER_PATH, manager, method, body).await?)
 }

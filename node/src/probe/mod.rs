@@ -5,9 +5,10 @@
 //! page that is a constant says nothing), `grpc://host:port/service` (`grpc.health.v1` says serving),
 //! `jsonrpc://host:port/path#method` (the call has a result), `process:///path/to/pid-file` (the
 //! process of the file runs), `command:///path/to/program` (it says so by its exit code).
-//! `https`, `grpcs` and `jsonrpcs` are the same over TLS.
+//! `etcd://host:port` (etcd answers at all). `https`, `grpcs`, `etcds` and `jsonrpcs` are the same over TLS.
 
 mod command;
+mod etcd;
 mod fence;
 mod grpc;
 mod http;
@@ -114,7 +115,7 @@ fn advice(address: &str) -> String {
         return format!(": {CREDENTIALS_IN_URL}");
     }
     " is none of tcp://host:port, http(s)://host:port/path, grpc(s)://host:port/service, \
-     jsonrpc(s)://host:port/path#method, process:///path, command:///path"
+     jsonrpc(s)://host:port/path#method, etcd(s)://host:port, process:///path, command:///path"
         .to_owned()
 }
 

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::grpc;
+use super::{etcd, grpc};
 use crate::transport::{Access, Failure, Server};
 
 /// A server and the protocol in which its health is checked.
@@ -17,6 +17,8 @@ pub struct Remote {
 enum Protocol {
     /// `grpc.health.v1`, for this service.
     Grpc(String),
+    /// etcd's status call.
+    Etcd,
 }
 
 impl Remote {
@@ -26,6 +28,7 @@ impl Remote {
         let (server, rest) = Server::split(address, plain, false).ok()?;
         let protocol = match plain {
             "grpc" => Protocol::Grpc(rest.strip_prefix('/').unwrap_or(rest).to_owned()),
+            "etcd" if rest.is_empty() || rest == "/" => Protocol::Etcd,
             _ => return None,
         };
         Some(Self { server, protocol })
@@ -39,6 +42,7 @@ impl Remote {
     pub(super) async fn check(&self, deadline: Duration) -> Result<bool, Failure> {
         match &self.protocol {
             Protocol::Grpc(service) => grpc::check(&self.server, service, deadline).await,
+            Protocol::Etcd => etcd::check(&self.server, deadline).await,
         }
     }
 }
@@ -47,6 +51,7 @@ impl fmt::Display for Remote {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.protocol {
             Protocol::Grpc(service) => write!(out, "{}/{service}", self.server.url("grpc")),
+            Protocol::Etcd => out.write_str(&self.server.url("etcd")),
         }
     }
 }

@@ -12,7 +12,8 @@ use quorate_attest::id::ProposalId;
 use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{
-    Action, Adapter as _, EtcdAdapter, EtcdConfig, Order, PrepareRefused, ProcessConfig, Supervisor,
+    Action, Adapter as _, EtcdAdapter, EtcdConfig, Held, Order, PrepareRefused, ProcessConfig,
+    Supervisor,
 };
 use quorate_node::gate::{Carried, Permits};
 use quorate_node::plan::plan_of;
@@ -158,8 +159,14 @@ async fn serve_on(listener: TcpListener, stand_in: StandIn) {
         .expect("it serves");
 }
 
+/// Serves a stand-in that has lost its quorum, or that leads alone.
+pub(crate) async fn serve_survivor(listener: TcpListener, is_alone: bool) {
+    let believes = if is_alone { Believes::Alone } else { Believes::NoLeader };
+    serve_on(listener, StandIn { believes, ..StandIn::default() }).await;
+}
+
 /// An address at which nobody listens.
-async fn nowhere() -> SocketAddr {
+pub(crate) async fn nowhere() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     listener.local_addr().expect("an address")
 }
@@ -224,7 +231,7 @@ async fn a_cluster_with_a_leader_is_not_declared_dead() {
     let held: Vec<&str> = prepared
         .preconditions
         .iter()
-        .filter(|one| one.held == quorate_node::adapters::Held::Yes)
+        .filter(|one| one.held == Held::Yes)
         .map(|one| one.name.as_str())
         .collect();
     assert_eq!(held, ["longest"], "{:?}", prepared.preconditions);
@@ -258,9 +265,9 @@ impl Survivor {
         let path = |name: &str| base.path().join(name);
         std::fs::create_dir(path("data")).expect("data");
         std::fs::write(path("data/wal"), "keys").expect("data");
-        // Each start is a line, and it leaves a file when it is stopped.
-        let script = "echo started >> starts; trap 'touch stopped; exit' TERM; \
-                      while :; do sleep 0.05; done";
+        // Each start is a line, and when it is stopped it leaves a file and waits for its removal.
+        let script = "trap 'touch stopped; while [ -e stopped ]; do sleep 0.05; done; exit' TERM; \
+                      echo started >> starts; while :; do sleep 0.05; done";
         let process = ProcessConfig {
             command: ["/bin/sh", "-c", script].map(str::to_owned).to_vec(),
             pid_file: path("pid"),
@@ -312,7 +319,7 @@ impl Drop for Survivor {
     }
 }
 
-fn declaration() -> Action {
+pub(crate) fn declaration() -> Action {
     let params =
         ["method force-new-cluster", "survivor n1", "dead n2 attest:x", "dead n3 attest:x"];
     action(Kind::DeclareDead, "cluster:c", &params)
@@ -322,15 +329,18 @@ fn declaration() -> Action {
 #[tokio::test]
 async fn a_member_that_comes_back_during_the_copy_keeps_the_survivor_from_starting_alone() {
     let own = StandIn { believes: Believes::NoLeader, ..StandIn::default() };
-    // It answers from the moment on at which the survivor was stopped.
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
-    let n2 = listener.local_addr().expect("an address");
+    // It listens from the moment on at which the survivor is stopped.
+    let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
+    socket.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+    let n2 = socket.local_addr().expect("an address");
     let survivor = Survivor::start(own, n2, nowhere().await).await;
     let stopped = survivor.base.path().join("stopped");
     drop(tokio::spawn(async move {
         while !stopped.exists() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
+        let listener = socket.listen(16).expect("it listens");
+        std::fs::remove_file(stopped).expect("the survivor may end");
         serve_on(listener, StandIn::default()).await;
     }));
     let prepared = prepare(&survivor.adapter, &declaration()).await.expect("it is prepared");
@@ -387,6 +397,67 @@ async fn a_permission_that_is_refused_is_a_failure_because_the_member_was_stoppe
     let done = survivor.adapter.execute(&prepared, &order(Duration::from_secs(30))).await;
     assert_eq!(done.answer, Answer::Failed, "{done:?}");
     assert!(survivor.supervisor.find().is_some(), "it runs again");
+}
+
+/// A paused member, one that waits for its quorum, and a TLS port that is sent plain text.
+#[tokio::test]
+async fn a_member_that_accepts_a_connection_is_not_silent() {
+    let mute = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let rude = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let (n2, n3) = (mute.local_addr().expect("one"), rude.local_addr().expect("one"));
+    drop(tokio::spawn(async move { while rude.accept().await.is_ok() {} }));
+    let own = StandIn { believes: Believes::NoLeader, ..StandIn::default() };
+    let survivor = Survivor::start(own, n2, n3).await;
+    let prepared = prepare(&survivor.adapter, &declaration()).await.expect("it is prepared");
+    let unmet = prepared.preconditions.iter().filter(|it| it.held != Held::Yes);
+    assert_eq!(unmet.map(|it| it.name.as_str()).collect::<Vec<_>>(), ["silent:n2", "silent:n3"]);
+    let done = survivor.adapter.execute(&prepared, &order(SOON)).await;
+    assert_eq!(done.answer, Answer::RefusedPrecondition, "{done:?}");
+    assert!(!survivor.base.path().join("stopped").exists());
+}
+
+#[tokio::test]
+async fn a_survivor_is_not_stopped_without_time_for_its_copy_or_without_a_witness() {
+    let own = StandIn { believes: Believes::NoLeader, ..StandIn::default() };
+    let survivor = Survivor::start(own, nowhere().await, nowhere().await).await;
+    let prepared = prepare(&survivor.adapter, &declaration()).await.expect("it is prepared");
+    let late = Order { copy: Duration::ZERO, ..order(SOON) };
+    let done = survivor.adapter.execute(&prepared, &late).await;
+    assert_eq!(done.answer, Answer::RefusedPrecondition, "{done:?}");
+    assert!(done.detail.contains("--expires"), "{done:?}");
+    let blind = quorate_node::adapters::Prepared { witness: Default::default(), ..prepared };
+    let done = survivor.adapter.execute(&blind, &order(SOON)).await;
+    assert_eq!(done.answer, Answer::RefusedPrecondition, "{done:?}");
+    assert!(!survivor.base.path().join("stopped").exists());
+}
+
+/// A directory with `lost+found` is a volume of its own, which cannot be renamed.
+#[tokio::test]
+async fn the_copy_of_a_volume_goes_back_without_moving_the_directory() {
+    use std::os::unix::fs::MetadataExt as _;
+    let own = StandIn { believes: Believes::NoLeader, ..StandIn::default() };
+    let survivor = Survivor::start(own, nowhere().await, nowhere().await).await;
+    let data = survivor.base.path().join("data");
+    std::fs::create_dir(data.join("lost+found")).expect("a directory");
+    let inodes =
+        || [data.clone(), data.join("lost+found")].map(|it| it.metadata().expect("it").ino());
+    let (before, order) = (inodes(), order(Duration::from_secs(30)));
+    let prepared = prepare(&survivor.adapter, &declaration()).await.expect("it is prepared");
+    // Without a permission it is copied and started normally.
+    assert_eq!(survivor.adapter.execute(&prepared, &order).await.answer, Answer::Failed);
+    survivor.supervisor.kill(survivor.supervisor.find().expect("it runs")).await.expect("killed");
+    for round in ["harm", "more harm"] {
+        std::fs::write(data.join("wal"), round).expect("a write");
+        let back = survivor.adapter.rollback(&prepared, &order).await;
+        assert_eq!(back.answer, Answer::Applied, "{back:?}");
+        let verdict = survivor.adapter.verify_rollback(&prepared, &order.proposal, SOON).await;
+        assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
+        assert_eq!(std::fs::read_to_string(data.join("wal")).expect("the file"), "keys");
+        let entries = std::fs::read_dir(&data).expect("its entries").flatten();
+        let mut kept = entries.filter_map(|it| std::fs::read_to_string(it.path().join("wal")).ok());
+        assert!(kept.any(|text| text == round), "the replaced data is kept");
+    }
+    assert_eq!(inodes(), before);
 }
 
 /// It would call a re-admission effective on whichever host: that is the gate's to carry out, which looks.

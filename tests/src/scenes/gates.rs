@@ -8,6 +8,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_node::clock::Clock;
 use quorate_node::gate::{Boot, Gate, GateState, Means, Start};
+use quorate_node::launch::Launch;
 
 use super::council::Council;
 use crate::impostor::Impostor;
@@ -26,6 +27,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     council.live(Span::from_secs(5));
     let cut_off = MEMBERS[usize::try_from(1 + council.chance.below(4)).expect("few")];
     MEMBERS.iter().for_each(|member| learn(&council, member));
+    start_forced(&mut council, cut_off);
     if council.chance.below(2) == 0 {
         let now = council.now;
         council.now = now.saturating_add(AHEAD);
@@ -104,4 +106,17 @@ pub(super) fn start(council: &mut Council, member: &str) -> bool {
     let alone = matches!(allowed.start, Start::Alone(_));
     council.court.see(&Event::MemberStarted { member, alone, at_ms: now.get() });
     alone
+}
+
+/// Starts a member in whose command somebody has left `--force-new-cluster`.
+fn start_forced(council: &mut Council, member: &str) {
+    let now = council.now;
+    let config = configure(&council.founding, member);
+    let gate = Gate::of(&config, Clock::new(move || now)).expect("a gate");
+    let launch = Launch::new(["etcd", "--force-new-cluster"], [], None);
+    if gate.decide(Means::Ordinary).is_ok()
+        && matches!(launch.start_alone_setting(&[], true), Ok(None))
+    {
+        council.court.see(&Event::MemberStarted { member, alone: true, at_ms: now.get() });
+    }
 }

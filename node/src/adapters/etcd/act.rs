@@ -8,6 +8,9 @@ use super::super::{Action, PrepareRefused};
 
 /// The one method of a declaration that this adapter carries out.
 const METHOD: &str = "force-new-cluster";
+/// The parameter that asks for a higher revision.
+pub(super) const BUMP: &str = "bump-revision";
+const BUMP_MAX: i64 = 1_000_000_000_000_000;
 
 /// What is asked.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,6 +33,8 @@ pub(super) struct Declared {
     pub(super) fenced: BTreeSet<String>,
     /// `param height <member> <revision>`: the newest revision its agent has witnessed.
     pub(super) heights: BTreeMap<String, i64>,
+    /// `param bump-revision`: the number added to the survivor's revision.
+    pub(super) bump: Option<i64>,
 }
 
 impl Declared {
@@ -88,11 +93,16 @@ fn declared(action: &Action) -> Result<Declared, PrepareRefused> {
         let height = height.ok_or_else(|| refused(action, "height", "it is no revision"))?;
         heights.insert(param.value.to_string(), height);
     }
+    let bump = action.param(BUMP).map(|text| {
+        let bump = text.parse().ok().filter(|bump| (1..=BUMP_MAX).contains(bump));
+        bump.ok_or_else(|| refused(action, BUMP, &format!("give a number from 1 to {BUMP_MAX}")))
+    });
     Ok(Declared {
         survivor: required(action, "survivor")?,
         dead: named("dead"),
         fenced: named("fenced"),
         heights,
+        bump: bump.transpose()?,
     })
 }
 

@@ -1,110 +1,281 @@
-//! Calls to one etcd member: a deadline on each, and what silence is told from.
-//!
-//! Each call opens its own connection. One that is kept answers its first call after the other end
-//! died with an error that looks like silence, also when that end is alive again: the wrong side to
-//! err on for whoever asks whether a member is dead.
+//! Calls to one etcd member, each with a deadline, over TLS and with a login where configured.
 
-use std::error::Error as _;
+use std::sync::Arc;
 use std::time::Duration;
 
+use http::uri::PathAndQuery;
+use quorate_attest::id::Digest;
+use quorate_proto::foreign::etcd::alarm_request::AlarmAction;
+use quorate_proto::foreign::etcd::auth_client::AuthClient;
 use quorate_proto::foreign::etcd::cluster_client::ClusterClient;
 use quorate_proto::foreign::etcd::kv_client::KvClient;
 use quorate_proto::foreign::etcd::maintenance_client::MaintenanceClient;
 use quorate_proto::foreign::etcd::{
-    DeleteRangeRequest, HashKvRequest, HashKvResponse, Member, MemberAddRequest, MemberListRequest,
+    AlarmRequest, AlarmType, AuthenticateRequest, CompactionRequest, DeleteRangeRequest,
+    HashKvRequest, HashKvResponse, KeyValue, Member, MemberAddRequest, MemberListRequest,
     MemberPromoteRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, RangeRequest,
     StatusRequest, StatusResponse,
 };
 use thiserror::Error;
-use tonic::transport::{Channel, Endpoint};
-use tonic::{Response, Status};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tonic::metadata::AsciiMetadataValue;
+use tonic::service::Interceptor;
+use tonic::service::interceptor::InterceptedService;
+use tonic::transport::Channel;
+use tonic::{Code, Request, Response, Status};
 
-use super::super::grpc::{bottom, endpoint};
+use crate::transport::{Access, Credentials, Failure, Server};
 
-/// Why a call has no result.
+/// The reason why a call has no result.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(super) enum CallFailed {
-    /// Nobody answered: refused, reset, or silent until the deadline. It may have been done.
+    /// No answer arrived. The call may have taken effect.
     #[error("no answer: {why}")]
-    Silent { why: String },
-    /// The member answered, with an error: it lives.
+    Silent { why: String, contact: Contact },
+    /// The member answered with an error.
     #[error("{code:?}: {message}")]
-    Answered { code: tonic::Code, message: String },
+    Answered { code: Code, message: String },
+}
+
+/// The fate of the connection of an unanswered call. Only `None` is silence.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Contact {
+    /// No connection was accepted.
+    None,
+    /// It was accepted and the deadline passed: etcd is paused, or waits for its first quorum.
+    Stalled,
+    /// It was accepted and broke off, or TLS failed.
+    Broken,
+    /// None was attempted, because a local file is unusable.
+    Untried,
 }
 
 impl CallFailed {
-    /// Whether asking again may help: nobody answered, or etcd says that it cannot now.
+    /// Returns whether a retry may help.
     pub(super) fn may_pass(&self) -> bool {
-        match self {
-            Self::Silent { .. } => true,
-            Self::Answered { code, .. } => *code == tonic::Code::Unavailable,
-        }
+        matches!(self, Self::Silent { .. } | Self::Answered { code: Code::Unavailable, .. })
     }
 
-    fn of(status: &Status) -> Self {
-        match status.source() {
-            Some(source) => Self::Silent { why: bottom(source) },
-            None => Self::Answered { code: status.code(), message: status.message().to_owned() },
-        }
+    /// Returns whether etcd wants a login, or another one. Some versions report this with other codes.
+    pub(super) fn is_denied(&self) -> bool {
+        let texts = ["user name is empty", "auth token", "auth store is old", "permission denied"];
+        self.has(Code::PermissionDenied) || texts.iter().any(|text| self.says(text))
+    }
+
+    /// Returns whether etcd answered with this code.
+    pub(super) fn has(&self, wanted: Code) -> bool {
+        matches!(self, Self::Answered { code, .. } if *code == wanted)
+    }
+
+    /// Returns whether etcd's answer contains `text`.
+    pub(super) fn says(&self, text: &str) -> bool {
+        matches!(self, Self::Answered { message, .. } if message.contains(text))
+    }
+
+    fn of(failure: Failure, end: Instant) -> Self {
+        let why = failure.to_string();
+        let contact = match failure {
+            Failure::Status { code, message } => return Self::Answered { code, message },
+            Failure::Denied(_) => {
+                return Self::Answered { code: Code::PermissionDenied, message: why };
+            }
+            Failure::Refused(_) | Failure::Silent(_) => Contact::None,
+            Failure::Broken(_) if Instant::now() >= end => Contact::Stalled,
+            Failure::Broken(_) | Failure::Tls(_) | Failure::Malformed(_) => Contact::Broken,
+            Failure::Local(_) => Contact::Untried,
+        };
+        Self::Silent { why, contact }
     }
 }
 
-/// One member's client address.
+/// The result of the last login.
+#[derive(Debug, Clone, Default)]
+struct Session {
+    /// Marked as sensitive, so that it is never printed.
+    token: Option<AsciiMetadataValue>,
+    /// The digest of the credentials that etcd last judged, and whether it accepted them.
+    judged: Option<(Fingerprint, bool)>,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+struct Fingerprint(Digest);
+
+impl Fingerprint {
+    fn of(user: &str, password: &str) -> Self {
+        Self(Digest::of(zeroize::Zeroizing::new(format!("{user}\n{password}")).as_bytes()))
+    }
+}
+
+impl std::fmt::Debug for Fingerprint {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str("***")
+    }
+}
+
+/// The header `token`.
+#[derive(Clone)]
+struct Token(Option<AsciiMetadataValue>);
+
+impl Token {
+    fn of(text: &str) -> Self {
+        Self(AsciiMetadataValue::try_from(text).ok().map(|mut token| {
+            token.set_sensitive(true);
+            token
+        }))
+    }
+}
+
+impl Interceptor for Token {
+    fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
+        if let Some(token) = &self.0 {
+            request.metadata_mut().insert("token", token.clone());
+        }
+        Ok(request)
+    }
+}
+
+type Connection = InterceptedService<Channel, Token>;
+
+/// A client of one member.
 #[derive(Debug, Clone)]
-pub(super) struct Client(Endpoint);
+pub(super) struct Client {
+    pub(super) server: Server,
+    session: Arc<watch::Sender<Session>>,
+}
 
 impl Client {
-    /// A client of `http://host:port`; nothing is connected.
-    pub(super) fn new(url: &str) -> Result<Self, String> {
-        endpoint(url).map(Self)
+    /// Creates a client of `http(s)://host:port`. Nothing is connected.
+    pub(super) fn new(url: &str, access: &Access) -> Result<Self, String> {
+        Ok(Self { server: Server::new(url, access)?, session: Arc::default() })
     }
 
+    /// Runs `call`, and once more after a login if etcd asks for one.
     async fn call<T, F, Fut>(&self, deadline: Duration, call: F) -> Result<T, CallFailed>
     where
-        F: FnOnce(Channel) -> Fut + Send,
+        T: Send,
+        F: Fn(Connection) -> Fut + Send + Sync,
         Fut: Future<Output = Result<Response<T>, Status>> + Send,
     {
-        let asked = async {
-            let channel = self.0.connect().await;
-            let channel = channel.map_err(|error| CallFailed::Silent { why: bottom(&error) })?;
-            call(channel).await.map(Response::into_inner).map_err(|status| CallFailed::of(&status))
+        let end = Instant::now() + deadline;
+        let denied = match self.once(end, &call).await {
+            Err(failed) if failed.is_denied() && self.server.access().has_auth() => failed,
+            result => return result,
         };
-        tokio::time::timeout(deadline, asked).await.unwrap_or_else(|_| {
-            let why = format!("nothing within {} ms", deadline.as_millis());
-            Err(CallFailed::Silent { why })
-        })
+        match self.log_in(end).await {
+            Ok(()) => self.once(end, &call).await,
+            Err(failed @ CallFailed::Answered { .. }) => Err(failed),
+            // A login needs a quorum.
+            Err(CallFailed::Silent { .. }) => Err(denied),
+        }
     }
 
-    /// What the member says of itself, with or without a leader.
-    pub(super) async fn status(&self, deadline: Duration) -> Result<StatusResponse, CallFailed> {
+    async fn once<T, F, Fut>(&self, end: Instant, call: F) -> Result<T, CallFailed>
+    where
+        F: FnOnce(Connection) -> Fut + Send,
+        Fut: Future<Output = Result<Response<T>, Status>> + Send,
+    {
+        let token = Token(self.session.borrow().token.clone());
+        let left = end.saturating_duration_since(Instant::now());
+        let called =
+            self.server.grpc(left, |channel| call(InterceptedService::new(channel, token)));
+        Box::pin(called).await.map_err(|failure| CallFailed::of(failure, end))
+    }
+
+    async fn log_in(&self, end: Instant) -> Result<(), CallFailed> {
+        let credentials = self.server.access().credentials();
+        let (name, password) = match credentials.map_err(|it| CallFailed::of(it, end))? {
+            Some(Credentials::Password { user, password }) => (user, password),
+            Some(Credentials::Token(token)) => {
+                self.session.send_modify(|session| session.token = Token::of(&token).0);
+                return Ok(());
+            }
+            None => return Ok(()),
+        };
+        let fingerprint = Fingerprint::of(&name, &password);
+        let request = AuthenticateRequest { name, password: password.to_string() };
+        self.session.send_modify(|session| session.token = None);
         let ask =
-            |channel| async move { MaintenanceClient::new(channel).status(StatusRequest {}).await };
+            |connection| async move { AuthClient::new(connection).authenticate(request).await };
+        match self.once(end, ask).await {
+            Ok(answer) => {
+                let (token, judged) = (Token::of(&answer.token).0, Some((fingerprint, true)));
+                self.session.send_replace(Session { token, judged });
+                Ok(())
+            }
+            Err(failed) if failed.says("authentication is not enabled") => Ok(()),
+            Err(failed) => {
+                if failed.says("authentication failed") {
+                    self.session.send_modify(|session| session.judged = Some((fingerprint, false)));
+                }
+                Err(failed)
+            }
+        }
+    }
+
+    /// Returns whether etcd accepted the configured password; `None` if it has not judged it.
+    pub(super) fn password_accepted(&self) -> Option<bool> {
+        let Ok(Some(Credentials::Password { user, password })) = self.server.access().credentials()
+        else {
+            return None;
+        };
+        let (judged, accepted) = self.session.borrow().judged.clone()?;
+        (judged == Fingerprint::of(&user, &password)).then_some(accepted)
+    }
+
+    /// Logs in unless etcd has judged the configured password: it cannot once its quorum is lost.
+    pub(super) async fn try_password(&self, deadline: Duration) {
+        if self.server.access().has_auth()
+            && self.password_accepted().is_none()
+            && let Err(failed) = self.log_in(Instant::now() + deadline).await
+            && self.password_accepted() == Some(false)
+        {
+            tracing::error!(%failed, "etcd rejects [adapter.etcd] auth; correct user or password");
+        }
+    }
+
+    /// Reads the member's status. It needs no leader, and a learner answers it too.
+    pub(super) async fn status(&self, deadline: Duration) -> Result<StatusResponse, CallFailed> {
+        let ask = |it| async move { MaintenanceClient::new(it).status(StatusRequest {}).await };
         self.call(deadline, ask).await
     }
 
-    /// The members as this one knows them, with or without a leader.
-    pub(super) async fn members(&self, deadline: Duration) -> Result<Vec<Member>, CallFailed> {
-        let ask = |channel| async move {
-            ClusterClient::new(channel).member_list(MemberListRequest {}).await
+    /// Returns whether the member knows a leader. etcd says so even to a client that it denies.
+    pub(super) async fn has_leader(&self, deadline: Duration) -> Result<bool, CallFailed> {
+        let ask = |connection| async move {
+            let mut request = Request::new(StatusRequest {});
+            request.metadata_mut().insert("hasleader", AsciiMetadataValue::from_static("true"));
+            MaintenanceClient::new(connection).status(request).await
         };
+        match self.once(Instant::now() + deadline, ask).await {
+            Ok(status) => Ok(status.leader != 0),
+            Err(failed) if failed.says("no leader") => Ok(false),
+            Err(failed) if failed.is_denied() => Ok(true),
+            Err(failed) => Err(failed),
+        }
+    }
+
+    /// Lists the members as this one knows them. It needs no leader; a learner refuses it.
+    pub(super) async fn members(&self, deadline: Duration) -> Result<Vec<Member>, CallFailed> {
+        let ask =
+            |it| async move { ClusterClient::new(it).member_list(MemberListRequest {}).await };
         Ok(self.call(deadline, ask).await?.members)
     }
 
-    /// The hash of all keys at `revision`, of this member's own data.
+    /// Hashes this member's own keys at `revision`.
     pub(super) async fn hash(
         &self,
         revision: i64,
         deadline: Duration,
     ) -> Result<HashKvResponse, CallFailed> {
-        let ask = move |channel| async move {
-            MaintenanceClient::new(channel).hash_kv(HashKvRequest { revision }).await
-        };
-        self.call(deadline, ask).await
+        let request = HashKvRequest { revision };
+        self.call(deadline, |it| async move { MaintenanceClient::new(it).hash_kv(request).await })
+            .await
     }
 
-    /// How many keys there were at `revision`, by this member's own data.
+    /// Counts this member's own keys at `revision`.
     pub(super) async fn keys(&self, revision: i64, deadline: Duration) -> Result<i64, CallFailed> {
-        let ask = move |channel| async move {
+        let ask = |connection| async move {
             // From the first key to the end: all of them.
             let all = RangeRequest {
                 key: vec![0],
@@ -114,21 +285,41 @@ impl Client {
                 count_only: true,
                 ..RangeRequest::default()
             };
-            KvClient::new(channel).range(all).await
+            KvClient::new(connection).range(all).await
         };
         Ok(self.call(deadline, ask).await?.count)
     }
 
-    /// Writes `key`, reads it back through the leader, and takes it away again.
+    /// Reads each of `keys` from this member's own data at `revision`, or at the newest for 0.
+    pub(super) async fn get(
+        &self,
+        keys: &[&[u8]],
+        revision: i64,
+        deadline: Duration,
+    ) -> Result<Vec<Option<KeyValue>>, CallFailed> {
+        let ask = |connection| async move {
+            let mut client = KvClient::new(connection).max_decoding_message_size(64 << 20);
+            let mut found = Vec::new();
+            for key in keys {
+                let key = key.to_vec();
+                let one = RangeRequest { key, revision, serializable: true, ..Default::default() };
+                found.push(client.range(one).await?.into_inner().kvs.pop());
+            }
+            Ok(Response::new(found))
+        };
+        self.call(deadline, ask).await
+    }
+
+    /// Writes `key`, reads it back through the leader, and deletes it.
     pub(super) async fn write_and_read(
         &self,
         key: &str,
         value: &str,
         deadline: Duration,
     ) -> Result<bool, CallFailed> {
-        let (key, value) = (key.as_bytes().to_vec(), value.as_bytes().to_vec());
-        let ask = move |channel| async move {
-            let mut client = KvClient::new(channel);
+        let ask = |connection| async move {
+            let (key, value) = (key.as_bytes().to_vec(), value.as_bytes().to_vec());
+            let mut client = KvClient::new(connection);
             let written = PutRequest { key: key.clone(), value: value.clone() };
             client.put(written).await?;
             let read = RangeRequest { key: key.clone(), ..RangeRequest::default() };
@@ -140,38 +331,84 @@ impl Client {
         self.call(deadline, ask).await
     }
 
+    /// Discards the history before `revision`.
+    pub(super) async fn compact(
+        &self,
+        revision: i64,
+        deadline: Duration,
+    ) -> Result<(), CallFailed> {
+        let request = CompactionRequest { revision, physical: true };
+        self.call(deadline, |it| unary(it, "/etcdserverpb.KV/Compact", request)).await
+    }
+
+    /// Shrinks the store's file to the pages that are in use.
+    pub(super) async fn defragment(&self, deadline: Duration) -> Result<(), CallFailed> {
+        self.call(deadline, |it| unary(it, "/etcdserverpb.Maintenance/Defragment", ())).await
+    }
+
+    /// Clears the `NOSPACE` alarm of every member, past or present.
+    pub(super) async fn clear_no_space(&self, deadline: Duration) -> Result<(), CallFailed> {
+        let ask = |connection| async move {
+            let mut client = MaintenanceClient::new(connection);
+            let raised = client.alarm(AlarmRequest::default()).await?.into_inner().alarms;
+            for one in raised.into_iter().filter(|one| one.alarm() == AlarmType::Nospace) {
+                let (action, member_id) = (AlarmAction::Deactivate.into(), one.member_id);
+                client.alarm(AlarmRequest { action, member_id, alarm: one.alarm }).await?;
+            }
+            Ok(Response::new(()))
+        };
+        self.call(deadline, ask).await
+    }
+
     /// Adds a learner, which has no vote: the quorum stays what it is until it is promoted.
     pub(super) async fn add_learner(
         &self,
-        peer_url: &str,
+        peer_urls: &str,
         deadline: Duration,
     ) -> Result<Option<Member>, CallFailed> {
-        let added = MemberAddRequest { peer_urls: vec![peer_url.to_owned()], is_learner: true };
-        let ask = move |channel| async move { ClusterClient::new(channel).member_add(added).await };
+        let ask = |connection| async move {
+            let peer_urls = peer_urls.split(',').map(str::to_owned).collect();
+            let added = MemberAddRequest { peer_urls, is_learner: true };
+            ClusterClient::new(connection).member_add(added).await
+        };
         Ok(self.call(deadline, ask).await?.member)
     }
 
     /// Gives a learner its vote; etcd refuses while it lags behind the leader.
     pub(super) async fn promote(&self, id: u64, deadline: Duration) -> Result<(), CallFailed> {
-        let ask = move |channel| async move {
-            ClusterClient::new(channel).member_promote(MemberPromoteRequest { id }).await
+        let ask = |connection| async move {
+            ClusterClient::new(connection).member_promote(MemberPromoteRequest { id }).await
         };
         self.call(deadline, ask).await.map(drop)
     }
 
     /// Removes a member.
     pub(super) async fn remove(&self, id: u64, deadline: Duration) -> Result<(), CallFailed> {
-        let ask = move |channel| async move {
-            ClusterClient::new(channel).member_remove(MemberRemoveRequest { id }).await
+        let ask = |connection| async move {
+            ClusterClient::new(connection).member_remove(MemberRemoveRequest { id }).await
         };
         self.call(deadline, ask).await.map(drop)
     }
 
     /// Hands leadership over; only the leader does it.
     pub(super) async fn move_leader(&self, to: u64, deadline: Duration) -> Result<(), CallFailed> {
-        let ask = move |channel| async move {
-            MaintenanceClient::new(channel).move_leader(MoveLeaderRequest { target_id: to }).await
+        let ask = |connection| async move {
+            MaintenanceClient::new(connection)
+                .move_leader(MoveLeaderRequest { target_id: to })
+                .await
         };
         self.call(deadline, ask).await.map(drop)
     }
+}
+
+/// Calls a method that the generated services do not declare, and ignores the fields of its answer.
+async fn unary<M: prost::Message + 'static>(
+    connection: Connection,
+    method: &'static str,
+    request: M,
+) -> Result<Response<()>, Status> {
+    let mut grpc = tonic::client::Grpc::new(connection);
+    grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
+    let codec = tonic_prost::ProstCodec::default();
+    grpc.unary(Request::new(request), PathAndQuery::from_static(method), codec).await
 }

@@ -1,211 +1,166 @@
 //! `declare-dead` by `force-new-cluster`: the one survivor starts alone, once.
 //!
 //! ```text
-//! nobody else answers, no leader ─► room for a copy ─► stop ─► forensic copy
-//!     ─► still nobody else answers ─► one permission offered ─► start through the gate ─► it leads a cluster of one
-//!     ─► every key of the witness, revision not below, a new write readable
+//! every precondition holds ─► stop ─► forensic copy ─► the others are still silent
+//!     ─► one permission offered ─► start through the gate ─► it is the only voter and leads
+//!     ─► free space, bump the revision (if needed) ─► it holds the witness's keys and takes a write
 //! ```
-//! A crash between two of these steps repeats none: the executor probes, and whatever was not
-//! started by then is never started under this decision. Whoever answers while it was copied ends it:
-//! the survivor starts again as ever (*a sign of life aborts*).
+//! A crash between two of these steps repeats none: the executor probes, and a survivor that has not
+//! started by then never starts under this decision. A member that shows a sign of life during the
+//! copy ends the declaration, and the survivor starts normally.
 
 use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::ProposalId;
 use tokio::time::Instant;
+use tonic::Code;
 
-use super::super::supervisor::{Running, Supervisor};
-use super::super::{Execution, Held, Order, Precondition, PrepareRefused, Prepared, Verdict};
+use super::super::service::Service;
+use super::super::{Execution, Held, Order, Prepared, Verdict};
 use super::act::Declared;
-use super::measure::{Measured, nothing_is_lost, revision_of};
-use super::{Answering, EtcdAdapter};
+use super::client::CallFailed;
+use super::measure::{self, Measured};
+use super::survivor::copy_time;
+use super::{Answering, EtcdAdapter, inconclusive};
 use crate::witness::{Measure, Witness};
 
 const POLL: Duration = Duration::from_millis(50);
-/// How long one call may take while a start is waited for.
+/// The timeout of one call.
 const ASK: Duration = Duration::from_secs(1);
+/// The timeout of the test write, which may include a login.
+const WRITE: Duration = Duration::from_secs(3);
+/// The time that the survivor gets to shut down. Without a quorum it has nothing to finish, and would
+/// wait for its clients' requests to time out.
+const STOP_GRACE: Duration = Duration::from_secs(2);
 
 impl EtcdAdapter {
-    /// Witness and conditions of a declaration. The dead must be silent now; the fenced may answer
-    /// until their own agents have stopped them, and are asked again before the effect.
-    pub(super) async fn before_declaration(
+    /// Executes the declaration.
+    pub(super) async fn declare(
         &self,
         declared: &Declared,
-        each: Duration,
-    ) -> Result<(Witness, Vec<Precondition>), PrepareRefused> {
-        let measured = self.measured(None, each).await;
-        let mut conditions = self.silent(declared.dead.iter(), each).await;
-        let is_survivor = declared.survivor == self.member;
-        match measured {
-            Ok(measured) => {
-                conditions.push(no_leader(&measured));
-                conditions.push(self.longest(declared, &measured));
-                Ok((measured.witness(), conditions))
-            }
-            // Who starts alone is measured before, or does not start.
-            Err(why) if is_survivor => Err(PrepareRefused::NoWitness { why }),
-            Err(_) => Ok((Witness::default().with("member", Measure::Unreachable), conditions)),
-        }
-    }
-
-    /// None of these members answers from here. *Unreachable is not dead*: what else a declaration
-    /// needs, the coordinators' rules ask for.
-    async fn silent<'a>(
-        &self,
-        names: impl IntoIterator<Item = &'a String>,
-        each: Duration,
-    ) -> Vec<Precondition> {
-        let answering = self.answering(names, each).await;
-        let condition = |(name, answering): (String, Answering)| {
-            let (held, fact) = match answering {
-                Answering::No => (Held::Yes, "no answer".to_owned()),
-                Answering::WithLeader => (Held::No, "it answers and knows a leader".to_owned()),
-                Answering::Alone => (Held::No, "it answers".to_owned()),
-                Answering::Unknown => {
-                    (Held::Unknown, "its address is not in adapter.etcd.peers".to_owned())
-                }
-            };
-            // This agent's own member may be the one that is dead: then nobody answers for it.
-            Precondition { name: format!("silent:{name}"), held, fact }
-        };
-        answering.into_iter().map(condition).collect()
-    }
-
-    /// Nobody who can be asked has seen more than the survivor.
-    fn longest(&self, declared: &Declared, own: &Measured) -> Precondition {
-        let height = declared.heights.get(&declared.survivor).copied();
-        let have = own.revision;
-        let is_survivor = declared.survivor == self.member;
-        let (held, fact) = match height {
-            Some(height) if is_survivor => {
-                let held = if have >= height { Held::Yes } else { Held::No };
-                (held, format!("revision {have}, {height} was witnessed"))
-            }
-            Some(height) => {
-                let held = if height >= have { Held::Yes } else { Held::No };
-                (held, format!("revision {have} here, {height} at the survivor"))
-            }
-            None if is_survivor => (Held::Yes, format!("revision {have}")),
-            None => {
-                let fact = "no `param height` says what the survivor holds".to_owned();
-                (Held::Unknown, fact)
-            }
-        };
-        Precondition { name: "longest".to_owned(), held, fact }
-    }
-
-    /// Carries the declaration out.
-    pub(super) async fn declare(&self, declared: &Declared, order: &Order) -> Execution {
-        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
-        if declared.survivor != self.member {
-            return refused(format!(
-                "{} survives, this agent is beside {}",
-                declared.survivor, self.member
-            ));
-        }
-        let Some(supervisor) = &self.supervisor else {
-            return refused("this agent has no [member_process] to start".to_owned());
-        };
-        let now = match self.measured(None, ASK).await {
-            Ok(now) => now,
-            Err(why) => return refused(why),
-        };
-        // Never `AlreadyApplied`: this is asked once for each declaration, so one that leads alone by now
-        // was started by somebody else, without its permission. It has a leader, and is refused.
-        let mut conditions = self.silent(declared.ended(), ASK).await;
-        conditions.push(no_leader(&now));
-        conditions.push(self.longest(declared, &now));
-        if let Some(unmet) = conditions.iter().find(|condition| condition.held != Held::Yes) {
-            return refused(format!("{}: {}", unmet.name, unmet.fact));
-        }
-        if let Err(failure) = self.copies.room() {
-            return refused(failure.to_string());
-        }
-        tokio::select! {
-            () = order.stop.cancelled() => {
-                self.give_up(supervisor).await;
-                Execution::new(Answer::Unknown, "abandoned; the member was killed")
-            }
-            done = self.start_alone(supervisor, declared, order) => done,
-        }
-    }
-
-    async fn start_alone(
-        &self,
-        supervisor: &Supervisor,
-        declared: &Declared,
+        prepared: &Prepared,
         order: &Order,
     ) -> Execution {
-        if let Some(running) = supervisor.find()
-            && let Err(failure) = supervisor.stop(running).await
-        {
-            return Execution::new(Answer::Unknown, failure.to_string());
+        let end = Instant::now() + order.deadline + order.copy;
+        let service = match self.may_stop(declared, prepared, order).await {
+            Ok(service) => service,
+            Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
+        };
+        let recover = async {
+            match self.start_alone(service, declared, order).await {
+                Ok((alone, done)) => {
+                    match self.repair(service, declared, prepared, &alone, end).await {
+                        Ok(more) => Execution::new(Answer::Applied, format!("{done}{more}")),
+                        Err(why) => Execution::new(Answer::Failed, format!("{done}; {why}")),
+                    }
+                }
+                Err(failed) => failed,
+            }
+        };
+        tokio::select! {
+            () = order.stop.cancelled() => {
+                give_up(service).await;
+                Execution::new(Answer::Unknown, "abandoned; the member was killed")
+            }
+            done = Box::pin(recover) => done,
         }
+    }
+
+    /// Checks every precondition again, for the fenced members too.
+    ///
+    /// The answer is never `AlreadyApplied`: a survivor that already leads was started without this
+    /// declaration's permission.
+    async fn may_stop(
+        &self,
+        declared: &Declared,
+        prepared: &Prepared,
+        order: &Order,
+    ) -> Result<&Service, String> {
+        if declared.survivor != self.member {
+            let survivor = &declared.survivor;
+            return Err(format!("{survivor} survives, this agent is beside {}", self.member));
+        }
+        let examined = Box::pin(self.examine(declared, declared.ended().collect(), ASK)).await;
+        let preflight = examined.map_err(|refused| refused.to_string())?.preflight;
+        if let Some(unmet) = preflight.preconditions.iter().find(|it| it.held != Held::Yes) {
+            return Err(format!("{}: {}", unmet.name, unmet.fact));
+        }
+        if measure::Held::of_witness(&prepared.witness).is_none() {
+            return Err("the witness has no key count; propose the declaration again".to_owned());
+        }
+        let needed = copy_time(preflight.needed_bytes.unwrap_or(0));
+        if order.copy < needed {
+            return Err(format!(
+                "the decision's window leaves {} s for a forensic copy that takes about {} s; \
+                 propose the declaration again with a longer --expires",
+                order.copy.as_secs(),
+                needed.as_secs()
+            ));
+        }
+        self.service.as_ref().ok_or_else(|| "this agent cannot start etcd".to_owned())
+    }
+
+    /// Stops, copies and starts the member, and returns its state once it leads alone.
+    async fn start_alone(
+        &self,
+        service: &Service,
+        declared: &Declared,
+        order: &Order,
+    ) -> Result<(Measured, String), Execution> {
+        let stopped = service.stop_within(STOP_GRACE).await;
+        stopped.map_err(|why| Execution::new(Answer::Unknown, why))?;
         let kept = match self.copies.keep(&order.proposal, order.copy).await {
             Ok(kept) => kept,
-            Err(why) => return self.start_as_ever(supervisor, order, &why.to_string()).await,
+            Err(why) => return Err(self.start_normally(service, order, &why.to_string()).await),
         };
         let end = Instant::now() + order.deadline;
-        // Stop and copy took time. Whoever came back meanwhile is a sign of life.
-        let silent = self.silent(declared.ended(), ASK).await;
+        // The stop and the copy took time, in which a member may have come back.
+        let silent = self.silent(declared.ended().collect(), ASK).await;
         if let Some(back) = silent.iter().find(|condition| condition.held != Held::Yes) {
             let why = format!("{}: {}", back.name, back.fact);
-            return self.start_as_ever(supervisor, order, &why).await;
+            return Err(self.start_normally(service, order, &why).await);
         }
         let within = end.saturating_duration_since(Instant::now());
         let permission = match self.permits.offer(order.token, within) {
             Ok(permission) => permission,
-            Err(refused) => {
-                return self.start_as_ever(supervisor, order, &refused.to_string()).await;
-            }
+            Err(why) => return Err(self.start_normally(service, order, &why.to_string()).await),
         };
         // From here on it may start alone, exactly once, whatever becomes of this process.
-        let started = supervisor.start().await;
-        let answered = match started {
-            Ok(running) => self.leads_alone(supervisor, running, end).await,
-            Err(failure) => Err(failure.to_string()),
-        };
+        let answered = self.start_and_lead(service, end).await;
         match (permission.withdraw(), answered) {
-            (true, Ok(())) => {
-                Execution::new(Answer::Applied, format!("started alone; forensic copy {kept}"))
-            }
-            (true, Err(why)) => Execution::new(Answer::Unknown, format!("{why}; copy {kept}")),
+            (true, Ok(alone)) => Ok((alone, format!("started alone; forensic copy {kept}"))),
+            (true, Err(why)) => Err(Execution::new(Answer::Unknown, format!("{why}; copy {kept}"))),
             (false, answered) => {
-                self.give_up(supervisor).await;
+                give_up(service).await;
                 let why = answered.err().unwrap_or_else(|| "its gate was not asked".to_owned());
-                Execution::new(Answer::Failed, format!("it did not start alone: {why}"))
+                Err(Execution::new(Answer::Failed, format!("it did not start alone: {why}")))
             }
         }
     }
 
-    /// Nobody starts alone under this decision any more; what was stopped for it starts again. It was
-    /// touched, so what came of it is measured.
-    async fn start_as_ever(&self, supervisor: &Supervisor, order: &Order, why: &str) -> Execution {
-        // What is not armed any more keeps no gate closed either.
+    /// Gives the permission up and starts the member as a part of its old cluster.
+    async fn start_normally(&self, service: &Service, order: &Order, why: &str) -> Execution {
+        // A permission that is not armed keeps no gate closed either.
         let _not_armed = self.permits.forgo(order.token).err();
-        let started = match supervisor.start().await {
-            Ok(running) => format!("started again as ever: {}", running.text()),
+        let started = match service.start().await {
+            Ok(()) => "started normally".to_owned(),
             Err(failure) => format!("the member is stopped: {failure}"),
         };
         Execution::new(Answer::Failed, format!("not started alone: {why}; {started}"))
     }
 
-    /// Waits until the member that was started leads a cluster of one.
-    async fn leads_alone(
-        &self,
-        supervisor: &Supervisor,
-        running: Running,
-        end: Instant,
-    ) -> Result<(), String> {
+    /// Starts the member and waits until it is the only voter and leads.
+    async fn start_and_lead(&self, service: &Service, end: Instant) -> Result<Measured, String> {
+        service.start().await?;
         loop {
-            let seen = match self.measured(None, ASK).await {
-                Ok(now) if now.is_alone() && now.leads() => return Ok(()),
-                Ok(now) => format!("{} members, leader {:x}", now.members.len(), now.leader),
+            let seen = match self.membership(WRITE).await {
+                Ok(now) if now.is_alone() && now.leads() => return Ok(now),
+                Ok(now) => now.quorum(),
                 Err(why) => why,
             };
-            if supervisor.find() != Some(running) {
-                return Err("the process ended during its start".to_owned());
+            if !service.is_starting_or_running().await {
+                return Err("the process ended during its start; see etcd's log".to_owned());
             }
             if Instant::now() >= end {
                 return Err(format!("it leads no cluster of one within the deadline: {seen}"));
@@ -214,15 +169,41 @@ impl EtcdAdapter {
         }
     }
 
-    async fn give_up(&self, supervisor: &Supervisor) {
-        if let Some(running) = supervisor.find()
-            && let Err(failure) = supervisor.kill(running).await
-        {
-            tracing::error!(%failure, "the member cannot be stopped");
+    /// Frees space and bumps the revision where needed. Both discard history, so the keys are
+    /// compared with the witness first.
+    async fn repair(
+        &self,
+        service: &Service,
+        declared: &Declared,
+        prepared: &Prepared,
+        alone: &Measured,
+        end: Instant,
+    ) -> Result<String, String> {
+        let written = self.write(prepared).await;
+        let is_full = written.is_err_and(|failed| failed.has(Code::ResourceExhausted));
+        let was = measure::Held::of_witness(&prepared.witness);
+        let Some(was) = was.filter(|_| is_full || declared.bump.is_some()) else {
+            return Ok(String::new());
+        };
+        let within = end.saturating_duration_since(Instant::now());
+        let held = self.holds(was, alone.revision, within).await.map_err(|(_, why)| why)?;
+        let mut done = format!("; {held}");
+        if is_full {
+            let freed = self.free_space(&service.launch().await?, end).await;
+            done += &format!("; {}", freed.map_err(|it| format!("cannot free space: {it}"))?);
         }
+        if let Some(by) = declared.bump {
+            // An orderly shutdown commits the store; the restore does not read the write-ahead log.
+            service.stop().await?;
+            let bumped = self.bump(service, alone, by, end).await;
+            self.start_and_lead(service, end).await?;
+            bumped.map_err(|why| format!("the revision was not bumped: {why}"))?;
+            done += &format!("; revision bumped by {by}");
+        }
+        Ok(done)
     }
 
-    /// Leads a cluster of one, with every key of the witness, and takes a new write.
+    /// Verifies that the survivor is the only voter, holds the witness's keys and takes a write.
     pub(super) async fn verify_declaration(
         &self,
         declared: &Declared,
@@ -230,50 +211,90 @@ impl EtcdAdapter {
         deadline: Duration,
     ) -> Verdict {
         let end = Instant::now() + deadline;
+        let Some(was) = measure::Held::of_witness(&prepared.witness) else {
+            return inconclusive("the witness cannot be read".to_owned());
+        };
+        // Comparing the keys scans them all, so it is not repeated once it has passed.
+        let mut held = None;
         loop {
-            let verdict = self.declared(declared, prepared).await;
+            let verdict = match self.membership(WRITE).await {
+                Ok(now) => {
+                    let judged = self.judge(declared, prepared, (was, &now), &mut held, end);
+                    let (effect, difference) = Box::pin(judged).await;
+                    let held = held.as_ref().map(|held| Measure::Value(held.clone()));
+                    let after =
+                        now.witness().with("compared", held.unwrap_or(Measure::Unreachable));
+                    Verdict { effect, after, difference }
+                }
+                Err(why) => {
+                    let after = Witness::default().with("member", Measure::Unreachable);
+                    if !self.runs().await {
+                        let difference = "it does not run".to_owned();
+                        return Verdict { effect: Effect::Ineffective, after, difference };
+                    }
+                    Verdict { effect: Effect::Inconclusive, after, difference: why }
+                }
+            };
             let settled = matches!(verdict.effect, Effect::Effective | Effect::Harmful);
-            if settled || Instant::now() >= end || !self.runs() {
+            if settled || Instant::now() >= end || !self.runs().await {
                 return verdict;
             }
             tokio::time::sleep(POLL).await;
         }
     }
 
-    fn runs(&self) -> bool {
-        self.supervisor.as_ref().is_some_and(|supervisor| supervisor.find().is_some())
+    async fn runs(&self) -> bool {
+        match &self.service {
+            Some(service) => service.is_starting_or_running().await,
+            None => false,
+        }
     }
 
-    async fn declared(&self, declared: &Declared, prepared: &Prepared) -> Verdict {
-        let before = &prepared.witness;
-        let now = match self.measured(revision_of(before), ASK).await {
-            Ok(now) => now,
-            Err(difference) => {
-                let (effect, difference) = if self.runs() {
-                    (Effect::Inconclusive, difference)
-                } else {
-                    (Effect::Ineffective, "it does not run".to_owned())
-                };
-                let after = Witness::default().with("member", Measure::Unreachable);
-                return Verdict { effect, after, difference };
+    async fn judge(
+        &self,
+        declared: &Declared,
+        prepared: &Prepared,
+        (was, now): (measure::Held, &Measured),
+        held: &mut Option<String>,
+        end: Instant,
+    ) -> (Effect, String) {
+        let is_alone = now.is_alone() && now.leads();
+        if !is_alone && now.revision >= was.revision {
+            return (Effect::Ineffective, now.quorum());
+        }
+        let compared = match held.clone() {
+            Some(compared) if now.revision >= was.revision => compared,
+            Some(_) | None => {
+                let within = end.saturating_duration_since(Instant::now());
+                match self.holds(was, now.revision, within).await {
+                    Ok(compared) => held.insert(compared).clone(),
+                    Err(failed) => return failed,
+                }
             }
         };
-        let (effect, difference) = match nothing_is_lost(before, &now) {
-            Err((effect, difference)) => (effect, difference),
-            Ok(()) if !now.is_alone() || !now.leads() => {
-                let members = now.members.len();
-                (Effect::Ineffective, format!("{members} members, leader {:x}", now.leader))
+        if let Some(beside) = self.beside(declared).await {
+            return beside;
+        }
+        let is_bumped = now.revision >= was.revision.saturating_add(declared.bump.unwrap_or(0));
+        match self.write(prepared).await {
+            Ok(true) if is_bumped => {
+                (Effect::Effective, format!("the only voter, and it takes writes; {compared}"))
             }
-            Ok(()) => match self.beside(declared).await {
-                Some(beside) => beside,
-                None => self.takes_a_write(prepared).await,
-            },
-        };
-        Verdict { effect, after: now.witness(), difference }
+            Ok(true) => {
+                let why =
+                    "it takes writes, but its revision was not bumped; restart etcd's clients";
+                (Effect::Ineffective, why.to_owned())
+            }
+            Ok(false) => (Effect::Ineffective, "what was written is not what is read".to_owned()),
+            Err(failed) if failed.has(Code::ResourceExhausted) => {
+                let next = "raise quota-backend-bytes, restart it and run `etcdctl alarm disarm`";
+                (Effect::Ineffective, format!("it leads, but refuses writes: {failed}; {next}"))
+            }
+            Err(failed) => (Effect::Inconclusive, format!("a write: {failed}")),
+        }
     }
 
-    /// Whoever of the dead and the fenced answers beside the survivor. One with a leader is another
-    /// cluster: the split that a declaration is there to prevent.
+    /// Looks for signs of life from the dead and the fenced. One with a leader is a second cluster.
     async fn beside(&self, declared: &Declared) -> Option<(Effect, String)> {
         let answering = self.answering(declared.ended(), ASK).await;
         let effect = answering.values().filter_map(|one| match one {
@@ -285,28 +306,20 @@ impl EtcdAdapter {
         Some((split, format!("beside the survivor: {answering:?}")))
     }
 
-    async fn takes_a_write(&self, prepared: &Prepared) -> (Effect, String) {
+    async fn write(&self, prepared: &Prepared) -> Result<bool, CallFailed> {
         let digest = prepared.plan.digest.to_string();
-        let key = format!("quorate/verify/{digest}");
-        match self.own.write_and_read(&key, &digest, ASK).await {
-            Ok(true) => {
-                (Effect::Effective, "a cluster of one, every key there, a write readable".into())
-            }
-            Ok(false) => (Effect::Ineffective, "what was written is not what is read".to_owned()),
-            Err(failed) => (Effect::Inconclusive, format!("a write: {failed}")),
-        }
+        self.own.write_and_read(&format!("quorate/verify/{digest}"), &digest, WRITE).await
     }
 
-    /// Stops the member and puts the forensic copy back. It is left stopped: with the copy it is one
-    /// member of a cluster that has no quorum, and whether it starts is for people to say.
+    /// Stops the member and restores the forensic copy. It stays stopped: with the copy it is one
+    /// member of a cluster without a quorum, and operators decide whether it starts.
     pub(super) async fn put_back(&self, order: &Order) -> Execution {
-        let Some(supervisor) = &self.supervisor else {
-            return Execution::new(Answer::RefusedPrecondition, "no [member_process] to stop");
+        let Some(service) = &self.service else {
+            let why = "neither [member_process] nor [adapter.systemd] unit can stop it";
+            return Execution::new(Answer::RefusedPrecondition, why);
         };
-        if let Some(running) = supervisor.find()
-            && let Err(failure) = supervisor.stop(running).await
-        {
-            return Execution::new(Answer::Unknown, failure.to_string());
+        if let Err(why) = service.stop().await {
+            return Execution::new(Answer::Unknown, why);
         }
         match self.copies.put_back(&order.proposal, order.copy).await {
             Ok(digest) => Execution::new(Answer::Applied, format!("copy {digest} is back")),
@@ -314,14 +327,20 @@ impl EtcdAdapter {
         }
     }
 
-    /// The survivor does not run, and what lies there is byte for byte the forensic copy.
+    /// Verifies that the survivor is stopped and that its directory equals the forensic copy.
     pub(super) async fn verify_put_back(&self, proposal: &ProposalId) -> Verdict {
         let verdict = |effect, difference: String| {
             let after = Witness::default().with("member", Measure::Unreachable);
             Verdict { effect, after, difference }
         };
-        if self.runs() {
-            return verdict(Effect::Harmful, "the survivor still runs".to_owned());
+        if let Some(service) = &self.service {
+            match service.running().await {
+                Ok(None) => {}
+                Ok(Some(_)) => {
+                    return verdict(Effect::Harmful, "the survivor still runs".to_owned());
+                }
+                Err(why) => return verdict(Effect::Inconclusive, why),
+            }
         }
         match self.copies.is_back(proposal).await {
             Ok(true) => verdict(Effect::Effective, "stopped; the copy is back".to_owned()),
@@ -331,9 +350,8 @@ impl EtcdAdapter {
     }
 }
 
-/// The cluster has no leader that this member knows of: one that has lives.
-fn no_leader(measured: &Measured) -> Precondition {
-    let held = if measured.leader == 0 { Held::Yes } else { Held::No };
-    let fact = format!("leader {:x}, {} members", measured.leader, measured.members.len());
-    Precondition { name: "no-leader".to_owned(), held, fact }
+async fn give_up(service: &Service) {
+    if let Err(why) = service.kill().await {
+        tracing::error!(why, "the member cannot be stopped");
+    }
 }

@@ -8,7 +8,8 @@ use std::time::Duration;
 use quorate_attest::agent_statement::Effect;
 use quorate_proto::foreign::etcd::Member;
 
-use super::client::{CallFailed, Client};
+use super::client::Client;
+use super::store::Summary;
 use crate::witness::{Measure, Witness};
 
 const REVISION: &str = "revision";
@@ -32,8 +33,8 @@ pub(super) struct Measured {
     pub(super) revision: i64,
     /// The members it knows of.
     pub(super) members: Vec<Member>,
-    /// What it holds at one revision, or why that cannot be said.
-    pub(super) held: Result<Held, CallFailed>,
+    /// Its keys at one revision, if they were measured.
+    pub(super) held: Option<Held>,
 }
 
 /// All keys at one revision.
@@ -41,34 +42,26 @@ pub(super) struct Measured {
 pub(super) struct Held {
     pub(super) revision: i64,
     pub(super) keys: i64,
-    pub(super) hash: u32,
-    pub(super) compacted: i64,
+    /// Their hash and the compacted revision, if etcd gave them: a learner does not.
+    pub(super) hash: Option<(u32, i64)>,
 }
 
 impl Measured {
-    /// Measures through `client`; what is held is read at `at`, or at the newest revision.
-    pub(super) async fn of(
-        client: &Client,
-        at: Option<i64>,
-        deadline: Duration,
-    ) -> Result<Self, CallFailed> {
-        let status = client.status(deadline).await?;
-        let members = client.members(deadline).await?;
-        let header = status.header.unwrap_or_default();
-        let held = Held::at(client, at.unwrap_or(header.revision), deadline).await;
-        Ok(Self {
-            id: header.member_id,
-            leader: status.leader,
-            term: status.raft_term,
-            revision: header.revision,
-            members,
-            held,
-        })
+    /// Describes the member `name`, which serves no clients, from its store.
+    pub(super) fn stored(name: &str, store: &Summary) -> Self {
+        let own = store.members.iter().find(|member| member.name == name);
+        let (id, members) = (own.map_or(0, |member| member.id), store.members.clone());
+        Self { id, leader: 0, term: 0, revision: store.revision, members, held: None }
     }
 
-    /// Whether it is a cluster of its own.
+    /// Returns whether it is the only voter. Older versions of etcd keep learners in a new cluster.
     pub(super) fn is_alone(&self) -> bool {
-        matches!(self.members.as_slice(), [only] if only.id == self.id)
+        self.voters().map(|voter| voter.id).eq([self.id])
+    }
+
+    /// Describes its voters and leader, for messages.
+    pub(super) fn quorum(&self) -> String {
+        format!("{} voters, leader {:x}", self.voters().count(), self.leader)
     }
 
     /// Whether it leads.
@@ -102,13 +95,14 @@ impl Measured {
             .with(TERM, value(&self.term))
             .with(REVISION, value(&self.revision))
             .with(MEMBERS, value(&members.join(" ")));
-        let Ok(held) = &self.held else {
-            return witness.with(KEYS, Measure::Unreachable).with(HASH, Measure::Unreachable);
-        };
-        witness
-            .with(KEYS, value(&held.keys))
-            .with(HASH, value(&held.hash))
-            .with(COMPACTED, value(&held.compacted))
+        let keys = self.held.map_or(Measure::Unreachable, |held| value(&held.keys));
+        let witness = witness.with(KEYS, keys);
+        match self.held.and_then(|held| held.hash) {
+            Some((hash, compacted)) => {
+                witness.with(HASH, value(&hash)).with(COMPACTED, value(&compacted))
+            }
+            None => witness.with(HASH, Measure::Unreachable),
+        }
     }
 }
 
@@ -120,10 +114,11 @@ fn line(member: &Member) -> String {
 }
 
 impl Held {
-    async fn at(client: &Client, revision: i64, deadline: Duration) -> Result<Self, CallFailed> {
-        let keys = client.keys(revision, deadline).await?;
-        let hash = client.hash(revision, deadline).await?;
-        Ok(Self { revision, keys, hash: hash.hash, compacted: hash.compact_revision })
+    /// Counts and hashes the keys through etcd's API. Both calls scan them all.
+    pub(super) async fn at(client: &Client, revision: i64, deadline: Duration) -> Option<Self> {
+        let keys = client.keys(revision, deadline).await.ok()?;
+        let hash = client.hash(revision, deadline).await.ok();
+        Some(Self { revision, keys, hash: hash.map(|hash| (hash.hash, hash.compact_revision)) })
     }
 
     /// What a witness says was held.
@@ -131,8 +126,7 @@ impl Held {
         Some(Self {
             revision: number(witness, REVISION)?,
             keys: number(witness, KEYS)?,
-            hash: number(witness, HASH)?,
-            compacted: number(witness, COMPACTED)?,
+            hash: number(witness, HASH).zip(number(witness, COMPACTED)),
         })
     }
 }
@@ -165,21 +159,19 @@ pub(super) fn nothing_is_lost(before: &Witness, now: &Measured) -> Result<(), (E
         let lost = format!("revision {} before, {} now", was.revision, now.revision);
         return Err((Effect::Harmful, lost));
     }
-    let held = match &now.held {
-        Ok(held) => held,
-        Err(failed) => return doubt(format!("revision {} cannot be read: {failed}", was.revision)),
+    let Some(held) = now.held else {
+        return doubt(format!("revision {} cannot be read", was.revision));
     };
     if held.keys < was.keys {
         let (keys, left) = (was.keys, held.keys);
         let lost = format!("{keys} keys at revision {}, {left} of them now", was.revision);
         return Err((Effect::Harmful, lost));
     }
-    if held.compacted != was.compacted {
-        let (then, now) = (was.compacted, held.compacted);
-        return doubt(format!("compacted at {then} before, at {now} now: no hashes to compare"));
-    }
-    if (held.keys, held.hash) != (was.keys, was.hash) {
-        let (then, now) = (was.hash, held.hash);
+    let Some(((then, _), (now, _))) = was.hash.zip(held.hash).filter(|(was, now)| was.1 == now.1)
+    else {
+        return doubt("there are no hashes of equal compactions to compare".to_owned());
+    };
+    if (held.keys, now) != (was.keys, then) {
         let lost = format!("the keys of revision {} hash to {now}, before to {then}", was.revision);
         return Err((Effect::Harmful, lost));
     }

@@ -5,88 +5,63 @@
 //! cluster id, which two survivors share. What etcd answers is never the verdict: members and keys
 //! are read before and after.
 //!
-//! * [`act`]: what is asked. [`client`], [`measure`]: calls, and what is measured by them.
-//! * [`declare`]: the survivor starts alone, once, after a forensic copy.
+//! * [`config`]: the table. [`act`]: the action's parameters.
+//! * [`client`], [`measure`]: calls and their measurements. [`store`], [`bolt`]: the same from disk.
+//! * [`survivor`], [`declare`], [`repair`], [`intact`]: a declaration's checks, its start alone, the
+//!   work after it, and the comparison with the witness.
 //! * [`member`]: members come and go, and the leadership with them.
 
 mod act;
+mod bolt;
 mod client;
+mod config;
 mod declare;
+mod intact;
 mod measure;
 mod member;
+mod repair;
+mod store;
+mod survivor;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::ProposalId;
 use quorate_attest::remediation::Kind;
-use serde::Deserialize;
 use tokio::task::JoinSet;
 
 use self::act::Act;
-use self::client::{CallFailed, Client};
-use self::measure::Measured;
+use self::client::{CallFailed, Client, Contact};
+pub(super) use self::config::build;
+pub use self::config::{EtcdConfig, EtcdConfigInvalid};
+use self::measure::{Held, Measured};
+use self::store::Store;
 use super::copies::Copies;
-use super::registry::{AdapterConfigError, Site, Table};
+use super::service::Service;
 use super::{
-    Action, Adapter, Description, Execution, Observation, Order, Parameter, Parameters,
+    Action, Adapter, Description, Execution, Observation, Order, Parameter, Parameters, Preflight,
     PrepareRefused, Prepared, Supervisor, Verdict,
 };
 use crate::gate::Permits;
 use crate::plan::Plan;
+use crate::transport::Access;
 use crate::witness::{Measure, Witness};
 
 pub(super) const PARAMETERS: Parameters = Parameters {
     kinds: &Act::KINDS,
     known: &[
         Parameter::required(Kind::DeclareDead, "method", "force-new-cluster"),
+        Parameter::optional(Kind::DeclareDead, act::BUMP, "the number to add to the revision"),
         Parameter::required(Kind::AddMember, "peer-url", "http(s)://host:port of its peer URL"),
     ],
     hands_on: false,
 };
 
-/// One etcd member and how its peers are asked: the table `[adapter.etcd]`.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct EtcdConfig {
-    /// `http://host:port` where this agent's member serves clients.
-    pub url: String,
-    /// Its `--data-dir`.
-    pub data_dir: PathBuf,
-    /// Where forensic copies are kept: outside of the data directory, with room for all of it.
-    pub forensic_dir: PathBuf,
-    /// The other members' client addresses by name; each name is that member's `--name` too.
-    #[serde(default)]
-    pub peers: BTreeMap<String, String>,
-}
-
-/// The adapter of a table.
-pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
-    let config: EtcdConfig = table.clone().read()?;
-    let config = EtcdConfig {
-        data_dir: site.path(&config.data_dir),
-        forensic_dir: site.path(&config.forensic_dir),
-        ..config
-    };
-    let member = format!("{}/{}", site.cluster, site.member);
-    let supervisor = site.process.map(|process| Supervisor::new(process.clone(), &member));
-    let adapter = EtcdAdapter::new(site.member.as_str(), config, supervisor, site.permits.clone())
-        .map_err(|wrong| table.refuse(wrong.key, wrong.value, wrong.why))?;
-    Ok(Arc::new(adapter))
-}
-
-/// A value of [`EtcdConfig`] that is none.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{key} = {value:?}: {why}")]
-pub struct EtcdConfigInvalid {
-    key: &'static str,
-    value: String,
-    why: String,
-}
+/// The longest wait for the member before its revision is read from its disk.
+const POSITION: Duration = Duration::from_secs(1);
 
 /// Acts on the etcd member beside this agent, and through it on its cluster.
 #[derive(Debug, Clone)]
@@ -95,8 +70,12 @@ pub struct EtcdAdapter {
     own: Client,
     peers: BTreeMap<String, Client>,
     copies: Copies,
-    supervisor: Option<Supervisor>,
+    store: Store,
+    service: Option<Service>,
     permits: Permits,
+    restore_program: Option<PathBuf>,
+    /// Whether the start command is checked. The caller of [`Self::new`] answers for its own.
+    checks_command: bool,
 }
 
 impl EtcdAdapter {
@@ -110,9 +89,20 @@ impl EtcdAdapter {
         supervisor: Option<Supervisor>,
         permits: Permits,
     ) -> Result<Self, EtcdConfigInvalid> {
+        let service = supervisor.map(|supervisor| Service::Process(Box::new(supervisor)));
+        Self::with(member, config, &Access::default(), service, permits)
+    }
+
+    fn with(
+        member: &str,
+        config: EtcdConfig,
+        access: &Access,
+        service: Option<Service>,
+        permits: Permits,
+    ) -> Result<Self, EtcdConfigInvalid> {
         let client = |key, url: &String| {
             let wrong = |why| EtcdConfigInvalid { key, value: url.clone(), why };
-            Client::new(url).map_err(wrong)
+            Client::new(url, access).map_err(wrong)
         };
         if config.forensic_dir.starts_with(&config.data_dir) {
             let value = config.forensic_dir.display().to_string();
@@ -125,9 +115,12 @@ impl EtcdAdapter {
             member: member.to_owned(),
             own: client("url", &config.url)?,
             peers: peers.collect::<Result<_, _>>()?,
+            store: Store::new(&config.data_dir),
             copies: Copies::new(config.data_dir, config.forensic_dir),
-            supervisor,
+            service,
             permits,
+            restore_program: None,
+            checks_command: false,
         })
     }
 
@@ -136,7 +129,7 @@ impl EtcdAdapter {
         if name == self.member { Some(&self.own) } else { self.peers.get(name) }
     }
 
-    /// Asks these members at once whether they answer at all; an error is an answer.
+    /// Asks these members at once for a sign of life. An error or an accepted connection is one.
     async fn answering<'a>(
         &self,
         names: impl IntoIterator<Item = &'a String>,
@@ -145,28 +138,52 @@ impl EtcdAdapter {
         let mut found = BTreeMap::new();
         let mut asked = JoinSet::new();
         for name in names {
-            let Some(client) = self.client(name).cloned() else {
-                found.insert(name.clone(), Answering::Unknown);
-                continue;
-            };
-            let name = name.clone();
-            asked.spawn(async move { (name, client.status(deadline).await) });
+            found.insert(name.clone(), Answering::Unknown);
+            if let Some(client) = self.client(name).cloned() {
+                let name = name.clone();
+                asked.spawn(async move { (name, client.has_leader(deadline).await) });
+            }
         }
         while let Some(answered) = asked.join_next().await {
-            let Ok((name, status)) = answered else { continue };
-            let answering = match status {
-                Ok(status) if status.leader != 0 => Answering::WithLeader,
-                Ok(_) | Err(CallFailed::Answered { .. }) => Answering::Alone,
-                Err(CallFailed::Silent { .. }) => Answering::No,
+            let Ok((name, has_leader)) = answered else { continue };
+            let answering = match has_leader {
+                Ok(true) => Answering::WithLeader,
+                Err(CallFailed::Silent { contact: Contact::None, .. }) => Answering::No,
+                Err(CallFailed::Silent { contact: Contact::Untried, .. }) => Answering::Unknown,
+                Ok(false) | Err(_) => Answering::Alone,
             };
             found.insert(name, answering);
         }
         found
     }
 
+    /// Measures this member's revision, leader and members, but not its keys.
+    async fn membership(&self, deadline: Duration) -> Result<Measured, String> {
+        let named = |failed: CallFailed| format!("{}: {failed}", self.member);
+        let status = self.own.status(deadline).await.map_err(named)?;
+        let members = match self.own.members(deadline).await {
+            Ok(members) => members,
+            // A learner lists no members, but its store does.
+            Err(_) if status.is_learner => self.store.summary().await?.members,
+            Err(failed) => return Err(named(failed)),
+        };
+        let header = status.header.unwrap_or_default();
+        let (id, revision) = (header.member_id, header.revision);
+        Ok(Measured {
+            id,
+            leader: status.leader,
+            term: status.raft_term,
+            revision,
+            members,
+            held: None,
+        })
+    }
+
+    /// Measures the same and its keys at revision `at`, or at the newest one.
     async fn measured(&self, at: Option<i64>, deadline: Duration) -> Result<Measured, String> {
-        let measured = Measured::of(&self.own, at, deadline).await;
-        measured.map_err(|failed| format!("{}: {failed}", self.member))
+        let measured = self.membership(deadline).await?;
+        let held = Held::at(&self.own, at.unwrap_or(measured.revision), deadline).await;
+        Ok(Measured { held, ..measured })
     }
 }
 
@@ -175,11 +192,11 @@ impl EtcdAdapter {
 enum Answering {
     /// It does, and knows a leader.
     WithLeader,
-    /// It does, and knows none.
+    /// It accepts connections, and is not known to have a leader.
     Alone,
-    /// It does not.
+    /// It accepts no connection.
     No,
-    /// Nobody knows where to ask it.
+    /// It cannot be asked from here.
     Unknown,
 }
 
@@ -191,9 +208,8 @@ impl Adapter for EtcdAdapter {
             kinds: Act::KINDS.to_vec(),
             judges: Act::KINDS.to_vec(),
             gaps: vec![
-                "a survivor that was restarted without a quorum answers nobody: no witness".into(),
-                "hashes of keys compare only between equal compactions".into(),
-                "clients without TLS only; with authentication on, no write can be verified".into(),
+                "after a compaction, keys are compared by count and by samples, not by hash".into(),
+                "a damaged write-ahead log is not found before the survivor is stopped".into(),
             ],
         }
     }
@@ -222,12 +238,50 @@ impl Adapter for EtcdAdapter {
         // Whatever is asked first and whatever next, all of it stays within the deadline.
         let each = deadline / 3;
         let (witness, preconditions) = match Act::of(action)? {
-            Act::Declare(declared) => self.before_declaration(&declared, each).await?,
+            // The fenced may answer until their own agents have stopped them.
+            Act::Declare(declared) => {
+                let examined =
+                    self.examine(&declared, declared.dead.iter().collect(), each).await?;
+                (examined.witness, examined.preflight.preconditions)
+            }
             Act::Add { name, peer_url } => self.before_adding(&name, &peer_url, each).await?,
             Act::Remove { name } => self.before_removing(&name, each).await?,
             Act::Lead { name } => self.before_leading(&name, each).await?,
         };
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+    }
+
+    async fn preflight(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        let Act::Declare(declared) = Act::of(action)? else {
+            let prepared = self.prepare(action, plan, deadline).await?;
+            let position = self.position(deadline).await;
+            return Ok(Preflight { position, ..Preflight::new(prepared.preconditions) });
+        };
+        let dead = declared.dead.iter().collect();
+        let mut preflight = self.examine(&declared, dead, deadline / 3).await?.preflight;
+        if let (None, Some(service)) = (declared.bump, &self.service) {
+            let launch = service.launch().await.unwrap_or_default();
+            preflight.warnings.push(self.reused_revisions(&launch).await);
+        }
+        Ok(preflight)
+    }
+
+    async fn position(&self, deadline: Duration) -> Option<u64> {
+        let revision = match self.own.status(POSITION.min(deadline / 2)).await {
+            Ok(status) => {
+                if status.leader != 0 {
+                    self.own.try_password(POSITION.min(deadline / 3)).await;
+                }
+                status.header?.revision
+            }
+            Err(_) => self.store.summary().await.ok()?.revision,
+        };
+        u64::try_from(revision).ok()
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
@@ -238,7 +292,7 @@ impl Adapter for EtcdAdapter {
             }
         };
         match act {
-            Act::Declare(declared) => self.declare(&declared, order).await,
+            Act::Declare(declared) => self.declare(&declared, prepared, order).await,
             Act::Add { name, peer_url } => self.add(&name, &peer_url, order).await,
             Act::Remove { name } => self.remove(&name, order).await,
             Act::Lead { name } => self.lead(&name, order).await,

@@ -9,13 +9,16 @@ use std::time::Duration;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{Adapter, Held, PrepareRefused};
+use quorate_node::gate::Start;
 use quorate_node::stopper::Halted;
-use tokio::net::UnixListener;
+use tokio::net::{TcpListener, UnixListener};
 use zbus::connection::Builder;
 use zbus::{Guid, OwnedObjectPath, interface};
 
 use crate::common::action;
 use crate::common::adapter::{SOON, configured, order, prepare, try_prepare};
+use crate::common::booth::{Ask, Booth, declared};
+use crate::etcd::{declaration, nowhere, serve_survivor};
 
 /// STAND-IN unit.
 #[derive(Debug, Default)]
@@ -35,6 +38,10 @@ struct Unit {
     loops: AtomicBool,
     denies: AtomicBool,
     hangs: AtomicBool,
+    /// Its `ExecStart=`.
+    command: std::sync::OnceLock<Vec<String>>,
+    /// It has failed so often that systemd refuses to start it.
+    at_start_limit: AtomicBool,
 }
 
 impl Unit {
@@ -72,6 +79,17 @@ impl Manager {
             self.0.active.store(false, SeqCst);
         }
         Ok(OwnedObjectPath::try_from("/job/2").expect("a path"))
+    }
+
+    fn reset_failed_unit(&self, _name: String) {
+        self.0.at_start_limit.store(false, SeqCst);
+    }
+
+    fn start_unit(&self, _name: String, _mode: String) -> OwnedObjectPath {
+        if !self.0.at_start_limit.load(SeqCst) {
+            self.0.start();
+        }
+        OwnedObjectPath::try_from("/job/3").expect("a path")
     }
 
     async fn restart_unit(&self, name: String, mode: String) -> zbus::fdo::Result<OwnedObjectPath> {
@@ -133,6 +151,8 @@ impl UnitPage {
     }
 }
 
+type Exec = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
+
 struct ServicePage(Arc<Unit>);
 
 #[interface(name = "org.freedesktop.systemd1.Service")]
@@ -145,6 +165,27 @@ impl ServicePage {
     #[zbus(property)]
     fn exec_main_start_timestamp(&self) -> u64 {
         self.0.started.load(SeqCst)
+    }
+
+    #[zbus(property)]
+    fn exec_start(&self) -> Vec<Exec> {
+        let words = self.0.command.get().cloned().unwrap_or_default();
+        vec![(words.first().cloned().unwrap_or_default(), words, false, 0, 0, 0, 0, 0, 0, 0)]
+    }
+
+    #[zbus(property)]
+    fn environment(&self) -> Vec<String> {
+        vec!["PROGRAM=/bin/true".into()]
+    }
+
+    #[zbus(property)]
+    fn environment_files(&self) -> Vec<(String, bool)> {
+        vec![("/nonexistent/etcd".into(), true)]
+    }
+
+    #[zbus(property)]
+    fn working_directory(&self) -> String {
+        String::new()
     }
 
     #[zbus(property, name = "NRestarts")]
@@ -350,4 +391,75 @@ async fn a_real_unit_is_restarted_where_there_is_a_systemd() {
         (Answer::Applied, Effect::Effective),
         "{verdict:?}"
     );
+}
+
+/// Configures the etcd adapter of `booth` beside the unit, and returns the listener of its FAKE etcd.
+async fn etcd_under(site: &Site, booth: &Booth) -> (Arc<dyn Adapter>, TcpListener) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let (own, dead) = (listener.local_addr().expect("an address"), nowhere().await);
+    let base = booth.directory.path();
+    std::fs::create_dir_all(base.join("etcd/member/snap")).expect("a directory");
+    std::fs::write(base.join("etcd/member/snap/db"), "keys").expect("a store");
+    let text = format!(
+        "{}\n{}\n[adapter.etcd]\nurl = \"http://{own}\"\ndata_dir = \"etcd\"\n\
+         forensic_dir = \"copies\"\npeers = {{ n2 = \"http://{dead}\", n3 = \"http://{dead}\" }}\n",
+        crate::common::booth::config_text("n1", ""),
+        table(&site.directory)
+    );
+    std::fs::write(base.join("agent.toml"), text).expect("a configuration");
+    let config = quorate_node::Config::load(&base.join("agent.toml")).expect("it is valid");
+    let adapters = config.adapters(&booth.permits).expect("its adapters");
+    (adapters.of(Kind::DeclareDead).expect("etcd's"), listener)
+}
+
+/// The bus and etcd are FAKES; the gate and its permission are real.
+#[tokio::test(flavor = "multi_thread")]
+async fn etcd_under_its_unit_is_stopped_copied_and_started_alone_through_its_gate() {
+    let (site, (world, index)) = (site().await, declared("n1", "n1"));
+    let booth = Booth::open(&world, "n1", "").await;
+    let (adapter, listener) = etcd_under(&site, &booth).await;
+    let address = listener.local_addr().expect("an address");
+    let before = tokio::spawn(serve_survivor(listener, false));
+    let command = ["/bin/true", "gate", "--", "${PROGRAM}"].map(str::to_owned).to_vec();
+    site.unit.command.set(command).expect("set once");
+    site.unit.start();
+    site.unit.at_start_limit.store(true, SeqCst);
+    let prepared = try_prepare(&*adapter, &declaration()).await.expect("it is prepared");
+    assert_eq!(prepared.unmet(), None);
+    let token = booth.started(&world, index).await;
+    let _armed = booth.permits.arm(booth.carried(&world, index));
+    let order = quorate_node::adapters::Order { token, ..order(Duration::from_secs(30)) };
+    let exec_start = async {
+        while site.unit.pid.load(SeqCst) < 2 {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        before.abort();
+        drop(before.await);
+        let allowed = booth.decide(Ask::Alone).await.expect("the gate opens");
+        let listener = TcpListener::bind(address).await.expect("the port");
+        drop(tokio::spawn(serve_survivor(listener, true)));
+        allowed.start
+    };
+    let exec_start = tokio::time::timeout(order.deadline, exec_start);
+    let (done, start) = tokio::join!(adapter.execute(&prepared, &order), exec_start);
+    assert_eq!((done.answer, start), (Answer::Applied, Ok(Start::Alone(token))), "{done:?}");
+    assert_eq!(site.unit.jobs.load(SeqCst), 1, "it was stopped once");
+    let back = adapter.rollback(&prepared, &order).await;
+    assert_eq!((back.answer, site.unit.active.load(SeqCst)), (Answer::Applied, false), "{back:?}");
+}
+
+/// With the gate only in `ExecCondition=`, a restart would leave it without a quorum. FAKE bus and etcd.
+#[tokio::test(flavor = "multi_thread")]
+async fn etcd_whose_exec_start_has_no_gate_is_not_stopped() {
+    let (site, (world, _)) = (site().await, declared("n1", "n1"));
+    let booth = Booth::open(&world, "n1", "").await;
+    let (adapter, listener) = etcd_under(&site, &booth).await;
+    drop(tokio::spawn(serve_survivor(listener, false)));
+    site.unit.command.set(vec!["/bin/true".into(), "/opt/bin/etcd".into()]).expect("set once");
+    site.unit.start();
+    let prepared = try_prepare(&*adapter, &declaration()).await.expect("it is prepared");
+    let done = adapter.execute(&prepared, &order(SOON)).await;
+    assert_eq!(done.answer, Answer::RefusedPrecondition, "{done:?}");
+    assert!(done.detail.contains("ExecStart= of member.service"), "{done:?}");
+    assert_eq!(site.unit.jobs.load(SeqCst), 0);
 }

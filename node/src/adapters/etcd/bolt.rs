@@ -1,0 +1,195 @@
+//! A reader of bbolt files, the format of etcd's `member/snap/db`. It takes no lock and writes nothing.
+//!
+//! bbolt never overwrites a page of its newest transaction. A read is therefore consistent, even
+//! beside a running etcd, if the newest transaction is the same before and after it.
+
+use std::fs::File;
+use std::io;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::path::Path;
+
+const MAGIC: u32 = 0xED0C_DAED;
+const VERSION: u32 = 2;
+/// The size of a page header, of an element header, and of a bucket header.
+const HEADER: usize = 16;
+const BRANCH: u16 = 1;
+const LEAF: u16 = 2;
+const DEPTH_MAX: usize = 64;
+/// The largest page with its overflow; etcd's requests are limited to 1.5 MiB by default.
+const PAGE_BYTES_MAX: u64 = 256 << 20;
+const ATTEMPTS: usize = 5;
+
+/// A function that receives keys and values in the order of the keys.
+type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> io::Result<()>;
+
+/// One transaction of a bbolt file.
+pub(super) struct Bolt {
+    file: File,
+    meta: Meta,
+    /// The file's length in bytes.
+    pub(super) length: u64,
+    inode: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Meta {
+    transaction: u64,
+    page_size: u64,
+    root: u64,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Range {
+    All,
+    Last,
+}
+
+pub(super) fn damaged(what: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::InvalidData, format!("it is damaged: {what}"))
+}
+
+impl Bolt {
+    /// Runs `read` on one transaction, again if a writer committed meanwhile.
+    pub(super) fn read<T>(path: &Path, read: impl Fn(&Self) -> io::Result<T>) -> io::Result<T> {
+        for _ in 0..ATTEMPTS {
+            let file = File::open(path)?;
+            let (meta, metadata) = (newest(&file)?, file.metadata()?);
+            let bolt = Self { file, meta, length: metadata.len(), inode: metadata.ino() };
+            let result = read(&bolt);
+            if newest(&bolt.file)? == meta {
+                return result;
+            }
+        }
+        Err(io::Error::other("etcd keeps writing to it"))
+    }
+
+    /// Returns a value that changes whenever the file is replaced.
+    pub(super) fn inode(&self) -> u64 {
+        self.inode
+    }
+
+    /// Visits every entry of a top-level bucket. A missing bucket has none.
+    pub(super) fn each(&self, bucket: &str, visit: Visit<'_>) -> io::Result<()> {
+        self.bucket(bucket, Range::All, visit)
+    }
+
+    /// Returns the greatest key of a top-level bucket.
+    pub(super) fn last_key(&self, bucket: &str) -> io::Result<Option<Vec<u8>>> {
+        let mut last = None;
+        self.bucket(bucket, Range::Last, &mut |key, _| {
+            last = Some(key.to_vec());
+            Ok(())
+        })?;
+        Ok(last)
+    }
+
+    /// Returns all entries of a small top-level bucket.
+    pub(super) fn entries(&self, bucket: &str) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+        let mut entries = Vec::new();
+        self.each(bucket, &mut |key, value| {
+            entries.push((key.to_vec(), value.to_vec()));
+            Ok(())
+        })?;
+        Ok(entries)
+    }
+
+    fn bucket(&self, name: &str, range: Range, visit: Visit<'_>) -> io::Result<()> {
+        let mut header = None;
+        let mut find = |key: &[u8], value: &[u8]| {
+            if key == name.as_bytes() {
+                header = Some(value.to_vec());
+            }
+            Ok(())
+        };
+        // A tree has no more pages than its file, unless it contains a cycle.
+        let pages = self.length / self.meta.page_size;
+        self.walk(&self.page(self.meta.root)?, Range::All, 0, &mut { pages }, &mut find)?;
+        let Some(header) = header else { return Ok(()) };
+        let page = match u64::from_ne_bytes(bytes(&header, 0)?) {
+            // A small bucket is stored inline.
+            0 => header.get(HEADER..).unwrap_or_default().to_vec(),
+            root => self.page(root)?,
+        };
+        self.walk(&page, range, 0, &mut { pages }, visit)
+    }
+
+    fn walk(
+        &self,
+        page: &[u8],
+        range: Range,
+        depth: usize,
+        pages: &mut u64,
+        visit: Visit<'_>,
+    ) -> io::Result<()> {
+        let left = pages.checked_sub(1).filter(|_| depth < DEPTH_MAX);
+        *pages = left.ok_or_else(|| damaged("its pages form a cycle"))?;
+        let flags = u16::from_ne_bytes(bytes(page, 8)?);
+        let count = usize::from(u16::from_ne_bytes(bytes(page, 10)?));
+        let first = if range == Range::Last { count.saturating_sub(1) } else { 0 };
+        for at in (first..count).map(|element| HEADER + element * HEADER) {
+            match flags {
+                BRANCH => {
+                    let child = self.page(u64::from_ne_bytes(bytes(page, at + 8)?))?;
+                    self.walk(&child, range, depth + 1, pages, visit)?;
+                }
+                LEAF => {
+                    let size = |at| bytes(page, at).map(|it| u32::from_ne_bytes(it) as usize);
+                    let key = at + size(at + 4)?;
+                    let value = key + size(at + 8)?;
+                    let entry = page.get(key..value).zip(page.get(value..value + size(at + 12)?));
+                    let (key, value) = entry.ok_or_else(|| damaged("an entry exceeds its page"))?;
+                    visit(key, value)?;
+                }
+                _ => return Err(damaged("a page of its tree is neither branch nor leaf")),
+            }
+        }
+        Ok(())
+    }
+
+    fn page(&self, id: u64) -> io::Result<Vec<u8>> {
+        let read = |pages: u64| {
+            let (start, size) =
+                (id.saturating_mul(self.meta.page_size), pages * self.meta.page_size);
+            let fits = size <= PAGE_BYTES_MAX && start.saturating_add(size) <= self.length;
+            let size = usize::try_from(size).ok().filter(|_| fits);
+            let mut page = vec![0; size.ok_or_else(|| damaged("a page exceeds the file"))?];
+            self.file.read_exact_at(&mut page, start).map(|()| page)
+        };
+        let page = read(1)?;
+        if u64::from_ne_bytes(bytes(&page, 0)?) != id {
+            return Err(damaged("a page has another page's id"));
+        }
+        match u32::from_ne_bytes(bytes(&page, 12)?) {
+            0 => Ok(page),
+            overflow => read(1 + u64::from(overflow)),
+        }
+    }
+}
+
+/// Returns the valid meta page with the higher transaction id.
+fn newest(file: &File) -> io::Result<Meta> {
+    let first = meta(file, 0)?;
+    let second = meta(file, first.map_or(4096, |first| first.page_size))?;
+    let newest = first.into_iter().chain(second).max_by_key(|meta| meta.transaction);
+    newest.ok_or_else(|| damaged("it has no valid meta page"))
+}
+
+fn meta(file: &File, offset: u64) -> io::Result<Option<Meta>> {
+    let mut meta = [0; 64];
+    file.read_exact_at(&mut meta, offset + HEADER as u64)?;
+    let (small, large) = (
+        |at| bytes(&meta, at).map(u32::from_ne_bytes),
+        |at| bytes(&meta, at).map(u64::from_ne_bytes),
+    );
+    let fnv = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x100_0000_01b3);
+    let checksum = meta[..56].iter().fold(0xcbf2_9ce4_8422_2325, fnv);
+    let page_size = u64::from(small(8)?);
+    let is_valid = (small(0)?, small(4)?, large(56)?) == (MAGIC, VERSION, checksum)
+        && (512..=1 << 20).contains(&page_size);
+    Ok(is_valid.then_some(Meta { transaction: large(48)?, page_size, root: large(16)? }))
+}
+
+fn bytes<const N: usize>(from: &[u8], at: usize) -> io::Result<[u8; N]> {
+    let found = from.get(at..).and_then(<[u8]>::first_chunk);
+    found.copied().ok_or_else(|| damaged("a page is too short"))
+}

@@ -1,0 +1,95 @@
+//! The comparison of a recovered member's keys with its witness.
+//!
+//! The count and etcd's hash at the witness's revision cover every key. A compaction makes the hash
+//! incomparable or the revision unreadable; sampled keys are then compared one by one.
+
+use std::time::Duration;
+
+use quorate_attest::agent_statement::Effect;
+use quorate_attest::id::Digest;
+use tonic::Code;
+
+use super::EtcdAdapter;
+use super::client::CallFailed;
+use super::measure::Held;
+use super::store::Sample;
+
+/// The least time allowed for one call.
+const ASK: Duration = Duration::from_secs(2);
+
+/// A description of the comparison that passed, or the effect and cause of one that did not.
+pub(super) type Compared = Result<String, (Effect, String)>;
+
+fn doubt(why: String) -> (Effect, String) {
+    (Effect::Inconclusive, why)
+}
+
+impl EtcdAdapter {
+    /// Checks that the member, now at `revision`, holds the keys of the witness.
+    pub(super) async fn holds(&self, was: Held, revision: i64, within: Duration) -> Compared {
+        let (at, each) = (was.revision, (within / 3).max(ASK));
+        if revision < at {
+            return Err((Effect::Harmful, format!("revision {at} before, {revision} now")));
+        }
+        let keys = match self.own.keys(at, each).await {
+            Ok(keys) => keys,
+            Err(failed) if is_compacted(&failed) => {
+                let sampled = self.compare_samples(was, 0, each).await?;
+                return Ok(format!("revision {at} is compacted; {sampled}"));
+            }
+            Err(failed) => return Err(doubt(format!("revision {at} cannot be read: {failed}"))),
+        };
+        if keys != was.keys {
+            let lost = format!("{} keys at revision {at} before, {keys} now", was.keys);
+            return Err((Effect::Harmful, lost));
+        }
+        if let (Some((hash, compacted)), Ok(now)) = (was.hash, self.own.hash(at, each).await)
+            && now.compact_revision == compacted
+        {
+            if now.hash == hash {
+                return Ok(format!("all {keys} keys of revision {at} have the witness's hash"));
+            }
+            // etcd's versions differ in the compacted entries that they hash.
+            if compacted <= 0 {
+                let why =
+                    format!("the keys of revision {at} hash to {}, before to {hash}", now.hash);
+                return Err((Effect::Harmful, why));
+            }
+        }
+        let sampled = self.compare_samples(was, at, each).await?;
+        Ok(format!("{keys} keys at revision {at} as before, no comparable hash; {sampled}"))
+    }
+
+    /// Compares sampled keys at the witness's revision `at`, or for 0 at the newest one.
+    async fn compare_samples(&self, was: Held, at: i64, deadline: Duration) -> Compared {
+        let scan = self.store.scan_of(was, self.copies.newest()).await.map_err(doubt)?;
+        let keys: Vec<&[u8]> = scan.samples.iter().map(|sample| sample.key.as_slice()).collect();
+        let found = self.own.get(&keys, at, deadline).await;
+        let found = found.map_err(|failed| doubt(format!("keys cannot be read: {failed}")))?;
+        let (mut same, mut rewritten, mut expired, mut deleted) = (0, 0, 0, 0);
+        for (Sample { modified, value, is_leased, .. }, now) in scan.samples.iter().zip(found) {
+            match now {
+                Some(now) if (now.mod_revision, Digest::of(&now.value)) == (*modified, *value) => {
+                    same += 1;
+                }
+                Some(now) if now.mod_revision > was.revision => rewritten += 1,
+                None if at == 0 && *is_leased => expired += 1,
+                None if at == 0 => deleted += 1,
+                Some(_) | None => {
+                    let lost = format!("the key written at revision {modified} is lost or altered");
+                    return Err((Effect::Harmful, lost));
+                }
+            }
+        }
+        let fact = format!(
+            "of {} sampled keys {same} are unchanged, {rewritten} rewritten, {expired} expired and \
+             {deleted} deleted",
+            keys.len()
+        );
+        if deleted > 0 && same + rewritten == 0 { Err(doubt(fact)) } else { Ok(fact) }
+    }
+}
+
+pub(super) fn is_compacted(failed: &CallFailed) -> bool {
+    failed.has(Code::OutOfRange) && failed.says("compacted")
+}

@@ -1,0 +1,265 @@
+//! A member's store as it is on disk: revision, keys, members, alarms and users.
+//!
+//! Reading it needs no running etcd, no quorum and no login. It can be up to 100 ms of writes older
+//! than the write-ahead log, so the member holds at least this data after a start.
+
+use std::collections::HashMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use prost::Message as _;
+use quorate_attest::id::Digest;
+use quorate_proto::foreign::etcd::{AlarmMember, AlarmType, Member, StoredKeyValue, StoredUser};
+use serde::Deserialize;
+use sha2::{Digest as _, Sha256};
+use tokio::sync::Mutex;
+use tokio::task::spawn_blocking;
+
+use super::bolt::{Bolt, damaged};
+use super::measure::Held;
+
+/// The store's file, relative to the data directory.
+pub(super) const DB: &str = "member/snap/db";
+/// The most keys that are compared one by one.
+const SAMPLES: usize = 64;
+/// The length of a revision in the bucket `key`; one byte more marks a deletion.
+const REVISION_BYTES: usize = 17;
+
+/// The facts of a store that are read without a scan.
+#[derive(Debug, Clone)]
+pub(super) struct Summary {
+    pub(super) revision: i64,
+    /// The size of the file in bytes.
+    pub(super) size: u64,
+    pub(super) members: Vec<Member>,
+    pub(super) alarms: Vec<AlarmType>,
+    /// The users with the role `root`; `None` if authentication is off.
+    pub(super) administrators: Option<Vec<String>>,
+}
+
+/// The keys of a store at one revision.
+#[derive(Debug)]
+pub(super) struct Scan {
+    pub(super) held: Held,
+    /// The estimated size of the file after a compaction and a defragmentation.
+    pub(super) live_bytes: u64,
+    /// Keys spread evenly over the store. They stay in memory: key names may be secrets.
+    pub(super) samples: Vec<Sample>,
+    inode: u64,
+}
+
+/// One key and the digest of its value.
+pub(super) struct Sample {
+    pub(super) key: Vec<u8>,
+    pub(super) modified: i64,
+    pub(super) value: Digest,
+    pub(super) is_leased: bool,
+}
+
+impl std::fmt::Debug for Sample {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(out, "Sample(revision {})", self.modified)
+    }
+}
+
+/// The store of the member beside this agent, with its last scan.
+#[derive(Debug, Clone)]
+pub(super) struct Store {
+    pub(super) path: PathBuf,
+    last: Arc<Mutex<Option<Arc<Scan>>>>,
+}
+
+impl Store {
+    pub(super) fn new(data_dir: &Path) -> Self {
+        Self { path: data_dir.join(DB), last: Arc::default() }
+    }
+
+    pub(super) async fn summary(&self) -> Result<Summary, String> {
+        on_a_thread(self.path.clone(), |path| Bolt::read(path, summary)).await
+    }
+
+    /// Scans all keys at the newest revision, unless the last scan is still current.
+    ///
+    /// The scan goes on if the caller stops waiting, and the next caller gets its result.
+    pub(super) async fn scan(&self) -> Result<Arc<Scan>, String> {
+        let mut last = Arc::clone(&self.last).lock_owned().await;
+        on_a_thread(self.path.clone(), move |path| {
+            let found = Bolt::read(path, |bolt| {
+                let (revision, compacted) = revisions(bolt)?;
+                let is_current = |scan: &Arc<Scan>| {
+                    let then = scan.held.hash.map(|(_, compacted)| compacted);
+                    (scan.inode, scan.held.revision, then)
+                        == (bolt.inode(), revision, Some(compacted))
+                };
+                match last.clone().filter(is_current) {
+                    Some(current) => Ok(current),
+                    None => scan(bolt, revision, compacted).map(Arc::new),
+                }
+            })?;
+            *last = Some(Arc::clone(&found));
+            Ok(found)
+        })
+        .await
+    }
+
+    /// Returns the scan behind a witness: the last one, or a new one of the forensic `copy`.
+    pub(super) async fn scan_of(
+        &self,
+        witness: Held,
+        copy: Option<PathBuf>,
+    ) -> Result<Arc<Scan>, String> {
+        let mut last = Arc::clone(&self.last).lock_owned().await;
+        let fits = move |scan: &Arc<Scan>| {
+            (scan.held.revision, scan.held.keys) == (witness.revision, witness.keys)
+        };
+        if let Some(scan) = last.clone().filter(fits) {
+            return Ok(scan);
+        }
+        let copy = copy.ok_or("there is no forensic copy to compare with")?;
+        on_a_thread(copy.join(DB), move |path| {
+            let found = Bolt::read(path, |bolt| scan(bolt, witness.revision, revisions(bolt)?.1))?;
+            let found = Some(Arc::new(found)).filter(fits);
+            let found = found.ok_or_else(|| io::Error::other("it is not the witness's store"))?;
+            *last = Some(Arc::clone(&found));
+            Ok(found)
+        })
+        .await
+    }
+}
+
+async fn on_a_thread<T: Send + 'static>(
+    path: PathBuf,
+    read: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    let shown = path.display().to_string();
+    let read = spawn_blocking(move || read(&path)).await.unwrap_or_else(|it| Err(it.into()));
+    read.map_err(|error| format!("cannot read {shown}: {error}"))
+}
+
+fn summary(bolt: &Bolt) -> io::Result<Summary> {
+    #[derive(Deserialize)]
+    struct Stored {
+        id: u64,
+        #[serde(default)]
+        name: String,
+        #[serde(default, rename = "peerURLs")]
+        peer_urls: Vec<String>,
+        #[serde(default, rename = "isLearner")]
+        is_learner: bool,
+    }
+    let mut members = Vec::new();
+    for (_, value) in bolt.entries("members")? {
+        let Stored { id, name, peer_urls, is_learner } = serde_json::from_slice(&value)?;
+        members.push(Member { id, name, peer_urls, is_learner, client_urls: Vec::new() });
+    }
+    let mut alarms = Vec::new();
+    for (key, _) in bolt.entries("alarm")? {
+        alarms.push(AlarmMember::decode(key.as_slice())?.alarm());
+    }
+    let mut administrators = Vec::new();
+    for (name, value) in bolt.entries("authUsers")? {
+        if StoredUser::decode(value.as_slice())?.roles.iter().any(|role| role == "root") {
+            administrators.push(String::from_utf8_lossy(&name).into_owned());
+        }
+    }
+    let auth = bolt.entries("auth")?;
+    let is_on = auth.iter().any(|(key, value)| key == b"authEnabled" && value == &[1]);
+    let (revision, administrators) = (revisions(bolt)?.0, is_on.then_some(administrators));
+    Ok(Summary { revision, size: bolt.length, members, alarms, administrators })
+}
+
+/// Returns the newest and the compacted revision; the latter is -1 before the first compaction.
+fn revisions(bolt: &Bolt) -> io::Result<(i64, i64)> {
+    let meta = bolt.entries("meta")?;
+    let stored = |name: &str| {
+        let found = meta.iter().find(|(key, _)| key == name.as_bytes());
+        found.map_or(Ok(-1), |(_, value)| revision_in(value))
+    };
+    let (finished, scheduled) = (stored("finishedCompactRev")?, stored("scheduledCompactRev")?);
+    let last = bolt.last_key("key")?.map_or(Ok(1), |key| revision_in(&key))?;
+    Ok((last.max(finished), finished.max(scheduled)))
+}
+
+fn revision_in(bytes: &[u8]) -> io::Result<i64> {
+    let main = bytes.first_chunk().ok_or_else(|| damaged("a revision is too short"))?;
+    Ok(i64::from_be_bytes(*main))
+}
+
+/// Counts the keys at `revision` and computes the hash that etcd's `HashKV` returns for it.
+fn scan(bolt: &Bolt, revision: i64, compacted: i64) -> io::Result<Scan> {
+    // Entries are in the order of their revisions, so a key's last entry is its current value.
+    let (mut newest, mut entries) = (HashMap::new(), 0_usize);
+    bolt.each("key", &mut |stored, value| {
+        if revision_in(stored)? <= revision {
+            let digest: [u8; 32] = Sha256::digest(key_in(value)?).into();
+            let key = digest.first_chunk().map_or(0, |half| u128::from_ne_bytes(*half));
+            if stored.len() > REVISION_BYTES {
+                newest.remove(&key);
+            } else {
+                newest.insert(key, entries);
+            }
+            entries += 1;
+        }
+        Ok(())
+    })?;
+    let (keys, mut is_live) = (newest.len(), vec![false; entries]);
+    for entry in newest.into_values() {
+        is_live[entry] = true;
+    }
+    let (mut is_live, stride) = (is_live.into_iter(), keys.div_ceil(SAMPLES));
+    let (mut hash, mut live_bytes, mut left) = (crc32c(0, b"key"), 0, keys);
+    let mut samples = Vec::new();
+    bolt.each("key", &mut |stored, value| {
+        let Some(is_live) = is_live.next() else { return Ok(()) };
+        if is_live || revision_in(stored)? > compacted {
+            hash = crc32c(crc32c(hash, stored), value);
+        }
+        if is_live {
+            // With its header and its share of the unused space in its page.
+            let size = (stored.len() + value.len() + 16) as u64;
+            live_bytes += size + (size / 4).min(2048);
+            left -= 1;
+            if left.is_multiple_of(stride) {
+                let StoredKeyValue { key, mod_revision, value, lease } =
+                    StoredKeyValue::decode(value)?;
+                let (modified, value) = (mod_revision, Digest::of(&value));
+                samples.push(Sample { key, modified, value, is_leased: lease != 0 });
+            }
+        }
+        Ok(())
+    })?;
+    let keys = i64::try_from(keys).map_err(io::Error::other)?;
+    let held = Held { revision, keys, hash: Some((hash, compacted)) };
+    Ok(Scan { held, live_bytes, samples, inode: bolt.inode() })
+}
+
+/// Returns the first field of an encoded `KeyValue` without copying its value.
+fn key_in(encoded: &[u8]) -> io::Result<&[u8]> {
+    let missing = || damaged("an entry has no key");
+    let mut rest = encoded.strip_prefix(&[0x0a]).ok_or_else(missing)?;
+    let length = prost::decode_length_delimiter(&mut rest)?;
+    rest.get(..length).ok_or_else(missing)
+}
+
+/// Continues a CRC-32 with the Castagnoli polynomial.
+fn crc32c(crc: u32, bytes: &[u8]) -> u32 {
+    static TABLE: [u32; 256] = {
+        let (mut table, mut byte) = ([0; 256], 0_u32);
+        while byte < 256 {
+            let (mut crc, mut bit) = (byte, 0);
+            while bit < 8 {
+                crc = (crc >> 1) ^ (0x82F6_3B78 * (crc & 1));
+                bit += 1;
+            }
+            table[byte as usize] = crc;
+            byte += 1;
+        }
+        table
+    };
+    let mut crc = !crc;
+    for byte in bytes {
+        crc = TABLE[((crc ^ *byte as u32) & 0xff) as usize] ^ (crc >> 8);
+    }
+    !crc
+}

@@ -1,0 +1,241 @@
+//! A member's start settings: its command, its environment and its configuration file.
+//!
+//! The gate inspects them for a start-alone setting, and overrides them for one start. The agent
+//! reads them to check, before it stops a member, that the gate will be able to do so.
+
+mod etcd;
+mod yaml;
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fs::File;
+use std::io;
+use std::os::unix::ffi::OsStringExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+
+use quorate_attest::mutant;
+use thiserror::Error;
+
+pub use self::etcd::{EtcdSettings, FORCE_NEW_CLUSTER};
+
+/// The reason why start settings cannot be read or overridden.
+#[derive(Debug, Error)]
+#[non_exhaustive]
+pub enum LaunchError {
+    /// The configuration file cannot be read or understood.
+    #[error("cannot read etcd's configuration file {path}: {why}; correct the file or its path")]
+    ConfigFile {
+        /// The file.
+        path: PathBuf,
+        /// The cause.
+        why: String,
+    },
+    /// The setting is inside a shell script that takes no further arguments.
+    #[error(
+        "cannot override {name}: it is set inside a shell script in the start command; \
+         put etcd and its flags directly behind the gate"
+    )]
+    InScript {
+        /// The setting.
+        name: String,
+    },
+    /// The in-memory copy of the configuration file cannot be created.
+    #[error("cannot create an in-memory copy of etcd's configuration file: {0}")]
+    Copy(io::Error),
+}
+
+/// A command with its complete environment.
+#[derive(Clone, Default)]
+pub struct Launch {
+    command: Vec<OsString>,
+    environment: BTreeMap<OsString, OsString>,
+    directory: Option<PathBuf>,
+    /// An in-memory configuration file that the command inherits.
+    inherited: Option<Arc<File>>,
+}
+
+/// Arguments and variables may hold secrets, so only the program is shown.
+impl std::fmt::Debug for Launch {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.debug_struct("Launch").field("program", &self.command.first()).finish_non_exhaustive()
+    }
+}
+
+impl Launch {
+    /// Describes a start of `command` in `directory`, or in the current directory.
+    pub fn new(
+        command: impl IntoIterator<Item = impl Into<OsString>>,
+        environment: impl IntoIterator<Item = (OsString, OsString)>,
+        directory: Option<PathBuf>,
+    ) -> Self {
+        let command = command.into_iter().map(Into::into).collect();
+        Self { command, environment: environment.into_iter().collect(), directory, inherited: None }
+    }
+
+    /// Reads the command and environment of a running process, if this user may.
+    pub(crate) fn of_process(pid: u32) -> Option<Self> {
+        let words = |file: &str| -> Option<Vec<Vec<u8>>> {
+            let bytes = std::fs::read(format!("/proc/{pid}/{file}")).ok()?;
+            Some(bytes.split(|byte| *byte == 0).map(<[u8]>::to_vec).collect())
+        };
+        let variable = |mut word: Vec<u8>| {
+            let value = word.split_off(word.iter().position(|byte| *byte == b'=')? + 1);
+            word.pop();
+            Some((OsString::from_vec(word), OsString::from_vec(value)))
+        };
+        let command = words("cmdline")?.into_iter().map(OsString::from_vec);
+        let environment = words("environ").unwrap_or_default().into_iter().filter_map(variable);
+        Some(Self::new(command, environment, None))
+    }
+
+    /// Returns the part of the command behind `quorate gate … --`, if it has a gate.
+    pub(crate) fn behind_gate(&self) -> Option<Self> {
+        let gate = self.command.iter().position(|word| word == "gate")?;
+        let end = gate + self.command[gate..].iter().position(|word| word == "--")?;
+        Some(Self { command: self.command[end + 1..].to_vec(), ..self.clone() })
+    }
+
+    /// Returns the same start with further arguments.
+    #[must_use]
+    pub fn with_arguments(mut self, arguments: impl IntoIterator<Item = OsString>) -> Self {
+        self.command.extend(arguments);
+        self
+    }
+
+    /// Returns a setting that would start the member alone: one of `alone_arguments`, or etcd's
+    /// `force-new-cluster` if `is_etcd` or the command names etcd.
+    ///
+    /// # Errors
+    /// [`LaunchError::ConfigFile`] if etcd's configuration file cannot be opened.
+    pub fn start_alone_setting(
+        &self,
+        alone_arguments: &[OsString],
+        is_etcd: bool,
+    ) -> Result<Option<String>, LaunchError> {
+        if mutant::is("gate-trusts-the-command") {
+            return Ok(None);
+        }
+        match self.contains_option(alone_arguments) {
+            Some(option) => Ok(Some(format!("{option} in the command"))),
+            None if is_etcd || self.etcd_program().is_some() => self.etcd_forces_new_cluster(),
+            None => Ok(None),
+        }
+    }
+
+    /// Returns the first of `options` that the command already contains.
+    ///
+    /// `-a`, `--a`, `--a=b` and `--a b` are spellings of one option; `--a=false` does not set `--a`.
+    fn contains_option(&self, options: &[OsString]) -> Option<String> {
+        let split = |word: &str| -> Vec<String> {
+            match flag(word) {
+                Some((name, value)) => {
+                    [format!("-{name}")].into_iter().chain(value.map(str::to_owned)).collect()
+                }
+                None => vec![word.to_owned()],
+            }
+        };
+        let options: Vec<String> =
+            options.iter().map(|word| word.to_string_lossy().into_owned()).collect();
+        let words = self.words();
+        options.chunk_by(|_, next| flag(next).is_none()).find_map(|option| {
+            let wanted: Vec<String> = option.iter().flat_map(|word| split(word)).collect();
+            let is_unset = |word: &&String| {
+                wanted.len() == 1 && flag(word).and_then(|(_, value)| value).is_some_and(is_false)
+            };
+            let present = words.iter().skip(1).filter(|word| !is_unset(word));
+            let present: Vec<String> = present.flat_map(|word| split(word)).collect();
+            present.windows(wanted.len()).any(|found| found == wanted).then(|| option.join(" "))
+        })
+    }
+
+    /// Replaces this process with the command. Returns only on failure.
+    pub fn exec(&self) -> io::Error {
+        let Some((program, arguments)) = self.command.split_first() else {
+            return io::Error::other("the command is empty");
+        };
+        if let Some(file) = &self.inherited
+            && let Err(errno) = rustix::io::fcntl_setfd(&**file, rustix::io::FdFlags::empty())
+        {
+            return errno.into();
+        }
+        let mut command = Command::new(program);
+        command.args(arguments).env_clear().envs(&self.environment);
+        if let Some(directory) = &self.directory {
+            command.current_dir(directory);
+        }
+        command.exec()
+    }
+
+    /// Returns the command's first word.
+    pub(crate) fn program(&self) -> Option<&Path> {
+        self.command.first().map(Path::new)
+    }
+
+    /// Finds `program` as a start of this command would.
+    pub(crate) fn find(&self, program: &Path) -> Option<PathBuf> {
+        if program.components().count() > 1 {
+            return Some(self.path(program)).filter(|path| path.is_file());
+        }
+        let own = std::env::var_os("PATH");
+        let path = self.environment.get(&OsString::from("PATH")).or(own.as_ref())?;
+        std::env::split_paths(path).map(|directory| directory.join(program)).find(|it| it.is_file())
+    }
+
+    /// Resolves `path` against the command's working directory.
+    pub(crate) fn path(&self, path: &Path) -> PathBuf {
+        self.directory.as_ref().map_or_else(|| path.to_owned(), |directory| directory.join(path))
+    }
+
+    /// Returns the command's words, with the argument of `sh -c` or `env -S` split into its own.
+    fn words(&self) -> Vec<String> {
+        let script = self.script_at();
+        let split = |(at, word): (usize, &OsString)| {
+            let word = word.to_string_lossy();
+            if Some(at) == script { script_words(&word) } else { vec![word.into_owned()] }
+        };
+        self.command.iter().enumerate().flat_map(split).collect()
+    }
+
+    /// Returns the position of the word that a wrapper splits into further words.
+    fn script_at(&self) -> Option<usize> {
+        let mut wrapper = None;
+        for (at, word) in self.command.iter().enumerate() {
+            let name = Path::new(word).file_name().and_then(|name| name.to_str());
+            let word = word.to_string_lossy();
+            let short = word.strip_prefix('-').filter(|letters| !letters.starts_with('-'));
+            match (name, wrapper) {
+                (Some("sh" | "bash" | "dash" | "ash" | "ksh" | "zsh" | "su" | "runuser"), _) => {
+                    wrapper = Some('c');
+                }
+                (Some("env"), _) => wrapper = Some('S'),
+                (_, Some(letter)) if short.is_some_and(|letters| letters.ends_with(letter)) => {
+                    return Some(at + 1).filter(|next| *next < self.command.len());
+                }
+                _ => {}
+            }
+        }
+        None
+    }
+}
+
+/// Splits a shell script into words, without expanding anything.
+fn script_words(script: &str) -> Vec<String> {
+    let words = script.split(|letter: char| letter.is_whitespace() || ";&|()".contains(letter));
+    words.map(|word| word.replace(['"', '\'', '\\'], "")).filter(|word| !word.is_empty()).collect()
+}
+
+/// Splits `-name`, `--name` or `--name=value`.
+fn flag(word: &str) -> Option<(&str, Option<&str>)> {
+    let rest = word.strip_prefix("--").or_else(|| word.strip_prefix('-'))?;
+    let (name, value) = rest.split_once('=').map_or((rest, None), |(name, it)| (name, Some(it)));
+    (!name.is_empty()).then_some((name, value))
+}
+
+/// Tests for the spellings of false in Go and YAML. Any other value counts as true.
+fn is_false(value: &str) -> bool {
+    let spellings = ["", "0", "f", "false", "n", "no", "off", "null", "~"];
+    spellings.iter().any(|spelling| value.eq_ignore_ascii_case(spelling))
+}
