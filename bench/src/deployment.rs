@@ -57,7 +57,10 @@ impl Deployment {
     /// It fails, or no ports are free.
     pub async fn of(shape: Shape, binary: &Path, root: &Path) -> Result<Self> {
         let (port, hosts) = match &shape.ground {
-            Ground::Loopback => (free_ports(2 * COORDINATORS).await?, shape.ground.host(0)),
+            Ground::Loopback => {
+                let agents = u16::try_from(shape.members.len())?;
+                (free_ports(2 * COORDINATORS + agents).await?, shape.ground.host(0))
+            }
             Ground::Machines(_) => {
                 let hosts = (0..usize::from(COORDINATORS)).map(|at| shape.ground.host(at));
                 (OWN_PORT, hosts.collect::<Vec<_>>().join(","))

@@ -103,7 +103,7 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/quorate.v1.Automation/ListPauses", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Automation/ReissueAction", Admits::Roles(OPERATORS), Lane::Texts),
     ("/quorate.v1.Automation/SubmitAct", Admits::Roles(OPERATORS), Lane::Texts),
-    ("/quorate.v1.Automation/SubmitOverride", Admits::Roles(OPERATORS), Lane::Texts),
+    ("/quorate.v1.Automation/SubmitOverride", Admits::Roles(PROPOSERS), Lane::Texts),
     ("/quorate.v1.Automation/SubmitPause", Admits::Roles(OPERATORS), Lane::Texts),
     ("/quorate.v1.Charters/AmendCharter", Admits::Roles(OPERATORS), Lane::Texts),
     ("/quorate.v1.Charters/GetCharter", Admits::Roles(READERS), Lane::Questions),

@@ -17,6 +17,7 @@ use thiserror::Error;
 
 use crate::adapters::{self, AdapterConfigError, Adapters, ProcessAdapter, ProcessConfig, Site};
 use crate::gate::{GateConfig, Permits, ReadmitAdapter};
+use crate::offline::PeerStatementsConfig;
 use crate::probe::{Fence, ProbeAddressInvalid};
 
 pub use self::probe::ProbeConfig;
@@ -173,6 +174,7 @@ struct File {
     peer: Vec<PeerTable>,
     #[serde(default)]
     fence: Vec<FenceTable>,
+    peer_statements: Option<PeerStatementsConfig>,
 }
 
 /// A checked configuration.
@@ -214,6 +216,8 @@ pub struct Config {
     pub file: PathBuf,
     /// What the gate looks at: directory and host.
     pub gate: GateConfig,
+    /// The addresses for peer statements. Without them it neither gives nor collects any.
+    pub peer_statements: Option<PeerStatementsConfig>,
 }
 
 impl Config {
@@ -314,6 +318,7 @@ impl Config {
                 directory: file.gate.directory.map(|directory| base.join(directory)),
                 ..file.gate
             },
+            peer_statements: file.peer_statements.map(PeerStatementsConfig::check).transpose()?,
             file: path.to_owned(),
         };
         // Refused here, at load, and not when the first decision needs it.

@@ -19,6 +19,7 @@
 //! * [`report`], [`undo`], [`work`]: what is sent, what takes itself back, one thing at a time.
 //! * [`hold`], [`stopper`]: the own member kept stopped, and who must have heard before it starts again.
 //! * [`launch`]: a member's start settings, which the gate inspects and overrides.
+//! * [`offline`]: peer statements and emergency permits, for starts while the coordinators are down.
 //! * [`quorum`], [`link`]: what is asked of the coordinators. [`config`], [`app`]: the wiring.
 //!
 //! This crate knows neither the decision machine nor the store. **single-effect** and
@@ -39,6 +40,7 @@ pub mod journal;
 pub mod launch;
 pub mod link;
 pub mod observe;
+pub mod offline;
 pub mod plan;
 pub mod playbook;
 pub mod probe;

@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use quorate_attest::history::Slot;
 use quorate_attest::number::FencingToken;
+use quorate_attest::remediation::Kind;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use crate::execute::{Executor, Halt, Settled};
 use crate::journal::{Entry, JournalError, Phase};
+use crate::offline::Statements;
 use crate::quorum::Offered;
 use crate::report::{Reporter, ReporterHalt, Round};
 use crate::stopper::{Stopper, StopperHalt};
@@ -150,6 +152,12 @@ impl Worker {
             pace.say(token, "its member is held stopped: `quorate agent release`".to_owned());
             return Ok(());
         }
+        if !phase.is_some_and(Phase::is_under_way)
+            && let Some(why) = self.unexpired_statements(slot).await
+        {
+            pace.say(token, why);
+            return Ok(());
+        }
         let number = slot.token.number;
         let first = pace.first.take().filter(|(of, _)| *of == token);
         let offered = match first {
@@ -190,6 +198,24 @@ impl Worker {
         };
         pace.again = Some((token, Instant::now() + again));
         Ok(())
+    }
+
+    /// Says why a declaration cannot begin while a member could still start on a peer statement
+    /// given here. Its tombstones prevent new ones, and normally its preflight has waited already.
+    async fn unexpired_statements(&self, slot: &Slot) -> Option<String> {
+        let view = self.executor.view.borrow().clone();
+        let history = view.history().filter(|history| history.charter().is_v2())?;
+        let survivor = history.cluster(&self.executor.cluster)?.standing.survivor.as_ref()?;
+        if slot.kind != Kind::DeclareDead && survivor.token != slot.token {
+            return None;
+        }
+        let statements = Statements::new(&self.stopper.data_dir);
+        match quorate_proto::blocking::run(move || statements.remaining()).await {
+            Ok(Ok(remaining)) if remaining.is_zero() => None,
+            Ok(Ok(_)) => Some("a peer statement given here has not expired yet".to_owned()),
+            Ok(Err(why)) => Some(why.to_string()),
+            Err(why) => Some(why.to_string()),
+        }
     }
 
     async fn sweep(&self) -> Result<(), WorkHalt> {

@@ -41,7 +41,7 @@ fn every_command_of_the_tutorial_does_what_it_says() {
     let place = tempfile::tempdir().expect("a directory");
     std::os::unix::fs::symlink(root.join("docs"), place.path().join("docs")).expect("a link");
     // The build is this test's own, and its ports are free ones.
-    let first = ports::block(6);
+    let first = ports::block(9);
     let members = ports::block(4);
     let typed: Vec<String> = commands(&page)
         .into_iter()

@@ -13,11 +13,12 @@ use quorate_node::launch::{FORCE_NEW_CLUSTER, Launch, LaunchError};
 use quorate_proto::error_code::ErrorCode;
 use serde::Serialize;
 
-use super::{Env, service};
+use super::{Env, permit, service};
 use crate::Done;
 use crate::exit::Exit;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files::AGENT_CONFIG;
+use crate::output::time::parse_span;
 use crate::output::{Paper, View};
 
 /// How long it waits after a boot until the agent has heard the coordinators: less than systemd gives a start.
@@ -43,6 +44,9 @@ pub(crate) struct GateArgs {
     /// An argument that makes the command start alone; appended only when that is permitted
     #[arg(long = "alone-argument", value_name = "ARG", allow_hyphen_values = true)]
     alone_arguments: Vec<OsString>,
+    /// Without a fresh head or peer statements, print a request for two operators and wait this long
+    #[arg(long, value_name = "SPAN", value_parser = parse_span, env = "QUORATE_WAIT_FOR_PERMIT")]
+    wait_for_permit: Option<Duration>,
     /// The member's start command and its arguments; no shell is involved
     #[arg(last = true, value_name = "CMD")]
     command: Vec<OsString>,
@@ -80,7 +84,7 @@ impl View for Answer {
 pub(crate) fn run(args: &GateArgs, env: &Env) -> Done {
     let config =
         Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
-    let gate = Gate::of(&config, Clock::system())
+    let mut gate = Gate::of(&config, Clock::system())
         .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
     let launch = Launch::new(&args.command, std::env::vars_os(), None);
     // Built before the permission is taken, so that none is spent on a start that would not be alone.
@@ -89,7 +93,13 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> Done {
         (Some(program), Some(Ok(_))) => Means::Alone { program },
         _ => Means::Ordinary,
     };
-    let mut allowed = decide(&gate, means).map_err(|refusal| match (&refusal, &alone) {
+    let decided = match (decide(&gate, means, args), args.wait_for_permit) {
+        (Err(Refusal::NoFreshHead { .. }), Some(limit)) => {
+            permit::wait(&mut gate, means, limit, (&config, env))
+        }
+        (decided, _) => decided,
+    };
+    let mut allowed = decided.map_err(|refusal| match (&refusal, &alone) {
         (Refusal::Alone(_), Some(Err(cause))) => refused_alone("argument", chain(cause), &config),
         _ => failure(&refusal, &config),
     })?;
@@ -166,11 +176,17 @@ fn refused_alone(why: &str, words: String, config: &Config) -> Failure {
 }
 
 /// After a boot the member comes up together with its agent, which has yet to hear the coordinators.
-fn decide(gate: &Gate, means: Means<'_>) -> Result<Allowed, Refusal> {
+fn decide(gate: &Gate, means: Means<'_>, args: &GateArgs) -> Result<Allowed, Refusal> {
     let end = Instant::now() + PATIENCE;
     loop {
         match gate.decide(means) {
             Err(Refusal::Unheard { .. }) if Instant::now() < end => std::thread::sleep(POLL),
+            // The other hosts may be booting too.
+            Err(Refusal::NoFreshHead { is_heard: false, .. })
+                if Instant::now() < end && args.wait_for_permit.is_none() =>
+            {
+                std::thread::sleep(POLL * 4);
+            }
             decided => return decided,
         }
     }
@@ -227,6 +243,15 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
             .help("let its agent reach the coordinators; `quorate status` says whether they have a quorum"),
         Refusal::Unheard { .. } => closed("boot", &words)
             .help("set this machine's clock and let its agent reach the coordinators"),
+        Refusal::NoFreshHead { cause, .. } => {
+            let mut failure = self::failure(cause, config).help(permit::next_step());
+            failure.message = words;
+            failure
+        }
+        // The same reason as without the peer's answer: this gate's own head is too old.
+        Refusal::DeadByPeer { peer, .. } => closed("stale", &words).with("peer", peer).help(
+            "bring back the coordinators; then this gate says whether the member needs a readmission",
+        ),
         Refusal::Alarm { .. } => closed("alarm", &words)
             .help("operators find out who signed both heads, then enrol a new journal of the agent"),
         Refusal::AgentFailed { .. } => {

@@ -15,6 +15,7 @@ mod init;
 mod key;
 mod log;
 mod overrides;
+mod permit;
 mod playbook;
 mod proposal;
 mod quorum;
@@ -49,6 +50,9 @@ pub(crate) enum Command {
     Agent(agent::Verb),
     /// Stand in front of a member's start command: may it start, and how?
     Gate(gate::GateArgs),
+    /// Let one member start while the coordinators and a peer are down; works offline
+    #[command(subcommand)]
+    Permit(permit::Verb),
     /// Open, show and end proposals
     #[command(subcommand)]
     Proposal(proposal::Verb),
@@ -122,6 +126,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Coordinator(verb) => coordinator::run(verb),
         Command::Agent(verb) => agent::run(verb, &env),
         Command::Gate(args) => gate::run(&args, &env),
+        Command::Permit(verb) => permit::run(verb, &env),
         Command::Proposal(verb) => block_on(proposal::run(verb, &env)),
         Command::Vote(verb) => block_on(vote::run(verb, &env)),
         Command::Decision(verb) => block_on(decision::run(verb, &env)),

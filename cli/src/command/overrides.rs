@@ -106,6 +106,12 @@ async fn sign(args: SignArgs, env: &Env) -> Done {
         Some(path) => signer.add_to::<Override>(path)?,
         None => signer.sign(begin(&args, &session).await?),
     };
+    if quorate_attest::offline_start::is_permit(&signed.statement) {
+        // Only `permit sign` consults the key's guard.
+        return Err(
+            Failure::usage("this note is an emergency permit").help("quorate permit sign --help")
+        );
+    }
     if args.print {
         env.printer.raw(&signed.to_bytes())?;
         return Ok(Exit::Ok);

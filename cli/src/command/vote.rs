@@ -95,6 +95,13 @@ impl From<GuardError> for Failure {
         let reason = match &error {
             GuardError::SignedOtherwise { .. } => LocalReason::WouldEquivocate,
             GuardError::Damaged { .. } | GuardError::Disk { .. } => LocalReason::FileFailed,
+            GuardError::DeclaredDead { proposal, .. } => {
+                let failure = Failure::local(LocalReason::WouldEquivocate, chain(&error));
+                return failure.with("proposal", proposal).help(
+                    "if it was decided, rejoin the member when the coordinators are back; if it \
+                     ended undecided, add --state with a copy of another agent's gate.state",
+                );
+            }
         };
         Failure::local(reason, chain(&error))
     }
@@ -113,9 +120,8 @@ fn signed(signer: &Signer, proposal: &Proposal, verdict: Verdict) -> Result<Sign
         failure.message = format!("nobody opens this proposal: {}", failure.message);
         failure.help("its proposer makes another one with `quorate proposal create`")
     })?;
-    let vote = Vote::on(proposal, verdict);
-    Guard::beside(signer.path()).sign_vote(signer.inner(), vote).map_err(
-        |error| match signed_before(&error) {
+    Guard::beside(signer.path()).sign_vote_on(signer.inner(), proposal, verdict).map_err(|error| {
+        match signed_before(&error) {
             Some(before) => Failure::local(
                 LocalReason::WouldEquivocate,
                 format!(
@@ -125,8 +131,8 @@ fn signed(signer: &Signer, proposal: &Proposal, verdict: Verdict) -> Result<Sign
                 ),
             ),
             None => error.into(),
-        },
-    )
+        }
+    })
 }
 
 fn sign_offline(args: &SignArgs, env: &Env) -> Done {

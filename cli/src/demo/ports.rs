@@ -10,7 +10,7 @@ pub(super) const MEMBERS: u16 = 5;
 /// Where free blocks are looked for: below what systems hand out to outgoing connections (32768 and
 /// up), or one of those could take a killed coordinator's port before it is back.
 const FREE: std::ops::Range<u16> = 20_000..32_000;
-/// Blocks begin so far apart; seven coordinators need 20 ports.
+/// Blocks begin so far apart; seven coordinators need 25 ports.
 const BLOCK: u16 = 32;
 
 /// First ports of blocks, each once; two demos of one machine begin at different ones.
@@ -58,7 +58,7 @@ impl Ports {
     }
 
     fn block(first: u16, coordinators: u16) -> Option<Self> {
-        let count = coordinators.checked_mul(2)?.checked_add(MEMBERS)?;
+        let count = coordinators.checked_mul(2)?.checked_add(2 * MEMBERS)?;
         first.checked_add(count)?;
         let members = first + 1 + 2 * coordinators;
         Some(Self {
@@ -70,7 +70,9 @@ impl Ports {
 
     fn all(&self) -> impl Iterator<Item = u16> {
         let pairs = self.coordinators.iter().flat_map(|port| [*port, port + 1]);
-        std::iter::once(self.reader).chain(pairs).chain(self.members.iter().copied())
+        // The agents listen for each other on the ports behind the members'.
+        let agents = self.members.iter().map(|port| port + MEMBERS);
+        std::iter::once(self.reader).chain(pairs).chain(self.members.iter().copied()).chain(agents)
     }
 
     /// The first port that somebody else has.
@@ -91,7 +93,7 @@ mod tests {
         let before = all.len();
         all.sort_unstable();
         all.dedup();
-        assert_eq!((all.len(), before), (14, 14));
+        assert_eq!((all.len(), before), (19, 19));
         let taken = TcpListener::bind((Ipv4Addr::LOCALHOST, ports.members[2])).expect("bind");
         let failure = Ports::take(ports.reader, 4).expect_err("busy");
         assert_eq!(failure.reason, "PORT_BUSY");

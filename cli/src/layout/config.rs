@@ -107,6 +107,7 @@ pub(super) fn agent(deployment: &Deployment, own: &Member) -> String {
     if let Some(url) = &own.ban_list {
         let _ = write!(file, "\n[adapter.ban-list]\nurl = {}\n", quoted(url));
     }
+    file.push_str(&super::peer_statements::table(deployment, own));
     for peer in deployment.members.iter().filter(|peer| peer.name != own.name) {
         let _ = write!(
             file,

@@ -14,6 +14,7 @@
 mod address;
 mod charter;
 mod config;
+mod peer_statements;
 mod recovery_time;
 pub(crate) mod system;
 mod warnings;

@@ -37,13 +37,13 @@ fn end<'c>(children: impl Iterator<Item = &'c mut Child>) {
     }
 }
 
-/// The first of nine ports in a row that are free now, below those of outgoing connections.
+/// The first of twelve ports in a row that are free now, below those of outgoing connections.
 fn free_ports(nth: u16) -> u16 {
     let begin = u16::try_from(std::process::id() % 1_000).expect("small") + nth * 7;
-    let blocks = (0..1_000).map(|more| 20_000 + (begin + more) % 1_300 * 9);
+    let blocks = (0..1_000).map(|more| 20_000 + (begin + more) % 1_000 * 12);
     let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let mut free = blocks.filter(|first| (*first..first + 9).all(is_free));
-    free.next().expect("nine free ports")
+    let mut free = blocks.filter(|first| (*first..first + 12).all(is_free));
+    free.next().expect("twelve free ports")
 }
 
 fn edit(file: &Path, from: &str, to: &str) {

@@ -52,6 +52,7 @@ impl Automation for Context {
     ) -> Result<Response<SubmitOverrideResponse>, Status> {
         let caller = caller(&request)?;
         let request = request.into_inner();
+        verify::may_submit_override(&caller, &request.note)?;
         let signed: Signed<Override> =
             verify::verified(&self.handle, &self.verifiers, &request.note).await?;
         let operators = signed.lines.iter().map(|line| line.name.clone()).collect();

@@ -83,6 +83,9 @@ fn summary(leaf: &Leaf) -> String {
             format!("outcome of decision {} by {}: {effect}", outcome.number, outcome.agent)
         }
         Leaf::Evidence(_) => "evidence: two signed texts for one question".to_owned(),
+        Leaf::Override(signed) if quorate_attest::offline_start::is_permit(&signed.statement) => {
+            format!("emergency permit: {}", signed.statement.reason)
+        }
         Leaf::Override(signed) => {
             format!("override of {} for {}", signed.statement.rule, signed.statement.scope)
         }

@@ -10,12 +10,17 @@ use quorate_attest::{
     key::{KeyError, VerifierKey},
     note::{KeyRing, NoteError, SignatureLine},
     number::Epoch,
+    offline_start::is_permit,
     operator_statement::{Act, Override, Pause},
     signed::{Signed, SignedError},
     text::{Statement, TextError},
     vote::{Veto, Vote},
 };
-use quorate_proto::{error_code::ErrorCode, problem::Problem};
+use quorate_proto::{
+    error_code::ErrorCode,
+    identity::{Identity, Role},
+    problem::Problem,
+};
 use tonic::Status;
 
 use super::error::unless_behind;
@@ -70,9 +75,30 @@ macro_rules! bound {
 }
 
 bound!(
-    Vote: in_force, Veto: in_force, Observe: in_force, Override: in_force, Act: in_force,
+    Vote: in_force, Veto: in_force, Observe: in_force, Act: in_force,
     Pause: in_force, Claim: of_decision, Report: of_decision
 );
+
+impl Bound for Override {
+    fn origin(&self) -> &Origin {
+        &self.origin
+    }
+
+    fn epoch(&self) -> Option<Epoch> {
+        // An emergency permit is logged afterwards, perhaps in a later epoch.
+        (!is_permit(self)).then_some(self.epoch)
+    }
+}
+
+/// Refuses an agent that submits any other override than an emergency permit.
+pub(crate) fn may_submit_override(caller: &Identity, note: &[u8]) -> Result<(), Status> {
+    let permit = || Signed::parse(note).is_ok_and(|signed| is_permit(&signed.statement));
+    if caller.role() == Role::Operator || (note.len() <= NOTE_BYTES_MAX && permit()) {
+        return Ok(());
+    }
+    let problem = Problem::new(ErrorCode::RoleNotAllowed, "an agent submits only used permits");
+    Err(problem.with("role", caller.role()).with("admits", "operator").into())
+}
 
 /// Parses a note, checks where it belongs, then its signatures: every line must be good and of a
 /// known key.

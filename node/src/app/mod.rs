@@ -5,6 +5,7 @@
 //! Stop: everything is told at once; the journal's thread ends last, so no write is lost. A halt of
 //! one task stops the agent: its supervisor starts it again, and the journal says what had begun.
 
+mod offline;
 mod parts;
 mod shared;
 
@@ -24,6 +25,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use self::offline::OfflineTasks;
 pub(crate) use self::parts::pinned_charter;
 use self::parts::{
     can_hold, client, fresh_nonce, identify, shelf, single_clients, stopper, tell_gaps,
@@ -182,6 +184,7 @@ impl Agent {
         tell_gaps(&adapters);
         let quorum = Arc::new(Link::new(client(&config, &transport)?));
         let tails = single_clients(&config, &transport)?;
+        let offline = OfflineTasks::new(&config, &tls, &transport)?;
         let (journal, thread) = JournalHandle::spawn(journal).map_err(AgentError::Thread)?;
         let (keeper, inbox, view) =
             TrustKeeper::new(trust, config.cluster.clone(), journal.clone(), clock.clone());
@@ -228,6 +231,7 @@ impl Agent {
         running.work(shared.executor(&config, nonce), stopper);
         let watchman = {
             let fenced = running.fences(&config);
+            offline.start(&mut running, &shared, fenced.clone());
             shared.watchman(config, shelf, standstill, tells, fenced)
         };
         let stop = running.stop.clone();

@@ -3,6 +3,7 @@
 use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::failpoint::Failpoint;
@@ -11,11 +12,13 @@ use quorate_attest::id::Digest;
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
+use quorate_attest::offline_start::StartRequest;
 use quorate_attest::signed::Signed;
 
 use super::ask::Agent;
 use super::held::{self, HeldFile, Starting};
 use super::judge::{Who, judge_alone, judge_start};
+use super::offline::{Grounds, Offline, Outdated, draw_nonce};
 use super::place::{GateConfig, Place};
 use super::refusal::{AloneRefused, Refusal};
 use super::state::{GateState, Known, NotKnown};
@@ -25,6 +28,7 @@ use crate::app::{AgentError, pinned_charter};
 use crate::clock::Clock;
 use crate::config::Config;
 use crate::hold::Hold;
+use crate::offline::{PeerAgents, Uptime};
 use crate::trust::{Anchor, View};
 
 /// What the gate could do with the answer.
@@ -73,6 +77,7 @@ pub struct Gate {
     place: GateConfig,
     charter: Signed<Charter>,
     clock: Clock,
+    offline: Offline,
 }
 
 impl Gate {
@@ -91,7 +96,32 @@ impl Gate {
             place: config.gate.clone(),
             charter: pinned_charter(&config.charter)?,
             clock,
+            offline: Offline::of(config),
         })
+    }
+
+    /// Replaces the way to the other agents and the clock of their statements, for simulations.
+    #[must_use]
+    pub fn with_peers(mut self, peers: Arc<dyn PeerAgents>, uptime: Uptime) -> Self {
+        (self.offline.peers, self.offline.uptime) = (Some(peers), uptime);
+        self
+    }
+
+    /// Draws a nonce and returns the request for the operators. From now on this gate, and no
+    /// other, accepts the permit for it.
+    ///
+    /// # Errors
+    /// The agent has left no usable state, or the system has no randomness.
+    pub fn request_permit(&mut self) -> Result<StartRequest, Refusal> {
+        let Who { cluster, member, .. } = &self.who;
+        let known = self.known(LogTime::MAX);
+        let known =
+            known.map_err(|source| Refusal::NothingKnown { cluster: cluster.clone(), source })?;
+        let not_member = || Refusal::NotMember { cluster: cluster.clone(), member: member.clone() };
+        let history = known.view.history().ok_or_else(not_member)?;
+        let nonce = draw_nonce().map_err(|why| Refusal::AgentFailed { why: why.to_string() })?;
+        let request = StartRequest::new(history, cluster, member, nonce);
+        Ok(self.offline.request.insert(request).clone())
     }
 
     /// Decides once. After [`Start::Alone`] the caller starts the member at once, or nobody ever
@@ -110,19 +140,17 @@ impl Gate {
         let asked = Agent::ask(&self.data_dir, &self.who);
         let place = Place::look(&self.place).map_err(|source| Refusal::Place { source })?;
         let now = self.clock.now();
-        let (view, warning) = match self.known(now) {
-            Ok(known) => {
-                let warning = self.judge(Ok(&known), &place, now)?;
-                (known.view, warning)
-            }
-            Err(unknown) => (View::default(), self.judge(Err(unknown), &place, now)?),
-        };
+        let (view, warning, outdated) = self.judged(&place, now)?;
         self.not_held(&asked)?;
         let mut warnings: Vec<String> = warning.iter().map(ToString::to_string).collect();
         let start = match asked {
             Ok((_, Answer::Ordinary)) => Start::Ordinary,
             Ok((_, Answer::Reserved { token })) => return Err(self.reserved(&token)),
             Ok((agent, Answer::Alone { certificate, .. })) => {
+                // Nothing replaces the fresh head of a start alone.
+                if let Some(outdated) = outdated {
+                    return Err(outdated.cause);
+                }
                 Start::Alone(self.alone(agent, certificate.as_bytes(), &view, means)?)
             }
             Ok((_, Answer::Failed { why })) => return Err(Refusal::AgentFailed { why }),
@@ -138,6 +166,7 @@ impl Gate {
                 Start::Ordinary
             }
         };
+        let grounds = outdated.map(|outdated| self.grounds(outdated, &view)).transpose()?;
         let readmission = self.readmission(&view);
         match place.mark(readmission) {
             Ok(()) => {}
@@ -146,6 +175,9 @@ impl Gate {
             Err(source) => warnings.push(format!("the data directory is not marked: {source}")),
         }
         let marked = Place::look(&self.place).ok();
+        if let Some((grounds, outdated)) = grounds {
+            warnings.push(self.offline.spend(&grounds).map_err(|why| outdated.refusal(vec![why]))?);
+        }
         Ok(Allowed {
             start,
             as_of: view.head().map(quorate_attest::head::VerifiedHead::as_of),
@@ -154,6 +186,48 @@ impl Gate {
             warnings,
             starting,
         })
+    }
+
+    /// Judges by `gate.state`. Returns the log, a warning, and a refusal that only the head's age
+    /// causes and that statements or a permit can lift.
+    fn judged(
+        &self,
+        place: &Place,
+        now: LogTime,
+    ) -> Result<(View, Option<Refusal>, Option<Outdated>), Refusal> {
+        let (known, judged) = match self.known(now) {
+            Ok(known) => {
+                let judged = self.judge(Ok(&known), place, now);
+                (Some(known), judged)
+            }
+            Err(unknown) => (None, self.judge(Err(unknown), place, now)),
+        };
+        let cause = match judged {
+            Ok(warning) => return Ok((known.map(|it| it.view).unwrap_or_default(), warning, None)),
+            Err(cause) => cause,
+        };
+        // Statements and permits do not depend on the wall clock, which may be behind after a boot.
+        let is_behind =
+            matches!(cause, Refusal::NothingKnown { source: NotKnown::Future { .. }, .. });
+        let known = if is_behind { self.known(LogTime::MAX).ok() } else { known };
+        let is_v2 = |known: &Known| known.view.history().is_some_and(|log| log.charter().is_v2());
+        let Some(known) = known.filter(is_v2) else { return Err(cause) };
+        match self.judge(Ok(&known), place, LogTime::MAX) {
+            Err(Refusal::Stale { .. }) => {
+                Ok((known.view, None, Some(Outdated { cause, is_heard: known.is_heard })))
+            }
+            Err(other) => Err(other),
+            Ok(_) => Err(cause),
+        }
+    }
+
+    /// Finds the statements or the permit that lift `outdated`.
+    fn grounds(&self, outdated: Outdated, view: &View) -> Result<(Grounds, Outdated), Refusal> {
+        let Some(history) = view.history() else { return Err(outdated.cause) };
+        match self.offline.grounds(&self.who, history)? {
+            Ok(grounds) => Ok((grounds, outdated)),
+            Err(missing) => Err(outdated.refusal(missing)),
+        }
     }
 
     /// Neither the agent nor what it left says that a person keeps the member stopped.

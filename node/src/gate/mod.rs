@@ -3,7 +3,8 @@
 //! It answers one question from certified state: may this member start, and how?
 //!
 //! * An ordinary start: unless name or disk is dead, and only by a head of bounded age, or a
-//!   charter that says the gates of the cluster fail open.
+//!   charter that says the gates of the cluster fail open. Under rules version 2, peer statements or
+//!   the operators' permit replace that head (`offline`).
 //! * A start alone: once, while the agent carries out the declaration that names this member as the
 //!   survivor, and always fail-closed.
 //!
@@ -24,6 +25,7 @@ pub(crate) mod durable;
 pub(crate) mod held;
 mod judge;
 mod keeper;
+mod offline;
 mod permit;
 mod place;
 mod readmit;

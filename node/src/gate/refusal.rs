@@ -130,6 +130,26 @@ pub enum Refusal {
         /// Why.
         source: io::Error,
     },
+    /// There is no fresh head, and neither all peer statements nor a permit. Rules version 2 only.
+    #[error("{cause}; {}", missing.join("; "))]
+    NoFreshHead {
+        /// The reason why the head does not count.
+        cause: Box<Refusal>,
+        /// Each statement that is missing, with its cause.
+        missing: Vec<String>,
+        /// Whether the agent has heard the coordinators since this host booted.
+        is_heard: bool,
+    },
+    /// There is no fresh head, and another member's agent knows that this member must not start.
+    #[error("{member} must not start, says the agent of {peer}: {why}")]
+    DeadByPeer {
+        /// The member.
+        member: MemberId,
+        /// The member whose agent says so.
+        peer: MemberId,
+        /// The agent's words.
+        why: String,
+    },
 }
 
 /// Why a start alone is refused. Always fail-closed.

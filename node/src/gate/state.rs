@@ -132,6 +132,22 @@ impl GateState {
     /// # Errors
     /// [`NotKnown`].
     pub fn read(path: &Path, cluster: &ClusterId, member: &MemberId) -> Result<Self, NotKnown> {
+        let state = Self::read_any(path)?;
+        if state.cluster != *cluster || state.member != *member {
+            return Err(NotKnown::Other {
+                path: path.to_owned(),
+                found: format!("{}/{}", state.cluster, state.member),
+                wanted: format!("{cluster}/{member}"),
+            });
+        }
+        Ok(state)
+    }
+
+    /// Reads the state of any member as it was written.
+    ///
+    /// # Errors
+    /// [`NotKnown`].
+    pub fn read_any(path: &Path) -> Result<Self, NotKnown> {
         let file = || path.to_owned();
         let bytes = durable::read(path, BYTES_MAX)
             .map_err(|source| NotKnown::Unreadable { path: file(), source })?
@@ -144,15 +160,7 @@ impl GateState {
         if digest != Digest::of(body).to_string().as_bytes() {
             return Err(damaged());
         }
-        let state: Self = borsh::from_slice(body).map_err(|_| damaged())?;
-        if state.cluster != *cluster || state.member != *member {
-            return Err(NotKnown::Other {
-                path: file(),
-                found: format!("{}/{}", state.cluster, state.member),
-                wanted: format!("{cluster}/{member}"),
-            });
-        }
-        Ok(state)
+        borsh::from_slice(body).map_err(|_| damaged())
     }
 
     /// Verifies it against the pinned charter, but for its age.

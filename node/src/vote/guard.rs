@@ -10,6 +10,9 @@
 //! SHA-256 of the rest. A crash in the middle of a line leaves a torn end that was never released;
 //! the next writer closes it with a line `torn`. Any other line whose check does not hold stops
 //! every signature of this key.
+//!
+//! An operator's guard also keeps the text of every declaration that the key approved, and refuses
+//! an emergency permit for a member that one of them lists (*dead-stays-dead*).
 
 use std::fmt::Write as _;
 use std::fs::{File, OpenOptions};
@@ -17,18 +20,24 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use quorate_attest::declaration::Declaration;
 use quorate_attest::failpoint::Failpoint;
-use quorate_attest::id::{Digest, Origin};
+use quorate_attest::history::History;
+use quorate_attest::id::{Digest, MemberId, Origin, ProposalId};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::mutant;
-use quorate_attest::operator_statement::IncarnationStatement;
+use quorate_attest::offline_start::StartRequest;
+use quorate_attest::operator_statement::{IncarnationStatement, Override};
+use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_attest::vote::Vote;
+use quorate_attest::vote::{Verdict, Vote};
 use thiserror::Error;
 
 /// The line that closes a torn end.
 const TORN: &str = "torn";
+/// The first word of the question whose text is an approved declaration.
+const DECLARATION: &str = "declaration";
 
 /// Why a text is not signed.
 #[derive(Debug, Error)]
@@ -57,6 +66,17 @@ pub enum GuardError {
         /// Why.
         source: io::Error,
     },
+    /// This key approved a declaration that lists the member, and it may have been decided.
+    #[error(
+        "this key approved the declaration {proposal}, which lists {member} as dead or fenced, and \
+         the gate of {member} has not seen how it ended; starting {member} could form a second cluster"
+    )]
+    DeclaredDead {
+        /// The member.
+        member: MemberId,
+        /// The declaration.
+        proposal: ProposalId,
+    },
 }
 
 /// The guard of one key.
@@ -84,6 +104,63 @@ impl Guard {
         let question = format!("vote {} {} {}", vote.origin, vote.epoch, vote.proposal);
         self.permit(&question, &vote.text())?;
         Ok(signer.signed(vote))
+    }
+
+    /// Signs an operator's vote on `proposal`. An approved declaration is recorded first, for
+    /// [`Self::sign_permit`].
+    ///
+    /// # Errors
+    /// [`GuardError`]; nothing was released.
+    pub fn sign_vote_on(
+        &self,
+        signer: &NoteSigner,
+        proposal: &Proposal,
+        verdict: Verdict,
+    ) -> Result<Signed<Vote>, GuardError> {
+        let vote = self.sign_vote(signer, Vote::on(proposal, verdict))?;
+        if verdict == Verdict::Approve && Declaration::declares(proposal) {
+            let (origin, epoch, id) = (&proposal.origin, proposal.epoch, proposal.id());
+            self.permit(&format!("{DECLARATION} {origin} {epoch} {id}"), &proposal.text())?;
+        }
+        Ok(vote)
+    }
+
+    /// Signs an emergency permit, unless this key approved a declaration that lists the member and
+    /// may have tombstoned it without its gate knowing.
+    ///
+    /// A gate that knows how the declaration ended enforces the result itself: it refuses while the
+    /// member is tombstoned, and after a readmission it starts only in the readmitted directory.
+    /// If the gate does not know, `other_log`, verified by another agent, can show that the
+    /// declaration ended undecided.
+    ///
+    /// # Errors
+    /// [`GuardError`]; nothing was signed.
+    pub fn sign_permit(
+        &self,
+        signer: &NoteSigner,
+        request: &StartRequest,
+        other_log: Option<&History>,
+    ) -> Result<Signed<Override>, GuardError> {
+        let disk = |source| GuardError::Disk { path: self.path.clone(), source };
+        let mut content = String::new();
+        self.locked().and_then(|mut file| file.read_to_string(&mut content)).map_err(disk)?;
+        for (line, question, text) in self.entries(&content)? {
+            if !question.starts_with(DECLARATION) {
+                continue;
+            }
+            let damaged = |_| GuardError::Damaged { path: self.path.clone(), line };
+            let proposal = Proposal::parse(&text).map_err(damaged)?;
+            let lists = proposal.origin.network == request.origin.network
+                && proposal.cluster == request.cluster
+                && Declaration::hows(&proposal).any(|(member, _)| member == request.member);
+            let is_settled = request.knows_end_of(&proposal)
+                || other_log.is_some_and(|log| is_unharmed(request, &proposal, log));
+            if lists && !is_settled && !mutant::is("guard-permits-the-dead") {
+                let member = request.member.clone();
+                return Err(GuardError::DeclaredDead { member, proposal: proposal.id() });
+            }
+        }
+        Ok(signer.signed(request.permit()))
     }
 
     /// Signs an incarnation, unless another successor of the old origin was signed.
@@ -148,16 +225,21 @@ impl Guard {
     }
 
     fn recorded(&self, content: &str, question: &str) -> Result<Option<String>, GuardError> {
+        let found = self.entries(content)?.into_iter().rfind(|(_, asked, _)| asked == question);
+        Ok(found.map(|(_, _, text)| text))
+    }
+
+    /// Parses the file into line numbers, questions and texts.
+    fn entries(&self, content: &str) -> Result<Vec<(usize, String, String)>, GuardError> {
         // Behind the last line end stands nothing, or a line whose fsync never returned.
         let whole = content.rfind('\n').map_or("", |end| &content[..end]);
         let lines: Vec<&str> =
             if whole.is_empty() { Vec::new() } else { whole.split('\n').collect() };
-        let mut found = None;
+        let mut found = Vec::new();
         for (at, line) in lines.iter().enumerate() {
             let closed = lines.get(at + 1).is_some_and(|next| *next == TORN);
             match parse(line) {
-                Some((asked, text)) if asked == question => found = Some(text),
-                Some(_) => {}
+                Some((question, text)) => found.push((at + 1, question, text)),
                 None if *line == TORN && at > 0 || closed => {}
                 None => {
                     return Err(GuardError::Damaged { path: self.path.clone(), line: at + 1 });
@@ -166,6 +248,19 @@ impl Guard {
         }
         Ok(found)
     }
+}
+
+/// Tells whether `log` shows that `proposal` has ended, and that the member is neither tombstoned
+/// nor readmitted by a decision that its gate has missed.
+fn is_unharmed(request: &StartRequest, proposal: &Proposal, log: &History) -> bool {
+    let StartRequest { cluster, member, .. } = request;
+    let is_touched = log.cluster(cluster).is_some_and(|known| {
+        let readmitted = known.standing.readmitted.get(member).map(|it| it.token.number);
+        known.is_dead(member, None) || readmitted > request.decision
+    });
+    *log.origin() == request.origin
+        && StartRequest::new(log, cluster, member, request.nonce).knows_end_of(proposal)
+        && !is_touched
 }
 
 fn question_of_origin(old: &Origin) -> String {
@@ -200,7 +295,6 @@ mod tests {
     use quorate_attest::key::SecretKey;
     use quorate_attest::log_time::LogTime;
     use quorate_attest::number::Epoch;
-    use quorate_attest::vote::Verdict;
     use zeroize::Zeroizing;
 
     use super::*;

@@ -30,6 +30,7 @@ use crate::detect::{Agreement, Change, Liveness, PeerFact, Settings};
 use crate::hold::{Standstill, Told};
 use crate::journal::{JournalClosed, JournalFault, JournalHandle};
 use crate::observe::{Attention, Observer};
+use crate::offline::report_roster;
 use crate::playbook::Shelf;
 use crate::probe::Reading;
 use crate::quorum::{Asked, OpenProposal, Quorum, Taken};
@@ -322,7 +323,8 @@ impl Watchman {
             && !self.has_incident(now)
             && !self.may_be_cancelled();
         let attention = if calm { Attention::Idle } else { Attention::Open };
-        let (said, facts) = self.own_facts(beliefs, own, now);
+        let (said, mut facts) = self.own_facts(beliefs, own, now);
+        report_roster(&self.view.borrow(), &self.cluster, &mut facts);
         let due = beliefs.observer.is_due(&facts, attention, now);
         if !due || beliefs.publishing == Asking::Yes {
             return Ok(());

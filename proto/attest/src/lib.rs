@@ -23,7 +23,7 @@
 //! Names and numbers: [`number`], [`log_time`], [`id`]. Who signs: [`key`], [`note`]. The log:
 //! [`merkle`], [`checkpoint`], [`cosignature`], [`head`], [`proof`], and for other tools [`tiles`]
 //! and [`policy`]. What people and agents sign: [`text`], [`signed`], [`charter`], [`proposal`],
-//! [`vote`], [`agent_statement`], [`operator_statement`], [`refusal`]. Who must agree: [`remediation`],
+//! [`vote`], [`agent_statement`], [`operator_statement`], [`offline_start`], [`refusal`]. Who must agree: [`remediation`],
 //! [`quorum`], [`ladder`]. What the log holds and what may follow: [`leaf`], [`declaration`], [`evidence`],
 //! [`history`]. How it is kept: [`shared`]. What anyone checks: [`certificate`], [`export`]. For tests:
 //! [`failpoint`], and [`mutant`] for tests of the tests.
@@ -51,6 +51,7 @@ pub mod merkle;
 pub mod mutant;
 pub mod note;
 pub mod number;
+pub mod offline_start;
 pub mod operator_statement;
 pub mod policy;
 pub mod proof;

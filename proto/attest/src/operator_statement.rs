@@ -48,7 +48,7 @@ impl Override {
         match rule.as_str() {
             "one-survivor" | "tombstone" | "dead-stays-dead" | "fail-closed" | "ladder"
             | "stop-proven" | "held" => None,
-            "quorum-floor" | "partition-not-death" | "once-open" => Some(2),
+            "quorum-floor" | "partition-not-death" | "once-open" | "survivor-known" => Some(2),
             _ => Some(1),
         }
     }

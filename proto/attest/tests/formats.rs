@@ -7,6 +7,7 @@ use quorate_attest::agent_statement::{Claim, Observe, Report};
 use quorate_attest::charter::Charter;
 use quorate_attest::head::CosignedHead;
 use quorate_attest::leaf::{Decision, Leaf, LeafKind};
+use quorate_attest::offline_start::{PeerStatement, StartRequest};
 use quorate_attest::operator_statement::{Act, IncarnationStatement, Override, Pause};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::refusal::Refusal;
@@ -107,6 +108,8 @@ fn texts_made_from_the_grammar_on_the_page_are_read() {
     check_statement::<Observe>();
     check_statement::<Claim>();
     check_statement::<Report>();
+    check_statement::<PeerStatement>();
+    check_statement::<StartRequest>();
     check_statement::<Refusal>();
     check_statement::<Override>();
     check_statement::<Act>();

@@ -124,7 +124,8 @@ pub(super) struct Builder<'a> {
     tag: String,
     operators: Vec<String>,
     pub(super) members: Vec<String>,
-    /// The coordinators' ports, two for each; one for each member follows, or two for each seat.
+    /// The coordinators' ports, two for each, and one for each agent; then one for each member, or
+    /// two for each seat.
     pub(super) port: u16,
 }
 
@@ -138,7 +139,7 @@ impl<'a> Builder<'a> {
             tag: format!("t{}-{count}", std::process::id()),
             operators: (1..=options.operators).map(|id| format!("o{id}")).collect(),
             members: (1..=options.members).map(|id| format!("n{id}")).collect(),
-            port: ports::block(2 * options.coordinators + 2 * (members + etcd::SPARE)),
+            port: ports::block(2 * options.coordinators + members + 2 * (members + etcd::SPARE)),
         }
     }
 
@@ -315,8 +316,12 @@ impl<'a> Builder<'a> {
     }
 
     fn member_address(&self, at: usize) -> String {
-        let port = usize::from(self.port) + 2 * usize::from(self.options.coordinators) + at;
-        format!("127.0.0.1:{port}")
+        format!("127.0.0.1:{}", usize::from(self.first_member_port()) + at)
+    }
+
+    pub(super) fn first_member_port(&self) -> u16 {
+        let agents = u16::try_from(self.members.len()).expect("few members");
+        self.port + 2 * self.options.coordinators + agents
     }
 
     fn agent(&self, member: &str, members: &BTreeMap<String, Member>) -> Agent {
@@ -337,6 +342,10 @@ impl<'a> Builder<'a> {
         let text = |text: &str| Value::String(text.to_owned());
         let words = |words: &[String]| Value::Array(words.iter().map(|word| text(word)).collect());
         settings::edit(config, |table| {
+            if self.options.coordinators_on.is_some() {
+                // `init` takes the members' names for their hosts then, and nothing resolves those.
+                table.remove("peer_statements");
+            }
             let probe = settings::sub(table, "probe");
             probe.insert("address".to_owned(), text(&own.probe));
             if self.options.pace == Pace::Hurried {

@@ -28,7 +28,7 @@ impl Builder<'_> {
     /// All seats: those of the members, and the spare ones.
     pub(super) fn seats(&self) -> Vec<Seat> {
         let count = u16::try_from(self.members.len()).expect("few members") + SPARE;
-        let first = self.port + 2 * self.options.coordinators;
+        let first = self.first_member_port();
         let seat = |at: u16| Seat {
             name: format!("n{}", at + 1),
             host: match (&self.options.machines, u8::try_from(at)) {

@@ -30,6 +30,7 @@ mod gates;
 mod late_undo;
 mod lone_signer;
 mod no_show;
+mod offline;
 mod relapse;
 mod rush;
 mod second_thoughts;
@@ -53,7 +54,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 22] = [
+pub const ALL: [Scene; 25] = [
     scene("debate", "everybody proposes, votes, vetoes and reports at once", debate::play),
     scene("rush", "everything is approved at once, and the budget alone says no", rush::play),
     scene("forgery", "a leader puts votes into the log that nobody signed", forgery::play),
@@ -99,6 +100,17 @@ pub const ALL: [Scene; 22] = [
         "proposals claim exemptions and majorities that they do not have",
         shortcuts::play,
     ),
+    scene(
+        "statements",
+        "gates collect peer statements while a declaration is made",
+        offline::statements,
+    ),
+    scene(
+        "newcomer",
+        "a member that the others have not heard of is to be the survivor",
+        offline::newcomer,
+    ),
+    scene("permits", "operators are asked for a permit for a dead member", offline::permits),
     scene("second-thoughts", "a validator changes its mind after a restart", second_thoughts::play),
 ];
 

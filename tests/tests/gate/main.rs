@@ -1,6 +1,7 @@
 //! `quorate gate` as it runs: the real binary before real processes, with the agent's real gatekeeper.
 
 mod killed;
+mod offline;
 mod settings;
 mod world;
 

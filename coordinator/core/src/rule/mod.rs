@@ -33,6 +33,7 @@
 //! | `stop-proven` | | a stop or a proof of a dead or fenced member that no agent signs |
 //! | `stuck` | `<ms>` | (when a held slot raises an alarm; the decision's expiry where missing) |
 //! | `storm` | `<percent>/<ms>` | automation, while more are ill than that, and a while after |
+//! | `survivor-known` | | a survivor that joined later, until an older member's agent has reported it |
 //! | `veto-window` | | a decision before its class's veto span is over |
 //! | `view-forward` | | forcing a view that is not ahead of every reported one |
 
@@ -59,6 +60,7 @@ mod scene;
 mod stop_proven;
 mod storm;
 mod superseded;
+mod survivor_known;
 mod veto_window;
 mod view_forward;
 
@@ -105,6 +107,7 @@ const RULES: &[Rule] = &[
     ("fail-closed", fail_closed::judge),
     ("once-open", once_open::judge),
     ("one-survivor", one_survivor::judge),
+    ("survivor-known", survivor_known::judge),
     ("partition-not-death", partition_not_death::judge),
     ("stop-proven", stop_proven::judge),
     ("partition-not-death", replacement::judge),

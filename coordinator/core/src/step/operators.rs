@@ -6,6 +6,7 @@ use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::mutant;
 use quorate_attest::note::SignatureLine;
 use quorate_attest::number::{Epoch, LeafIndex};
+use quorate_attest::offline_start::PERMIT_OPERATORS;
 use quorate_attest::operator_statement::{Act, Automation, OVERRIDE_MAX, Override, Pause, Subject};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
@@ -37,6 +38,9 @@ impl Step<'_> {
         let statement = &signed.statement;
         if let Some(index) = self.recorded(&signed) {
             return Ok(Outcome::Recorded { index, novelty: Novelty::Repeated });
+        }
+        if self.ledger().is_ok_and(|ledger| ledger.history().is_permit(statement)) {
+            return self.record_permit(signed);
         }
         let Some(need) = Override::operators_needed(&statement.rule) else {
             return Err(no_override(statement, "override", "there is none for this rule"));
@@ -78,6 +82,21 @@ impl Step<'_> {
         self.end(superseded, VoidCause::Superseded, &Void::superseding_detail(digest, id), None)?;
         self.state.open.insert(id, successor.into());
         Ok(outcome)
+    }
+
+    /// Records an emergency permit that a gate has used, however long ago and in whichever epoch.
+    fn record_permit(&mut self, signed: Signed<Override>) -> Result<Outcome, Rejection> {
+        let statement = &signed.statement;
+        let envelope = Envelope {
+            origin: &statement.origin,
+            epoch: statement.epoch.max(self.charter()?.epoch),
+            expires: self.now(),
+            lasts: Span::ZERO,
+            need: PERMIT_OPERATORS,
+        };
+        self.check_envelope(&signed, &envelope)?;
+        let (digest, expires) = (statement.digest(), statement.expires);
+        self.record(digest, expires, Leaf::Override(signed))
     }
 
     /// Records an operator's act.

@@ -28,6 +28,7 @@ mod read;
 mod refused;
 mod refusers;
 mod response;
+mod roster;
 mod stored;
 mod supersede;
 mod texts;
@@ -262,6 +263,7 @@ impl History {
         };
         self.incidents.take((leaf, opener), slot, freed.is_some());
         self.note_supersession(leaf);
+        self.note_roster(leaf, &change, index);
         self.apply(change);
         let nodes = self.frontier.append(hash);
         Ok(Recorded { index, hash, nodes, freed })
@@ -296,6 +298,9 @@ impl History {
             Leaf::Evidence(evidence) => {
                 self.check_header(leaf)?;
                 self.judge_evidence(evidence)
+            }
+            Leaf::Override(signed) if self.is_permit(&signed.statement) => {
+                self.judge_permit(signed, signatures)
             }
             Leaf::Override(signed) => {
                 self.check_header(leaf)?;

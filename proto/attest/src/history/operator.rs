@@ -1,8 +1,10 @@
 //! Leaves that operators sign: overrides, pauses, acts.
 
+use super::authority::check_in_force;
 use super::{Change, History, LeafRefused};
 use crate::id::{ClusterId, Digest};
 use crate::log_time::LogTime;
+use crate::offline_start::{PERMIT_OPERATORS, is_permit};
 use crate::operator_statement::{Act, Override, Pause, Scope, Subject};
 use crate::signed::{Signatures, Signed};
 use crate::text::Statement;
@@ -24,6 +26,25 @@ impl History {
         }
         let digest = self.check_statement(signed, statement.expires, need, signatures)?;
         Ok(Change::Override { digest, statement: statement.clone() })
+    }
+
+    /// Tells whether this log takes the override as the record of an emergency permit.
+    pub fn is_permit(&self, statement: &Override) -> bool {
+        self.charter.is_v2() && is_permit(statement)
+    }
+
+    /// Judges the record of an emergency permit. It lifts nothing any more, and may be of an
+    /// earlier epoch: its gate may have missed an amendment.
+    pub(super) fn judge_permit(
+        &self,
+        signed: &Signed<Override>,
+        signatures: Signatures,
+    ) -> Result<Change, LeafRefused> {
+        let Override { origin, epoch, cluster, expires, .. } = &signed.statement;
+        check_in_force(&self.charter, origin, self.charter.epoch.max(*epoch))?;
+        self.check_cluster(cluster)?;
+        let digest = self.check_statement(signed, *expires, PERMIT_OPERATORS, signatures)?;
+        Ok(Change::Act { digest, expires: *expires })
     }
 
     pub(super) fn judge_pause(

@@ -10,4 +10,5 @@ pub(super) struct V2 {
     pub(super) former_ages: super::outdated::FormerAges,
     pub(super) predecessors: super::supersede::Predecessors,
     pub(super) aftermaths: super::aftermath::Aftermaths,
+    pub(super) roster: super::roster::Roster,
 }

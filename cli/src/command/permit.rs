@@ -1,0 +1,304 @@
+//! `quorate permit`: two operators let one member start without a fresh head. Works offline.
+
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::{Args, Subcommand};
+use quorate_attest::charter::Charter;
+use quorate_attest::history::History;
+use quorate_attest::id::{ClusterId, MemberId, Nonce, Origin, ProposalId};
+use quorate_attest::log_time::LogTime;
+use quorate_attest::number::{DecisionNumber, Epoch};
+use quorate_attest::offline_start::{StartRequest, is_permit, permit_signers};
+use quorate_attest::operator_statement::Override;
+use quorate_attest::signed::Signed;
+use quorate_node::config::Config;
+use quorate_node::gate::{Allowed, Gate, GateState, Means, Refusal};
+use quorate_node::offline::PermitFiles;
+use quorate_node::trust::Anchor;
+use quorate_node::vote::Guard;
+use quorate_proto::shell;
+use serde::Serialize;
+
+use super::{Env, service};
+use crate::Done;
+use crate::connect::Context;
+use crate::exit::Exit;
+use crate::failure::{Failure, LocalReason, chain};
+use crate::files::{self, AGENT_CONFIG};
+use crate::output::{Paper, View};
+use crate::signing::Signer;
+
+/// The interval at which a waiting gate asks its peers again and looks for a permit.
+const ASK_AGAIN: Duration = Duration::from_secs(1);
+/// The time a waiting gate has to take a permit: two rounds with peers that do not answer.
+const TAKEN_WITHIN: Duration = Duration::from_secs(20);
+const POLL: Duration = Duration::from_millis(100);
+
+/// Verbs of `permit`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Verb {
+    /// Sign the request of a waiting gate; the note goes to standard output
+    #[command(after_help = "\
+Examples:
+  quorate permit sign --origin ORIGIN --epoch 1 --cluster shop --member n2 --decision 0 \\
+      --log-time 1790000000000 --nonce NONCE --key ana.pem > ana.permit
+
+`quorate gate --wait-for-permit 15m` prints this command with its values. Sign only if no other
+member has been recovered alone. The guard file beside the key refuses a member that is listed in a
+declaration which this key approved, unless the gate knows how that declaration ended.")]
+    Sign(Box<SignArgs>),
+    /// Hand the operators' notes to the gate that waits on this host
+    #[command(after_help = "\
+Examples:
+  quorate permit apply --config /etc/quorate/agent/agent.toml ana.permit ben.permit
+
+The member's agent submits the permit to the decision log when the coordinators return.")]
+    Apply(ApplyArgs),
+}
+
+/// Arguments of `permit sign`.
+#[derive(Debug, Args)]
+pub(crate) struct SignArgs {
+    /// The log that the gate follows
+    #[arg(long)]
+    origin: Origin,
+    /// The charter epoch that the gate knows
+    #[arg(long)]
+    epoch: Epoch,
+    /// The guarded cluster
+    #[arg(long, value_name = "NAME")]
+    cluster: ClusterId,
+    /// The member to start
+    #[arg(long, value_name = "NAME")]
+    member: MemberId,
+    /// The newest decision that the gate knows, or 0
+    #[arg(long, value_name = "NUMBER")]
+    decision: u64,
+    /// The time of the newest leaf that the gate knows
+    #[arg(long, value_name = "MS")]
+    log_time: LogTime,
+    /// A recent declaration whose end the gate knows
+    #[arg(long, value_name = "ID")]
+    ended: Vec<ProposalId>,
+    /// The waiting gate's nonce
+    #[arg(long)]
+    nonce: Nonce,
+    /// The key to sign with [default: key.pem of the identity]
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// Another agent's gate.state, to show the guard that a declaration ended undecided
+    #[arg(long, value_name = "FILE")]
+    state: Option<PathBuf>,
+    /// The charter to verify --state with [default: the context's]
+    #[arg(long, value_name = "FILE", requires = "state")]
+    charter: Option<PathBuf>,
+}
+
+/// Arguments of `permit apply`.
+#[derive(Debug, Args)]
+pub(crate) struct ApplyArgs {
+    /// The configuration of the agent beside the member
+    #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
+    config: PathBuf,
+    /// The notes of `permit sign`, by two operators
+    #[arg(required = true, value_name = "NOTE")]
+    notes: Vec<PathBuf>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Applied {
+    member: String,
+    operators: Vec<String>,
+}
+
+impl View for Applied {
+    fn draw(&self, paper: &mut Paper) {
+        let operators = self.operators.join(" and ");
+        paper.line(format_args!("The gate of {} accepted the permit of {operators}.", self.member));
+    }
+}
+
+/// Runs the verb.
+pub(crate) fn run(verb: Verb, env: &Env) -> Done {
+    match verb {
+        Verb::Sign(args) => sign(*args, env),
+        Verb::Apply(args) => apply(&args, env),
+    }
+}
+
+fn sign(args: SignArgs, env: &Env) -> Done {
+    let context = Context::of(&env.global.connection)?;
+    let signer = Signer::of(args.key.as_deref(), &context)?;
+    let charter = args.charter.or(context.charter);
+    let state = args.state.map(|state| verified_state(&state, charter.as_deref())).transpose()?;
+    let request = StartRequest {
+        origin: args.origin,
+        epoch: args.epoch,
+        cluster: args.cluster,
+        member: args.member,
+        decision: DecisionNumber::new(args.decision).ok(),
+        time: args.log_time,
+        ended: args.ended,
+        nonce: args.nonce,
+    };
+    let guard = Guard::beside(signer.path());
+    let permit = guard.sign_permit(signer.inner(), &request, state.as_ref())?;
+    env.printer.say(format!(
+        "{} has signed a permit: {} of {} may start once without a fresh head",
+        signer.name(),
+        request.member,
+        request.cluster
+    ));
+    env.printer.raw(&permit.to_bytes())?;
+    Ok(Exit::Ok)
+}
+
+/// Reads the log that another agent has verified.
+fn verified_state(path: &Path, charter: Option<&Path>) -> Result<History, Failure> {
+    let charter = charter.ok_or_else(|| Failure::usage("--state needs --charter FILE"))?;
+    let charter = Signed::<Charter>::parse(&files::read_bytes(charter)?)
+        .map_err(|why| Failure::unverified(format!("{}: {}", charter.display(), chain(&why))))?;
+    history_in(path, &charter)
+}
+
+/// Verifies a `gate.state` of any age and returns its log.
+fn history_in(path: &Path, charter: &Signed<Charter>) -> Result<History, Failure> {
+    let known = GateState::read_any(path)
+        .and_then(|state| state.verify(path, Anchor::of(charter), LogTime::MAX))
+        .map_err(|why| Failure::unverified(chain(&why)))?;
+    let history = known.view.history().filter(|_| known.view.alarm().is_none()).cloned();
+    history.ok_or_else(|| Failure::unverified(format!("{}: holds no usable log", path.display())))
+}
+
+fn apply(args: &ApplyArgs, env: &Env) -> Done {
+    let config =
+        Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
+    let permit = join(&args.notes)?;
+    let pinned = Signed::<Charter>::parse(&files::read_bytes(&config.charter)?)
+        .map_err(|why| Failure::local(LocalReason::ConfigInvalid, chain(&why)))?;
+    let history = history_in(&GateState::path(&config.data_dir), &pinned)?;
+    let operators = permit_signers(&permit, history.charter()).map_err(|why| {
+        Failure::unverified(format!("the permit is refused: {why}")).help(
+            "two operators of the charter each run the `quorate permit sign` that the gate printed",
+        )
+    })?;
+    let (files, nonce) = (PermitFiles::new(&config.data_dir), permit.statement.nonce);
+    let failed = |why| Failure::file(&config.data_dir, why);
+    files.offer(&permit).map_err(failed)?;
+    let deadline = Instant::now() + TAKEN_WITHIN;
+    while files.is_offered(nonce) && Instant::now() < deadline {
+        std::thread::sleep(POLL);
+    }
+    if files.withdraw(nonce).map_err(failed)? {
+        let member = &config.member;
+        let message = format!(
+            "no gate of {member} accepted the permit within {} s: a permit counts only for the \
+             gate that printed its request, and only while that gate waits",
+            TAKEN_WITHIN.as_secs()
+        );
+        return Err(Failure::local(LocalReason::GateClosed, message).with("why", "permit").help(
+            "read the gate's output; if it has ended, start it with --wait-for-permit 15m and sign \
+             the new request",
+        ));
+    }
+    let operators = operators.iter().map(ToString::to_string).collect();
+    env.printer.print(&Applied { member: config.member.to_string(), operators })?;
+    Ok(Exit::Ok)
+}
+
+/// Puts the signatures of several notes under their one text.
+fn join(paths: &[PathBuf]) -> Result<Signed<Override>, Failure> {
+    let mut joined: Option<Signed<Override>> = None;
+    for path in paths {
+        let wrong = |why: &str| {
+            Failure::unverified(format!("{}: {why}", path.display())).help(
+                "each operator runs the `quorate permit sign` that the gate printed, unchanged",
+            )
+        };
+        let note = Signed::<Override>::parse(&files::read_bytes(path)?)
+            .map_err(|why| wrong(&format!("is no permit: {}", chain(&why))))?;
+        if !is_permit(&note.statement) {
+            return Err(wrong("is no permit"));
+        }
+        joined = Some(match joined {
+            None => note,
+            Some(first) if first.statement == note.statement => {
+                Signed::new(first.statement, [first.lines, note.lines].concat())
+            }
+            Some(_) => return Err(wrong("is signed for another request than the first note")),
+        });
+    }
+    joined.ok_or_else(|| Failure::usage("no note"))
+}
+
+/// Prints a request for the operators, and keeps deciding until the gate opens or `limit` is over.
+pub(super) fn wait(
+    gate: &mut Gate,
+    means: Means<'_>,
+    limit: Duration,
+    (config, env): (&Config, &Env),
+) -> Result<Allowed, Refusal> {
+    let began = Instant::now();
+    let request = gate.request_permit()?;
+    let path = std::path::absolute(&config.file).unwrap_or_else(|_| config.file.clone());
+    let apply = ["quorate", "permit", "apply", "--config", &path.to_string_lossy()];
+    env.printer.say(format!(
+        "gate: {} waits up to {} s for the coordinators, for peer statements or for a permit.\n\
+         Two operators each run, with --context NAME or --key FILE, and save the output:\n  {}\n\
+         Then, on this host:\n  {} FIRST.permit SECOND.permit",
+        config.member,
+        limit.as_secs(),
+        sign_command(&request),
+        shell::command(apply),
+    ));
+    let mut said = String::new();
+    loop {
+        match gate.decide(means) {
+            Err(refusal @ Refusal::NoFreshHead { .. }) if began.elapsed() < limit => {
+                let words = refusal.to_string();
+                if words != said {
+                    env.printer.say(format!("gate: {words}"));
+                    said = words;
+                }
+                std::thread::sleep(ASK_AGAIN);
+            }
+            decided => return decided,
+        }
+    }
+}
+
+fn sign_command(request: &StartRequest) -> String {
+    let flags = [
+        ("origin", request.origin.to_string()),
+        ("epoch", request.epoch.to_string()),
+        ("cluster", request.cluster.to_string()),
+        ("member", request.member.to_string()),
+        ("decision", request.decision.map_or(0, DecisionNumber::get).to_string()),
+        ("log-time", request.time.to_string()),
+        ("nonce", request.nonce.to_string()),
+    ];
+    let ended = request.ended.iter().map(|proposal| ("ended", proposal.to_string()));
+    let flags = flags.into_iter().chain(ended).map(|(flag, value)| format!("--{flag}={value}"));
+    shell::command(["quorate", "permit", "sign"].map(str::to_owned).into_iter().chain(flags))
+}
+
+/// Names the next step for a gate that has neither a fresh head nor all statements.
+pub(super) fn next_step() -> String {
+    let lossy = |word: OsString| word.to_string_lossy().into_owned();
+    let mut words: Vec<String> = std::env::args_os().map(lossy).collect();
+    // The member's own arguments may hold secrets.
+    let command = words.iter().position(|word| word == "--");
+    words.truncate(command.unwrap_or(words.len()));
+    if !words.iter().any(|word| word.starts_with("--wait-for-permit")) {
+        words.push("--wait-for-permit=15m".to_owned());
+    }
+    format!(
+        "bring back the coordinators or the missing agents; or get two operators' permit by \
+         starting the member with this gate: {}{}",
+        shell::command(words),
+        if command.is_some() { " -- COMMAND" } else { "" },
+    )
+}

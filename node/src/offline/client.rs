@@ -1,0 +1,185 @@
+//! The gate's connections to the other members' agents. The gate dials them itself, so it does not
+//! need its own agent for this.
+
+use std::fmt;
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{TcpStream, ToSocketAddrs as _};
+use std::sync::{Arc, mpsc};
+use std::time::Instant;
+
+use quorate_attest::id::KeyName;
+use quorate_proto::identity::Identity;
+use quorate_proto::key_file::KeyFileError;
+use quorate_proto::tls::{TlsError, TlsMaterial};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::server::WebPkiClientVerifier;
+use rustls::server::danger::ClientCertVerifier;
+use rustls::{
+    ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme,
+    StreamOwned,
+};
+
+use super::config::agent_id;
+use super::wire::{EXCHANGE, LINE_BYTES_MAX};
+use super::{PeerStatementsConfig, StatementReply, StatementRequest};
+use crate::config::TlsFiles;
+
+/// A way to reach the other members' agents.
+pub trait PeerAgents: fmt::Debug + Send + Sync {
+    /// Sends `request` to each of `agents`. Returns one reply or cause of failure each, in order.
+    fn ask(
+        &self,
+        agents: &[KeyName],
+        request: &StatementRequest,
+    ) -> Vec<Result<StatementReply, String>>;
+}
+
+/// The other agents, reached over mutual TLS.
+#[derive(Debug)]
+pub(crate) struct TlsPeers {
+    pub(crate) config: PeerStatementsConfig,
+    pub(crate) files: TlsFiles,
+}
+
+impl PeerAgents for TlsPeers {
+    fn ask(
+        &self,
+        agents: &[KeyName],
+        request: &StatementRequest,
+    ) -> Vec<Result<StatementReply, String>> {
+        let deadline = Instant::now() + EXCHANGE;
+        let started: Vec<_> = agents.iter().map(|agent| self.start(agent, request)).collect();
+        let finish = |started: Result<(&str, Reply), String>| {
+            let (address, reply) = started?;
+            match reply.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
+                Ok(reply) => reply.map_err(|why| format!("cannot ask {address}: {why}")),
+                Err(_) => Err(format!("{address} did not answer within {} s", EXCHANGE.as_secs())),
+            }
+        };
+        started.into_iter().map(finish).collect()
+    }
+}
+
+type Reply = mpsc::Receiver<io::Result<StatementReply>>;
+
+impl TlsPeers {
+    /// Starts one exchange on its own thread, so that a peer or a resolver that hangs delays no other.
+    fn start(&self, agent: &KeyName, request: &StatementRequest) -> Result<(&str, Reply), String> {
+        let address = self.config.address(agent).ok_or_else(|| {
+            format!("peer_statements.peers has no entry with agent = \"{}\"", agent_id(agent))
+        })?;
+        let tls = self.tls(agent).map_err(|why| format!("cannot load the TLS files: {why}"))?;
+        let (sender, reply) = mpsc::channel();
+        let (target, request) = (address.to_owned(), request.clone());
+        let spawned = std::thread::Builder::new().name("statement".into()).spawn(move || {
+            let _late = sender.send(exchange(&target, tls, &request));
+        });
+        spawned.map(|_detached| (address, reply)).map_err(|why| format!("no thread: {why}"))
+    }
+
+    fn tls(&self, agent: &KeyName) -> Result<ClientConfig, Box<dyn std::error::Error>> {
+        let TlsFiles { certificate, key, ca } = &self.files;
+        let read = |path| CertificateDer::pem_file_iter(path)?.collect::<Result<Vec<_>, _>>();
+        let material = match TlsMaterial::load(certificate, key, ca) {
+            // A unit's gate runs as root, and the key belongs to the agent's user.
+            Err(TlsError::KeyFile(KeyFileError::OtherOwner { want: 0, .. })) => {
+                let key = PrivateKeyDer::from_pem_file(key)
+                    .map_err(|_| TlsError::NoKey { path: key.clone() })?;
+                TlsMaterial::new(read(certificate)?, key, &read(ca)?)?
+            }
+            loaded => loaded?,
+        };
+        let mut config = ClientConfig::clone(&*material.client_config()?);
+        let mut roots = RootCertStore::empty();
+        for authority in read(ca)? {
+            roots.add(authority)?;
+        }
+        let provider = Arc::clone(config.crypto_provider());
+        let chain = WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build()?;
+        let verifier = AgentVerifier { chain, agent: agent.clone() };
+        config.dangerous().set_certificate_verifier(Arc::new(verifier));
+        config.alpn_protocols.clear();
+        Ok(config)
+    }
+}
+
+fn exchange(
+    address: &str,
+    tls: ClientConfig,
+    request: &StatementRequest,
+) -> io::Result<StatementReply> {
+    let socket = connect(address)?;
+    socket.set_read_timeout(Some(EXCHANGE))?;
+    socket.set_write_timeout(Some(EXCHANGE))?;
+    let name = ServerName::from(socket.peer_addr()?.ip());
+    let connection = ClientConnection::new(Arc::new(tls), name).map_err(io::Error::other)?;
+    let mut stream = StreamOwned::new(connection, socket);
+    let mut line = serde_json::to_vec(request)?;
+    line.push(b'\n');
+    stream.write_all(&line)?;
+    stream.flush()?;
+    line.clear();
+    BufReader::new(stream.take(LINE_BYTES_MAX)).read_until(b'\n', &mut line)?;
+    Ok(serde_json::from_slice(&line)?)
+}
+
+/// Connects to the first of a name's addresses that accepts.
+fn connect(address: &str) -> io::Result<TcpStream> {
+    let mut connected = Err(io::Error::other("the name has no address"));
+    for socket in address.to_socket_addrs()? {
+        connected = connected.or_else(|_| TcpStream::connect_timeout(&socket, EXCHANGE / 2));
+    }
+    connected
+}
+
+/// A verifier that accepts exactly one agent as the server.
+///
+/// An agent's certificate has a URI name and the usage `clientAuth`, but no DNS name. So its chain
+/// is verified as a coordinator verifies it, and its URI name takes the place of the host name.
+#[derive(Debug)]
+struct AgentVerifier {
+    chain: Arc<dyn ClientCertVerifier>,
+    agent: KeyName,
+}
+
+impl ServerCertVerifier for AgentVerifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        _name: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        self.chain.verify_client_cert(certificate, intermediates, now)?;
+        match Identity::of_certificate(certificate) {
+            Ok(found) if found.key_name() == self.agent => Ok(ServerCertVerified::assertion()),
+            Ok(found) => Err(rustls::Error::General(format!("{found} listens there"))),
+            Err(why) => Err(rustls::Error::General(why.to_string())),
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.chain.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.chain.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.chain.supported_verify_schemes()
+    }
+}

@@ -1,0 +1,113 @@
+//! The listener at which other members' gates ask this agent for statements.
+
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_proto::blocking;
+use quorate_proto::identity::Identity;
+use quorate_proto::tls::{ClientAuth, TlsError, TlsMaterial};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio_rustls::TlsAcceptor;
+
+use super::wire::{EXCHANGE, LINE_BYTES_MAX};
+use super::{Giver, StatementReply};
+
+/// The most open connections. One more closes the oldest, so idle ones cannot lock a gate out.
+const CONNECTIONS_MAX: usize = 64;
+/// The delay before binding again.
+const REBIND: Duration = Duration::from_secs(5);
+/// The delay after a failed `accept`.
+const PAUSE: Duration = Duration::from_millis(100);
+
+/// The statement listener of one agent.
+pub(crate) struct Server {
+    listen: SocketAddr,
+    acceptor: TlsAcceptor,
+}
+
+impl Server {
+    /// Prepares a listener that admits only certificates of the deployment's authority.
+    pub(crate) fn new(listen: SocketAddr, tls: &TlsMaterial) -> Result<Self, TlsError> {
+        Ok(Self { listen, acceptor: TlsAcceptor::from(tls.server_config(ClientAuth::Required)?) })
+    }
+
+    /// Serves until the future is dropped.
+    pub(crate) async fn run(self, giver: Giver) {
+        let (listener, giver) = (self.bind().await, Arc::new(giver));
+        let mut exchanges = JoinSet::new();
+        let mut open: Vec<AbortHandle> = Vec::new();
+        loop {
+            let (stream, from) = match listener.accept().await {
+                Ok(accepted) => accepted,
+                Err(why) => {
+                    tracing::warn!(%why, "cannot accept a request for a peer statement");
+                    tokio::time::sleep(PAUSE).await;
+                    continue;
+                }
+            };
+            while exchanges.try_join_next().is_some() {}
+            open.retain(|exchange| !exchange.is_finished());
+            if open.len() >= CONNECTIONS_MAX {
+                open.remove(0).abort();
+            }
+            let exchange = exchange(stream, self.acceptor.clone(), Arc::clone(&giver));
+            open.push(exchanges.spawn(async move {
+                if let Ok(Err(why)) = tokio::time::timeout(EXCHANGE, exchange).await {
+                    tracing::debug!(%from, %why, "a request for a peer statement failed");
+                }
+            }));
+        }
+    }
+
+    /// Binds, however long that takes. The agent's other work does not depend on the listener.
+    async fn bind(&self) -> TcpListener {
+        let (listen, mut is_reported) = (self.listen, false);
+        loop {
+            match TcpListener::bind(listen).await {
+                Ok(listener) => {
+                    tracing::info!(%listen, "listening for requests for peer statements");
+                    return listener;
+                }
+                Err(why) if !is_reported => {
+                    is_reported = true;
+                    tracing::error!(
+                        %listen, %why,
+                        "cannot listen for requests for peer statements, so other members need a \
+                         permit to start while the coordinators are down; free the port, or change \
+                         peer_statements.listen here and peer_statements.peers at the other agents"
+                    );
+                }
+                Err(_) => {}
+            }
+            tokio::time::sleep(REBIND).await;
+        }
+    }
+}
+
+async fn exchange(stream: TcpStream, acceptor: TlsAcceptor, giver: Arc<Giver>) -> io::Result<()> {
+    let stream = acceptor.accept(stream).await?;
+    let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let certificate = certificate.ok_or_else(|| io::Error::other("no client certificate"))?;
+    // The key name holds network and role; the giver looks it up among the charter's agents.
+    let caller = Identity::of_certificate(certificate).map_err(io::Error::other)?.key_name();
+    let mut stream = BufReader::new(stream);
+    let mut line = Vec::new();
+    (&mut stream).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await?;
+    let request = serde_json::from_slice(&line)?;
+    let name = caller.clone();
+    let reply = blocking::run(move || giver.reply(&name, &request)).await?;
+    match &reply {
+        StatementReply::Given { .. } => tracing::info!(%caller, "gave a peer statement"),
+        StatementReply::Dead { why } | StatementReply::Withheld { why } => {
+            tracing::warn!(%caller, %why, "refused a peer statement");
+        }
+    }
+    let mut line = serde_json::to_vec(&reply)?;
+    line.push(b'\n');
+    stream.write_all(&line).await?;
+    stream.shutdown().await
+}

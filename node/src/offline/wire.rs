@@ -1,0 +1,49 @@
+//! The protocol between a gate and another member's agent: one JSON line each way, over mutual TLS.
+//!
+//! ```text
+//! gate   {"nonce":"…","decision":4}            the TLS identity says which member wants to start
+//! agent  {"reply":"given","note":"…"}          a signed `quorate-peer-statement/v1`
+//!        {"reply":"dead","why":"…"}            it knows that this member must not start
+//!        {"reply":"withheld","why":"…"}        it cannot say now
+//! ```
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+/// The longest line in either direction.
+pub(super) const LINE_BYTES_MAX: u64 = 8_192;
+/// The time limit of one exchange, on either side.
+pub(super) const EXCHANGE: Duration = Duration::from_secs(5);
+
+/// A gate's request for a statement.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct StatementRequest {
+    /// The gate's nonce, in hex.
+    pub nonce: String,
+    /// The number of the cluster's newest decision that the gate knows, or 0.
+    pub decision: u64,
+}
+
+/// An agent's reply to a [`StatementRequest`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "reply", rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum StatementReply {
+    /// The statement.
+    Given {
+        /// The signed note.
+        note: String,
+    },
+    /// The member is tombstoned, replaced or fenced. A permit does not start it either.
+    Dead {
+        /// The cause.
+        why: String,
+    },
+    /// No statement now. A permit can still start the member.
+    Withheld {
+        /// The cause.
+        why: String,
+    },
+}
