@@ -5,6 +5,7 @@ use std::hash::Hash;
 use std::time::Instant;
 
 use quorate_model::declaration::{self, Declaration};
+use quorate_model::recovery::{self, Recovery};
 use quorate_model::remediation::{self, Agents, Remediation};
 use stateright::{Checker, HasDiscoveries, Model};
 
@@ -60,6 +61,7 @@ fn all_of_it_at_the_stated_size() {
     explore("two-agents", remediation(Agents::Two, 3)).assert_properties();
     explore("restored-disk", remediation(Agents::Restored, 3)).assert_properties();
     explore("declarations", Declaration { leaves: 4, without: None }).assert_properties();
+    explore("recovery", Recovery { proposals: 3, without: None }).assert_properties();
 }
 
 /// What docs/explanation/guarantees.md says is not promised.
@@ -109,6 +111,31 @@ fn without_any_guard_of_a_declaration_some_order_of_events_breaks_it() {
         (Guard::ConsumeFirst, "one-survivor"),
     ] {
         let model = Declaration { leaves: 3, without: Some(guard) };
+        assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
+    }
+}
+
+#[test]
+fn the_recovery_rules_keep_their_guarantees_in_combination() {
+    explore("recovery", Recovery { proposals: 2, without: None }).assert_properties();
+}
+
+#[test]
+fn removing_any_recovery_rule_breaks_a_guarantee() {
+    use recovery::Guard;
+    for (guard, broken) in [
+        (Guard::WaitUnlessAllStopped, "dead-stays-dead"),
+        (Guard::CancelUnclaimedOnly, "one-survivor"),
+        (Guard::RefuseLateClaim, "one-survivor"),
+        (Guard::WithholdStatements, "dead-stays-dead"),
+        (Guard::AwaitStatements, "dead-stays-dead"),
+        (Guard::AskTombstonedPeers, "dead-stays-dead"),
+        (Guard::SameRoster, "dead-stays-dead"),
+        (Guard::PermitGuard, "dead-stays-dead"),
+        (Guard::StopBindsOffline, "dead-stays-dead"),
+        (Guard::JoinAfterClaim, "dead-stays-dead"),
+    ] {
+        let model = Recovery { proposals: 2, without: Some(guard) };
         assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
     }
 }
