@@ -8,7 +8,10 @@ use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 use futures::future::BoxFuture;
 use quorate_proto::client::{Dial, Io, tcp};
 use quorate_store::{Disk, WriterMode, disk::SimulatedDisk};
-use tokio::{net::TcpListener, sync::watch};
+use tokio::{
+    net::{TcpListener, TcpSocket},
+    sync::watch,
+};
 
 use crate::{clock::Clock, config::Config};
 
@@ -59,10 +62,7 @@ impl Ground {
     /// This machine's.
     pub fn machine() -> Self {
         let listen = |address| -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {
-            Box::pin(async move {
-                let listener = TcpListener::bind(address).await?;
-                Ok(Box::new(listener) as Box<dyn Listener>)
-            })
+            Box::pin(async move { Ok(Box::new(bind(address)?) as Box<dyn Listener>) })
         };
         Self {
             clock: Clock::system(),
@@ -77,6 +77,20 @@ impl Ground {
     pub fn with_clock(self, clock: Clock) -> Self {
         Self { clock, ..self }
     }
+}
+
+/// The length of the kernel's queue of connections that are not accepted yet.
+///
+/// The limit per address applies only after `accept`. With the default queue of 128, one address
+/// that reconnects in a loop fills it, and the kernel then drops everybody's SYN, which costs each
+/// caller a second or more. Linux caps the value at `net.core.somaxconn`.
+const BACKLOG: u32 = 4_096;
+
+fn bind(address: SocketAddr) -> io::Result<TcpListener> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 impl Storage {
