@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
-use quorate_attest::charter::{Charter, Gate};
+use quorate_attest::charter::{Charter, Gate, Version};
 use quorate_attest::note::Note;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
@@ -75,6 +75,9 @@ pub(crate) struct NextArgs {
     /// A playbook to pin by its digest; one of the same row is replaced
     #[arg(long = "playbook", value_name = "FILE")]
     playbooks: Vec<PathBuf>,
+    /// Raise the rules to the newest version; upgrade every coordinator and agent first
+    #[arg(long)]
+    upgrade: bool,
 }
 
 /// Arguments of `charter sign`.
@@ -194,6 +197,9 @@ async fn next(args: &NextArgs, env: &Env) -> Done {
     };
     charter.previous = Some(charter.id());
     charter.epoch = charter.epoch.next().ok_or_else(|| Failure::usage("there is no next epoch"))?;
+    if args.upgrade {
+        charter.set_version(Version::LATEST);
+    }
     for path in &args.playbooks {
         let (playbook, _) = super::playbook::read(path)?;
         for line in &charter.cluster {

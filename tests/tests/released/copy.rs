@@ -1,0 +1,141 @@
+//! A working copy of the released fixture, with new TLS files and free ports.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Output;
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_proto::authority::Authority;
+use quorate_proto::identity::{Identity, Role};
+use quorate_tests::process::{Process, Spec};
+use quorate_tests::{binary, ports, settings};
+use tempfile::TempDir;
+
+/// The first port in the fixture's configuration files, and the number of ports after it.
+const FIXTURE_PORT: u16 = 26_000;
+const PORTS: u16 = 14;
+
+pub(crate) fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/released").join(name)
+}
+
+/// Returns the ledger hash that the released coordinators reported.
+pub(crate) fn released_hash() -> String {
+    let report: serde_json::Value =
+        serde_json::from_slice(&fs::read(fixture("replay.json")).expect("the report"))
+            .expect("JSON");
+    report["ledgerHash"].as_str().expect("the hash").to_owned()
+}
+
+pub(crate) struct WorkingCopy {
+    folder: TempDir,
+    pub(crate) charter: Charter,
+    pub(crate) port: u16,
+}
+
+impl WorkingCopy {
+    pub(crate) fn new() -> Self {
+        let copy = Self {
+            folder: tempfile::tempdir().expect("a temporary directory"),
+            charter: settings::read_charter(&fixture("charter.leaf")).statement,
+            port: ports::block(PORTS),
+        };
+        copy.copy_folder(&fixture(""), copy.folder.path());
+        let authority = Authority::new(&copy.charter.origin.network).expect("an authority");
+        for (id, operator) in [(1, "ana"), (2, "ben"), (3, "chen")] {
+            copy.issue(
+                &authority,
+                &format!("coordinator-{id}"),
+                Role::Coordinator,
+                &id.to_string(),
+            );
+            copy.issue(&authority, &format!("agent-n{id}"), Role::Agent, &format!("n{id}"));
+            copy.issue(&authority, &format!("operators/{operator}"), Role::Operator, operator);
+        }
+        copy
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    pub(crate) fn file(&self, name: &str) -> String {
+        self.path(name).display().to_string()
+    }
+
+    /// Runs `quorate` as an operator.
+    pub(crate) fn run(&self, operator: &str, arguments: &[&str]) -> Output {
+        let config = self.path("config.toml");
+        binary::run(arguments, Some(&binary::Identity { config: &config, context: operator }))
+    }
+
+    /// Runs a command that must succeed, and returns its standard output.
+    pub(crate) fn stdout(&self, operator: &str, arguments: &[&str]) -> String {
+        let output = self.run(operator, arguments);
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        let stderr = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{arguments:?}: {}\n{stdout}{stderr}", output.status);
+        stdout
+    }
+
+    /// Starts `coordinator` or `agent` with this id, from `program`.
+    pub(crate) fn start(&self, program: PathBuf, role: &str, id: &str) -> Process {
+        let name = format!("{role}-{id}");
+        let config = self.file(&format!("{name}/{role}.toml"));
+        let mut process = Process::new(Spec {
+            log: self.path(&format!("{name}.log")),
+            name,
+            program,
+            arguments: [role, "run", "--config", &config].map(str::to_owned).to_vec(),
+            environment: Vec::new(),
+        });
+        process.start();
+        process
+    }
+
+    fn copy_folder(&self, from: &Path, to: &Path) {
+        fs::create_dir_all(to).expect("a folder");
+        for entry in fs::read_dir(from).expect("the fixture") {
+            let from = entry.expect("an entry").path();
+            let to = to.join(from.file_name().expect("a name"));
+            if from.is_dir() {
+                self.copy_folder(&from, &to);
+            } else if from.extension().is_some_and(|extension| extension == "toml") {
+                let text = fs::read_to_string(&from).expect("a configuration");
+                write_private(&to, self.with_own_ports(&text).as_bytes());
+            } else {
+                write_private(&to, &fs::read(&from).expect("a file"));
+            }
+        }
+    }
+
+    fn with_own_ports(&self, text: &str) -> String {
+        let mut parts = text.split("127.0.0.1:");
+        let first = parts.next().unwrap_or_default().to_owned();
+        parts.fold(first, |moved, part| {
+            let (port, rest) = part.split_at(5);
+            let port = port.parse::<u16>().expect("a port") - FIXTURE_PORT + self.port;
+            format!("{moved}127.0.0.1:{port}{rest}")
+        })
+    }
+
+    fn issue(&self, authority: &Authority, folder: &str, role: Role, id: &str) {
+        let network = self.charter.origin.network.clone();
+        let identity = Identity::new(network, role, id).expect("an identity");
+        let issued =
+            authority.issue(&identity, Duration::from_secs(86_400)).expect("a certificate");
+        let folder = self.path(folder);
+        write_private(&folder.join("tls.pem"), issued.certificate_pem().as_bytes());
+        write_private(&folder.join("tls.key"), issued.key_pem().as_bytes());
+        write_private(&folder.join("ca.pem"), authority.certificate_pem().as_bytes());
+        fs::copy(self.path("charter.leaf"), folder.join("charter.leaf")).expect("the charter");
+    }
+}
+
+/// Writes a file with mode 0600, which git does not keep.
+fn write_private(path: &Path, bytes: &[u8]) {
+    fs::write(path, bytes).expect("a file");
+    fs::set_permissions(path, fs::Permissions::from_mode(0o600)).expect("its mode");
+}

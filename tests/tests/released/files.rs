@@ -1,0 +1,129 @@
+//! Each kind of file that the released version stored opens with its content.
+
+use quorate_attest::key::{CosignSigner, NoteSigner};
+use quorate_attest::remediation::{Class, Kind};
+use quorate_attest::vote::{Verdict, Vote};
+use quorate_core::{Body, Command, Machine};
+use quorate_node::gate::GateState;
+use quorate_node::journal::{Journal, Owner, Phase};
+use quorate_node::vote::{Guard, GuardError};
+use quorate_proto::key_file;
+use quorate_store::solo::Solo;
+use quorate_store::{Disk, OpenOptions, Store, WriterMode};
+
+use crate::copy::{WorkingCopy, released_hash};
+
+/// Opens a coordinator's store and returns its state machine after the snapshot and the log.
+async fn machine_of(copy: &WorkingCopy, id: u64) -> Machine {
+    let origin = copy.charter.origin.clone();
+    let name = format!("{}/coordinator/{id}", origin.network).parse().expect("a key name");
+    let secret =
+        key_file::load(&copy.path(&format!("coordinator-{id}/cosign.pem"))).expect("a key");
+    let options = OpenOptions {
+        origin,
+        node_id: id,
+        signer: CosignSigner::new(name, secret),
+        quota_bytes: None,
+        mode: WriterMode::Thread,
+        observer: None,
+    };
+    let disk = Disk::Directory(copy.path(&format!("coordinator-{id}/data")));
+    let store = Store::open(&disk, options).expect("the store opens");
+    let restored = store.machine.restored();
+    let solo = Solo::resume(store.log, store.state_machine, id).await.expect("the log applies");
+    assert_eq!(solo.last_index(), 135);
+    assert!(*restored.borrow() > 0, "coordinator {id} started from its snapshot");
+    let machine = store.machine.read(Machine::clone).expect("the machine");
+    store.guard.close().await;
+    machine
+}
+
+fn operator(copy: &WorkingCopy, id: &str) -> NoteSigner {
+    let name =
+        format!("{}/operator/{id}", copy.charter.origin.network).parse().expect("a key name");
+    NoteSigner::new(
+        name,
+        key_file::load(&copy.path(&format!("operators/{id}/key.pem"))).expect("a key"),
+    )
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stores_open_to_the_same_hash_and_decide_the_open_proposal() {
+    let copy = WorkingCopy::new();
+    let mut machine = machine_of(&copy, 1).await;
+    assert_eq!(machine.ledger_hash().map(|hash| hash.to_string()), Some(released_hash()));
+    assert_eq!(machine.snapshot()[0], 1, "a log of version 1 keeps snapshot format 1");
+    for id in [2, 3] {
+        assert_eq!(machine_of(&copy, id).await.state_hash(), machine.state_hash());
+    }
+
+    let cluster = "kv".parse().expect("a cluster");
+    let tombstoned = |machine: &Machine| -> Vec<String> {
+        let history = machine.state().ledger().expect("a ledger").history();
+        history.tombstoned(&cluster).iter().map(ToString::to_string).collect()
+    };
+    assert_eq!(tombstoned(&machine), ["n2", "n3"]);
+    let open = machine.state().open().values().next().expect("the open readmit").proposal().clone();
+
+    // Ana's guard holds the approval that the released program signed.
+    let (guard, ana) = (Guard::beside(&copy.path("operators/ana/key.pem")), operator(&copy, "ana"));
+    let rejection = guard.sign_vote(&ana, Vote::on(&open, Verdict::Reject));
+    assert!(matches!(rejection, Err(GuardError::SignedOtherwise { .. })), "{rejection:?}");
+    guard.sign_vote(&ana, Vote::on(&open, Verdict::Approve)).expect("the same vote again");
+
+    for id in ["ben", "chen"] {
+        let vote = Body::Vote(operator(&copy, id).signed(Vote::on(&open, Verdict::Approve)));
+        let (mut at, time) = (machine.state().applied(), machine.state().time());
+        at.index += 1;
+        machine.apply(at, Command::internal(time, vote)).outcome.expect("the vote counts");
+    }
+    assert_eq!(tombstoned(&machine), ["n3"], "the readmit of n2 is decided");
+}
+
+#[test]
+fn journals_and_gate_files_open() {
+    let copy = WorkingCopy::new();
+    let cluster = "kv".parse().expect("a cluster");
+    for (line, done) in copy.charter.agents(&cluster).zip([1, 0, 0]) {
+        let data = copy.path(&format!("agent-{}/data", line.member));
+        let owner = Owner::new(line.key.name().clone(), cluster.clone());
+        let journal = Journal::open(&data.join("journal.redb"), &owner).expect("the journal opens");
+        assert_eq!(journal.entries().filter(|entry| entry.phase == Phase::Done).count(), done);
+        let state = GateState::read(&GateState::path(&data), &cluster, &line.member)
+            .expect("the gate state");
+        for pinned in [journal.pinned().expect("a head"), &state.pinned] {
+            let history: quorate_attest::history::History =
+                borsh::from_slice(&pinned.history).expect("the history");
+            assert_eq!(borsh::to_vec(&history).expect("bytes"), pinned.history);
+        }
+    }
+    let gate = copy.run("ana", &["gate", "--config", &copy.file("agent-n3/agent.toml")]);
+    let stderr = String::from_utf8_lossy(&gate.stderr);
+    assert!(!gate.status.success() && stderr.contains("dead"), "{stderr}");
+}
+
+#[test]
+fn the_export_replays_to_the_same_hash() {
+    let copy = WorkingCopy::new();
+    let (export, charter) = (copy.file("log.export"), copy.file("charter.leaf"));
+    copy.stdout(
+        "ana",
+        &["log", "replay", &export, "--charter", &charter, "--against", &released_hash()],
+    );
+}
+
+/// Borsh stores a variant as its position, so these lists may only grow at the end.
+#[test]
+fn stored_kinds_and_classes_keep_their_numbers() {
+    let kinds = "restart restart-dependency reset-peers clean-disk set-limits repair-network replay \
+        drill isolate-member unisolate-member advance-epoch redistribute remove-member add-member \
+        transfer-leader recover-vault ban-peer unban-peer throttle force-view-change quiesce failover \
+        repair-data halt resume declare-dead readmit restore-backup wipe-member resync \
+        rollback-to-height revoke-key activate-region promote-replay abandon";
+    for (number, word) in (0..).zip(kinds.split(' ')) {
+        assert_eq!(borsh::from_slice::<Kind>(&[number]).expect("a kind").to_string(), word);
+    }
+    for (number, word) in (0..).zip(["charter", "cluster", "irreversible", "local", "abandon"]) {
+        assert_eq!(borsh::from_slice::<Class>(&[number]).expect("a class").to_string(), word);
+    }
+}
