@@ -29,6 +29,7 @@ pub mod http;
 pub mod leader;
 #[cfg(test)]
 mod limits;
+pub mod presence;
 pub mod raft;
 pub mod records;
 pub mod replay;

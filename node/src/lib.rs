@@ -15,6 +15,7 @@
 //! * [`trust`], [`tail`]: the pinned charter, the verified log, what it says now.
 //! * [`journal`], [`fence`]: what was accepted, started and done; which orders are taken at all.
 //! * [`execute`], [`witness`], [`adapters`]: prepare, claim, `started`, execute, verify, `done`.
+//! * [`preflight`]: check-ins, the member's position, and the checks that operators see before a vote.
 //! * [`record`]: what is kept of each executed decision, before its report is signed.
 //! * [`report`], [`undo`], [`work`]: what is sent, what takes itself back, one thing at a time.
 //! * [`hold`], [`stopper`]: the own member kept stopped, and who must have heard before it starts again.
@@ -43,6 +44,7 @@ pub mod observe;
 pub mod offline;
 pub mod plan;
 pub mod playbook;
+pub mod preflight;
 pub mod probe;
 pub mod quorum;
 pub mod record;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -9,14 +10,18 @@ use quorate_attest::agent_statement::{Claim, Observe};
 use quorate_attest::id::{ClusterId, ProposalId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::DecisionNumber;
+use quorate_attest::position::Position;
+use quorate_attest::preflight::{Purpose, printable};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::Vote;
-use quorate_proto::client::{CallError, Client};
+use quorate_proto::client::{CallError, Client, Route};
 use quorate_proto::error_code::{ErrorCode, Retry};
 use quorate_proto::pb::v1 as pb;
 use quorate_proto::problem::Problem;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
 
 use crate::detect::PeerFact;
 use crate::probe::Reading;
@@ -34,11 +39,19 @@ const QUICK: Duration = Duration::from_secs(3);
 /// it may be cut off from the others, and not from us.
 const AGE_MAX: Duration = Duration::from_secs(5);
 
+/// The time that the other coordinators get to list their positions once a majority has.
+const STRAGGLERS: Duration = Duration::from_millis(250);
+
+/// Longest progress text of a check-in, in bytes.
+const PROGRESS_BYTES_MAX: usize = 1_024;
+
 /// All coordinators of one deployment.
 #[derive(Clone)]
 pub struct Link {
     client: Client,
     quick: Client,
+    /// The progress that the next check-in carries.
+    progress: Arc<watch::Sender<Option<pb::Progress>>>,
 }
 
 impl Link {
@@ -46,7 +59,31 @@ impl Link {
     #[must_use]
     pub fn new(client: Client) -> Self {
         let quick = client.clone().with_deadline(QUICK);
-        Self { client, quick }
+        Self { client, quick, progress: Arc::default() }
+    }
+
+    /// Checks in with one coordinator, and returns the preflights that it asks for; none if it does
+    /// not answer. `position` is a signed note, or empty.
+    pub(crate) async fn check_in(&self, to: u64, position: Vec<u8>) -> Vec<(Proposal, Purpose)> {
+        let request = pb::CheckInRequest { position, progress: self.progress.borrow().clone() };
+        let answer = self.quick.check_in(Route::Only(to), request).await;
+        let answer = answer.inspect_err(|error| tracing::debug!(to, %error, "a check-in failed"));
+        let task = |task: &pb::PreflightTask| {
+            let proposal = Proposal::parse(std::str::from_utf8(&task.proposal).ok()?).ok()?;
+            Some((proposal, if task.dry_run { Purpose::DryRun } else { Purpose::Opened }))
+        };
+        answer.unwrap_or_default().tasks.iter().filter_map(task).collect()
+    }
+
+    /// Submits a signed preflight to one coordinator, or to the leader.
+    pub(crate) async fn submit_preflight(
+        &self,
+        to: Option<u64>,
+        preflight: Vec<u8>,
+    ) -> Result<(), Asked> {
+        let (route, request) =
+            (to.map_or(Route::Leader, Route::Only), pb::SubmitPreflightRequest { preflight });
+        self.client.submit_preflight(route, request).await.map(drop).map_err(asked)
     }
 
     /// Refuses an answer from a coordinator that is behind, and asks another one next time.
@@ -234,6 +271,39 @@ impl Quorum for Link {
         let answer = self.quick.list_facts(request).await.map_err(asked)?;
         self.current(answer.read)?;
         Ok(answer.facts.iter().filter_map(peer_fact).collect())
+    }
+
+    /// Asks every coordinator and needs a majority: one that has restarted, or lies, hides nothing.
+    async fn positions(&self, cluster: &ClusterId) -> Result<Vec<Signed<Position>>, Asked> {
+        let request = pb::ListPositionsRequest {
+            cluster: cluster.to_string(),
+            consistency: pb::Consistency::Stale.into(),
+        };
+        let mut calls = JoinSet::new();
+        for id in self.coordinators() {
+            let (client, request) = (self.quick.clone(), request.clone());
+            calls.spawn(async move { client.list_positions(Route::Only(id), request).await });
+        }
+        let majority = calls.len() / 2 + 1;
+        let mut answers: Vec<pb::ListPositionsResponse> = Vec::new();
+        loop {
+            let limit = if answers.len() < majority { QUICK * 2 } else { STRAGGLERS };
+            let Ok(Some(joined)) = tokio::time::timeout(limit, calls.join_next()).await else {
+                break;
+            };
+            answers.extend(joined.ok().and_then(Result::ok));
+        }
+        if answers.len() < majority {
+            let why = format!("{} listed positions, and {majority} are needed", answers.len());
+            return Err(Unanswered { why }.into());
+        }
+        let notes = answers.iter().flat_map(|answer| &answer.notes);
+        Ok(notes.filter_map(|note| Signed::parse(note).ok()).collect())
+    }
+
+    fn explain(&self, number: DecisionNumber, detail: &str) {
+        let detail = printable(detail, PROGRESS_BYTES_MAX);
+        self.progress.send_replace(Some(pb::Progress { number: number.get(), detail }));
     }
 }
 

@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe};
 use quorate_attest::id::{ClusterId, Nonce, ProposalId};
 use quorate_attest::number::DecisionNumber;
+use quorate_attest::position::Position;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
@@ -167,4 +168,14 @@ pub trait Quorum: Send + Sync + fmt::Debug {
 
     /// The newest facts of the cluster's agents about its members.
     async fn facts(&self, cluster: &ClusterId) -> Result<Vec<PeerFact>, Asked>;
+
+    /// Fetches the last known positions of the cluster's members, unverified and perhaps several of
+    /// one agent.
+    async fn positions(&self, _cluster: &ClusterId) -> Result<Vec<Signed<Position>>, Asked> {
+        Ok(Vec::new())
+    }
+
+    /// Publishes the current step, wait or failure of the work on decision `number`, for
+    /// `decision show`. It returns at once, and replaces the earlier text.
+    fn explain(&self, _number: DecisionNumber, _detail: &str) {}
 }

@@ -17,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::execute::{Executor, Halt, Settled};
 use crate::journal::{Entry, JournalError, Phase};
 use crate::offline::Statements;
-use crate::quorum::Offered;
+use crate::quorum::{Offered, Quorum};
 use crate::report::{Reporter, ReporterHalt, Round};
 use crate::stopper::{Stopper, StopperHalt};
 use crate::trust::Standing;
@@ -52,7 +52,8 @@ impl Pace {
     }
 
     /// Said once, not at every tick.
-    fn say(&mut self, token: FencingToken, why: String) {
+    fn say(&mut self, quorum: &dyn Quorum, token: FencingToken, why: String) {
+        quorum.explain(token.number, &why);
         if !self.said.contains(&(token, why.clone())) {
             tracing::warn!(%token, why, "not started");
             self.said.insert((token, why));
@@ -149,13 +150,17 @@ impl Worker {
         }
         // What had begun is only probed. Nothing begins that could start the member.
         if held && !phase.is_some_and(Phase::is_under_way) {
-            pace.say(token, "its member is held stopped: `quorate agent release`".to_owned());
+            pace.say(
+                &*self.executor.quorum,
+                token,
+                "its member is held stopped: `quorate agent release`".to_owned(),
+            );
             return Ok(());
         }
         if !phase.is_some_and(Phase::is_under_way)
             && let Some(why) = self.unexpired_statements(slot).await
         {
-            pace.say(token, why);
+            pace.say(&*self.executor.quorum, token, why);
             return Ok(());
         }
         let number = slot.token.number;
@@ -184,15 +189,15 @@ impl Worker {
             }
             Settled::Known(_) | Settled::Abandoned => PROBE_AGAIN,
             Settled::Waits(why) | Settled::Disbelieved(why) => {
-                pace.say(token, why);
+                pace.say(&*self.executor.quorum, token, why);
                 TICK
             }
             Settled::NotTaken(why) | Settled::RolledBack(why) => {
-                pace.say(token, why);
+                pace.say(&*self.executor.quorum, token, why);
                 PROBE_AGAIN
             }
             Settled::Fenced(refused) => {
-                pace.say(token, refused.to_string());
+                pace.say(&*self.executor.quorum, token, refused.to_string());
                 PROBE_AGAIN
             }
         };

@@ -192,7 +192,7 @@ error_codes! {
         "Somebody whom `admits` names has to ask.";
     RuleRefused = "RULE_REFUSED", FailedPrecondition, Precondition, Never,
         ["rule", "facts", "next_allowed", "command"],
-        "A named rule forbids it.",
+        "A named rule forbids it; `preflight` does so until every executor's preflight passes.",
         "Operators can sign an override of that rule, where it has one: `quorate override sign`.";
     SignatureInvalid = "SIGNATURE_INVALID", InvalidArgument, Negative, Never, ["key_id", "name"],
         "A signature does not verify over the text.",

@@ -34,8 +34,17 @@ fn there_is_one_service_for_each_noun() {
         .flat_map(|file| file.service)
         .map(|service| service.name().to_owned())
         .collect();
-    let nouns =
-        ["Agents", "Automation", "Charters", "Log", "Proposals", "Quorum", "Status", "Votes"];
+    let nouns = [
+        "Agents",
+        "Automation",
+        "Charters",
+        "Executors",
+        "Log",
+        "Proposals",
+        "Quorum",
+        "Status",
+        "Votes",
+    ];
     assert_eq!(names, nouns.map(str::to_owned).into());
 }
 
@@ -67,7 +76,8 @@ fn a_list_that_can_be_long_has_pages() {
         assert_eq!(paged, has(&request, "page_token"), "{}", request.name());
         assert_eq!(paged, has(&response, "next_page_token"), "{}", response.name());
         // Bounded by the charter or by the number of operators' texts in force.
-        let bounded = ["Actions", "Budgets", "Coordinators", "Facts", "Overrides", "Pauses"];
+        let bounded =
+            ["Actions", "Budgets", "Coordinators", "Facts", "Overrides", "Pauses", "Positions"];
         assert_eq!(
             !paged,
             bounded.iter().any(|noun| method.name().ends_with(noun)),

@@ -87,6 +87,7 @@ fn decision() -> pb::Decision {
             started: Some(AT),
             finished: Some(AT),
             leaf_index: Some(0),
+            ..pb::Execution::default()
         }],
         approved_by: vec!["q/agent/n1".to_owned()],
         acknowledged: true,
@@ -96,6 +97,7 @@ fn decision() -> pb::Decision {
         leaf: b"leaf".to_vec(),
         continued_by: 0,
         certificate: b"proof".to_vec(),
+        ..pb::Decision::default()
     }
 }
 

@@ -444,6 +444,24 @@ pub const ALL: &[Planted] = &[
         "second-thoughts",
         "the guard of a key lets it sign another verdict on the same proposal",
     ),
+    planted(
+        "decided-without-preflight",
+        "no-harm",
+        "lagging",
+        "an irreversible action is decided before its executor has checked anything",
+    ),
+    planted(
+        "accepted-loss-ignored",
+        "no-harm",
+        "lagging",
+        "a preflight passes with a larger loss than the voted one",
+    ),
+    planted(
+        "forged-preflight-counts",
+        "no-harm",
+        "lagging",
+        "a cosigner accepts a preflight that the executor did not sign",
+    ),
     met(
         "veto-ignored-after-approval",
         "veto-final",

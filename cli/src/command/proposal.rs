@@ -5,13 +5,16 @@ mod declare;
 mod executors;
 mod list;
 mod open;
+mod preflight;
 mod rung;
+mod wait;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate_attest::id::{ClusterId, IncidentId};
+use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
@@ -32,7 +35,9 @@ use crate::signing::{Signer, sentence};
 pub(super) use build::check_time_to_live;
 pub(crate) use build::{Draft, open_draft};
 pub(super) use list::resolve;
-pub(super) use open::{danger_of, wait_for, wait_for_outcome};
+pub(super) use open::danger_of;
+pub(super) use preflight::show_before_vote;
+pub(super) use wait::{wait_for, wait_for_outcome};
 
 /// Verbs of `proposal`.
 #[derive(Debug, Subcommand)]
@@ -42,7 +47,7 @@ pub(crate) enum Verb {
 Examples:
   quorate proposal create restart member:n4 --reason 'does not answer' --dry-run
   quorate proposal create ban-peer member:n5 --param ttl-ms=600000 --reason 'lies' --confirm
-  quorate proposal create declare-dead --survivor n1 --dead n2=attest:burnt --reason 'rack 7'")]
+  quorate proposal create declare-dead --survivor n1 --dead n2=attest:burnt --reason 'rack 7' --approve")]
     Create(Box<CreateArgs>),
     /// List proposals, newest first
     #[command(after_help = "\
@@ -105,6 +110,16 @@ pub(crate) struct CreateArgs {
     /// How long votes may be collected [default: the deadline of the playbook's step, else 10m]
     #[arg(long, value_name = "SPAN", value_parser = parse_span)]
     pub(super) expires: Option<Duration>,
+    /// The most revisions or blocks that an irreversible act may lose: N, unknown, N+unknown or any
+    /// [default: the loss that the dry run finds]
+    #[arg(long, value_name = "LOSS", value_parser = parse_loss)]
+    pub(super) accept_loss: Option<AcceptedLoss>,
+    /// Also cast your own approving vote
+    #[arg(long)]
+    pub(super) approve: bool,
+    /// The key to sign that vote with [default: key.pem of the identity]
+    #[arg(long, value_name = "FILE", requires = "approve")]
+    pub(super) key: Option<PathBuf>,
     #[command(flatten)]
     pub(super) mutation: Mutation,
     #[command(flatten)]
@@ -118,6 +133,10 @@ pub(crate) struct CreateArgs {
 fn parse_kind(word: &str) -> Result<Kind, String> {
     let known = || Kind::ALL.iter().map(|kind| kind.as_str()).collect::<Vec<_>>().join(", ");
     word.parse().map_err(|_| format!("the kinds are {}", known()))
+}
+
+fn parse_loss(word: &str) -> Result<AcceptedLoss, String> {
+    word.parse().map_err(|_| "a loss is a number, unknown, NUMBER+unknown or any".to_owned())
 }
 
 /// Arguments of `proposal show`.

@@ -27,6 +27,7 @@ pub(crate) enum Verb {
     #[command(after_help = "\
 Examples:
   quorate vote approve 9f3c41 --key ana.pem
+  quorate vote approve 9f3c41 --context ben --wait
   quorate vote approve --note ana.note")]
     Approve(CastArgs),
     /// Reject a proposal
@@ -115,7 +116,11 @@ fn signed_before(error: &GuardError) -> Option<Verdict> {
 
 /// Signs through the guard beside the key: durable before it is released, the other verdict never.
 /// What no coordinator would open is not signed: such a text came by another way.
-fn signed(signer: &Signer, proposal: &Proposal, verdict: Verdict) -> Result<Signed<Vote>, Failure> {
+pub(super) fn signed(
+    signer: &Signer,
+    proposal: &Proposal,
+    verdict: Verdict,
+) -> Result<Signed<Vote>, Failure> {
     proposal::check_time_to_live(proposal).map_err(|mut failure| {
         failure.message = format!("nobody opens this proposal: {}", failure.message);
         failure.help("its proposer makes another one with `quorate proposal create`")
@@ -161,7 +166,10 @@ async fn cast(args: CastArgs, verdict: Verdict, env: &Env) -> Done {
     let note = if let Some(id) = &args.id {
         let signer = Signer::of(args.key.as_deref(), &session.context)?;
         let id = proposal::resolve(&session, id).await?;
-        let (statement, _) = proposal::statement(&session, &id).await?;
+        let (statement, shown) = proposal::statement(&session, &id).await?;
+        if verdict == Verdict::Approve {
+            proposal::show_before_vote(&session, &statement, shown, env).await?;
+        }
         confirm(&args, verdict, &statement, env)?;
         signed(&signer, &statement, verdict)?
     } else {

@@ -1,18 +1,33 @@
 //! Decisions: one, a list, a watch.
 
+use quorate_attest::preflight::printable;
 use quorate_proto::pb::v1::{
     Decision, DecisionState, Execution, GetDecisionResponse, ListDecisionsResponse,
 };
 
-use super::{at, last, lasts, read_line, short, word};
+use super::{at, escaped, last, lasts, read_line, short, word};
 use crate::output::{Paper, Tone, View, items};
 
-fn state(paper: &Paper, raw: i32) -> String {
-    let text = match DecisionState::try_from(raw) {
-        Ok(DecisionState::None) => "no effect".to_owned(),
-        Ok(_) | Err(_) => word!(DecisionState, raw, "DECISION_STATE_"),
-    };
-    let tone = match DecisionState::try_from(raw) {
+/// Returns the state of a decision in words, with the harm and rollback of its action.
+pub(crate) fn outcome(decision: &Decision) -> String {
+    if !decision.outcome.is_empty() {
+        escaped(&decision.outcome)
+    } else if decision.state() == DecisionState::None {
+        "no effect".to_owned()
+    } else {
+        word!(DecisionState, decision.state, "DECISION_STATE_")
+    }
+}
+
+fn act(decision: &Decision) -> String {
+    let rollback = if decision.rollback { "rollback of " } else { "" };
+    format!("{rollback}{} {}", decision.kind, decision.target)
+}
+
+fn state(paper: &Paper, decision: &Decision) -> String {
+    let tone = match DecisionState::try_from(decision.state) {
+        _ if decision.rollback => Tone::Bad,
+        Ok(DecisionState::Effective) if !decision.outcome.is_empty() => Tone::Warn,
         Ok(DecisionState::Effective) => Tone::Good,
         Ok(DecisionState::Decided | DecisionState::Certified | DecisionState::Executing) => {
             Tone::Warn
@@ -31,7 +46,7 @@ fn state(paper: &Paper, raw: i32) -> String {
         )
         | Err(_) => Tone::Dim,
     };
-    paper.tone(tone, text)
+    paper.tone(tone, outcome(decision))
 }
 
 fn execution(paper: &Paper, one: &Execution) -> Vec<String> {
@@ -61,18 +76,17 @@ impl View for Decision {
         } else {
             "no".to_owned()
         };
-        let continues = match self.continues {
-            0 => String::new(),
-            number => number.to_string(),
-        };
+        let number = |number: u64| if number == 0 { String::new() } else { number.to_string() };
         paper.facts(&[
             ("decision", format!("{}/{}", self.cluster, self.number)),
             ("token", self.token.clone()),
-            ("state", state(paper, self.state)),
-            ("act", format!("{} {}", self.kind, self.target)),
+            ("state", state(paper, self)),
+            ("cause", escaped(&self.cause)),
+            ("act", act(self)),
             ("incident", self.incident.clone()),
             ("proposal", self.proposal_id.clone()),
-            ("continues", continues),
+            ("continues", number(self.continues)),
+            ("continued by", number(self.continued_by)),
             ("approved by", lasts(&self.approved_by)),
             ("refused by", lasts(&self.refused_by)),
             ("decided", at(paper, self.time.as_ref())),
@@ -103,15 +117,20 @@ pub(super) fn row(paper: &Paper, one: &Decision) -> Vec<String> {
     vec![
         format!("{}/{}", one.cluster, one.number),
         one.token.clone(),
-        state(paper, one.state),
-        format!("{} {}", one.kind, one.target),
+        state(paper, one),
+        act(one),
         acknowledged.to_owned(),
         at(paper, one.time.as_ref()),
+        printable(&one.cause, CAUSE_BYTES_MAX),
     ]
 }
 
 /// The header of such a list.
-pub(super) const HEADER: [&str; 6] = ["decision", "token", "state", "act", "ack", "decided"];
+pub(super) const HEADER: [&str; 7] =
+    ["decision", "token", "state", "act", "ack", "decided", "cause"];
+
+/// Longest cause in a list, in bytes; `decision show` has all of it.
+const CAUSE_BYTES_MAX: usize = 160;
 
 impl View for ListDecisionsResponse {
     fn draw(&self, paper: &mut Paper) {

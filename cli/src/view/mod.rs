@@ -7,11 +7,14 @@ mod charter;
 mod decision;
 mod incident;
 mod leaf;
+mod preflight;
 mod proposal;
 mod quorum;
 mod status;
 mod tally;
 
+pub(crate) use decision::outcome as decision_outcome;
+pub(crate) use preflight::{draw as draw_preflight, escaped};
 pub(crate) use proposal::next_votes;
 pub(crate) use tally::{progress, tally_lines};
 

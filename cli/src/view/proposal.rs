@@ -77,6 +77,7 @@ fn draw(paper: &mut Paper, proposal: &Proposal) {
     paper.facts(&[
         ("proposal", proposal.id.clone()),
         ("state", state(paper, proposal.state)),
+        ("because", super::escaped(&proposal.end_detail)),
         ("act", format!("{} {} in {}", proposal.kind, proposal.target, proposal.cluster)),
         ("class", class),
         ("incident", proposal.incident.clone()),
@@ -99,6 +100,9 @@ fn draw(paper: &mut Paper, proposal: &Proposal) {
     if !proposal.waiting_for.is_empty() {
         paper.line("waiting for");
         waiting(paper, &proposal.waiting_for);
+    }
+    for preflight in &proposal.preflights {
+        super::draw_preflight(paper, preflight);
     }
 }
 
@@ -150,7 +154,7 @@ fn budget_line(paper: &Paper, budget: &Budget) -> String {
     text
 }
 
-fn draw_assessment(paper: &mut Paper, assessment: &Assessment) {
+fn draw_assessment(paper: &mut Paper, assessment: &Assessment, would_be_declined: bool) {
     paper.heading("What it would mean");
     if let Some(tally) = &assessment.tally {
         tally_lines(paper, tally);
@@ -164,7 +168,10 @@ fn draw_assessment(paper: &mut Paper, assessment: &Assessment) {
         ("veto until", at(paper, assessment.veto_until.as_ref())),
         ("budgets", budgets.join("; ")),
     ]);
-    if assessment.blocks.is_empty() {
+    if assessment.blocks.is_empty() && would_be_declined {
+        let warning = paper.tone(Tone::Warn, "● it could be decided, but its preflight fails now");
+        paper.line(warning);
+    } else if assessment.blocks.is_empty() {
         let clear = paper.tone(Tone::Good, "✔ nothing but votes stands in its way");
         paper.line(clear);
     } else {
@@ -184,7 +191,8 @@ impl View for OpenProposalResponse {
             draw(paper, proposal);
         }
         if let Some(assessment) = &self.assessment {
-            draw_assessment(paper, assessment);
+            let mut preflights = self.proposal.iter().flat_map(|proposal| &proposal.preflights);
+            draw_assessment(paper, assessment, preflights.any(|preflight| !preflight.passed));
         }
     }
 }

@@ -12,6 +12,8 @@ use quorate_attest::id::{ClusterId, Digest, KeyName};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::operator_statement::{Act, Override, Pause};
+use quorate_attest::position::Position;
+use quorate_attest::preflight::Preflight;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::refusal::Refusal;
 use quorate_attest::signed::Signed;
@@ -129,6 +131,10 @@ pub enum Body {
         /// The decision that holds its slot.
         number: DecisionNumber,
     },
+    /// Record an executor's preflight of an open proposal. Version 2 only.
+    Preflight(Signed<Preflight>),
+    /// Record the last known position of a member whose agent no longer renews it. Version 2 only.
+    Position(Signed<Position>),
 }
 
 /// Bytes that are no command this replica can apply.

@@ -97,6 +97,12 @@ impl Display for Body {
             }
             Self::Tick => f.write_str("tick"),
             Self::Cancel { cluster, number } => write!(f, "cancel {cluster} {number}"),
+            Self::Preflight(signed) => {
+                write!(f, "preflight {} by {}", signed.statement.proposal, signed.statement.agent)
+            }
+            Self::Position(signed) => {
+                write!(f, "position {} by {}", signed.statement.position, signed.statement.agent)
+            }
         }
     }
 }

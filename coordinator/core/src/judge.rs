@@ -19,6 +19,7 @@ use crate::grounds::NoGrounds;
 use crate::ledger::Ledger;
 use crate::observation::Observations;
 use crate::outcome::Standing;
+use crate::preflight;
 use crate::proposal::OpenProposal;
 use crate::rejection::Rejection;
 use crate::rule::{self, Circumstances, Need, Scene};
@@ -88,6 +89,7 @@ pub(crate) fn scene<'a>(
             operators_next: ledger.charter().agent(&open.proposal().proposer).and_then(|_| {
                 operators_waiting(state, ledger, &open.proposal().cluster, now, rule::ends_soon)
             }),
+            preflights: state.preflights(&id),
         },
         now,
     }
@@ -139,6 +141,8 @@ pub(crate) fn blockers(scene: &Scene<'_>) -> Vec<Rejection> {
     if proposal.kind == Kind::Abandon {
         return blockers;
     }
+    let preflights = scene.circumstances.preflights.iter();
+    blockers.extend(preflight::refusal(ledger.charter(), (proposal, scene.id), preflights));
     blockers.extend(dead_parties(ledger, proposal));
     if let (Some(slot), Some(running)) =
         (ledger.slot(&proposal.cluster), ledger.running(&proposal.cluster))
@@ -234,6 +238,9 @@ pub(crate) fn contradiction(
     if grounds.number() != number {
         // A continuation goes on with what was started, and that is judged by its own number.
         return Ok(None);
+    }
+    if let Some(refusal) = preflight::refusal_by_signatures(state, ledger, running) {
+        return Ok(Some(refusal));
     }
     let held: Vec<Observe> = held.iter().filter(|fact| fact.cluster == *cluster).cloned().collect();
     // What goes on under a later number did not start in time: nothing seen since counts against it.

@@ -14,6 +14,7 @@ mod machine;
 mod observation;
 mod open_proposals;
 mod outcome;
+mod preflight;
 mod proposal;
 mod refusal;
 mod rejection;

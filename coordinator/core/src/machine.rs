@@ -83,6 +83,7 @@ impl Machine {
                 Err(rejection)
             }
         };
+        step.state.forget_preflights();
         Applied { outcome, effects: step.effects }
     }
 
@@ -227,6 +228,8 @@ impl Step<'_> {
             Body::Support { coordinator, version } => self.support(coordinator, version),
             Body::Tick => Ok(Outcome::Ticked),
             Body::Cancel { cluster, number } => self.cancel(&cluster, number),
+            Body::Preflight(signed) => self.preflight(signed),
+            Body::Position(signed) => self.position(signed),
         }
     }
 }

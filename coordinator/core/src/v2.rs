@@ -8,4 +8,5 @@ use borsh::{BorshDeserialize, BorshSerialize};
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct V2 {
     pub(crate) former_ages: crate::start_time::FormerAgeEnds,
+    pub(crate) preflights: crate::preflight::Preflights,
 }

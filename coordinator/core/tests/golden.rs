@@ -10,6 +10,7 @@
 //!
 //! Lines: `# comment`, `charter <line>` before the log begins, `> [+<ms>] <event>`. Times are
 //! written as `+<ms>` since the script's start, proposals and keys by their short names.
+//! Under version 2 every executor passes its preflight at once, unless `open` says `preflight no`.
 
 mod common;
 
@@ -21,6 +22,8 @@ use common::{Checked, Draft, NETWORK, World, at, origin, times};
 use quorate_attest::id::{Digest, JournalInstance, KeyName, ProposalId};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::operator_statement::Automation;
+use quorate_attest::preflight::Purpose;
+use quorate_attest::proposal::Proposal;
 use quorate_attest::refusal::Cause;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_core::{Applied, Body, Effect, MachineVersion, Request};
@@ -75,7 +78,8 @@ fn first_difference(want: &str, have: &str) -> String {
 
 /// Runs a script and writes it anew with the machine's answers.
 fn run(name: &str, text: &str) -> String {
-    let mut script = Script { world: World::new(Checked::Everything), nonce: 0 };
+    let mut script =
+        Script { world: World::new(Checked::Everything), nonce: 0, manual: Vec::new() };
     let mut out = String::new();
     for line in text.lines() {
         if let Some(event) = line.strip_prefix("> ") {
@@ -114,6 +118,8 @@ const DIGESTS: [&str; 4] = ["first", "second", "power", "other"];
 struct Script {
     world: World,
     nonce: u8,
+    /// The proposals whose preflights the script submits itself.
+    manual: Vec<Proposal>,
 }
 
 impl Script {
@@ -178,7 +184,9 @@ impl Script {
             }
             _ => {
                 let body = self.body(name, &words);
-                written(&self.world.apply(body))
+                let mut applied = self.world.apply(body);
+                self.world.pass_preflights(&mut applied, &self.manual);
+                written(&applied)
             }
         };
         self.shorten(&answer)
@@ -216,6 +224,7 @@ impl Script {
                 if !world.proposals.contains_key(*alias) {
                     self.nonce += 1;
                     let proposal = world.draft(&draft, self.nonce);
+                    self.manual.extend(option("preflight").map(|_| proposal.clone()));
                     self.world.proposals.insert((*alias).to_owned(), proposal);
                 }
                 Body::Open(self.world.proposals[*alias].clone())
@@ -312,6 +321,13 @@ impl Script {
                 coordinator: coordinator.parse().expect("an id"),
                 version: MachineVersion(version.parse().expect("a version")),
             },
+            ["preflight", alias, by, result, loss, purpose @ ..] => {
+                let purpose = if purpose.is_empty() { Purpose::Opened } else { Purpose::DryRun };
+                world.preflight(&world.proposals[*alias], by, (*result, *loss), purpose)
+            }
+            ["position", by, position, "at", ms] => {
+                world.position(by, position.parse().expect("a number"), ms.parse().expect("a time"))
+            }
             ["tick"] => Body::Tick,
             other => panic!("{name}: {other:?} is no event"),
         }
@@ -350,6 +366,7 @@ fn options(draft: &mut Draft, words: &[&str]) {
             "incident" => draft.incident = (*value).to_owned(),
             "expires" => draft.expires = value.parse().expect("milliseconds"),
             "cluster" => draft.cluster = (*value).to_owned(),
+            "preflight" => {}
             other => panic!("{other} is no option"),
         }
     }

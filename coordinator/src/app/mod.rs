@@ -166,6 +166,7 @@ impl Serving<'_> {
                 .map_err(|source| io_error(config.data_dir.display().to_string(), source))?,
             records: Records::open(&config.data_dir)
                 .map_err(|source| io_error(config.data_dir.display().to_string(), source))?,
+            presence: crate::presence::Presence::start(replica.handle.clone(), stop.clone()),
             readiness: readiness.clone(),
             news: Arc::clone(&news),
             stop: clients.drain.clone(),

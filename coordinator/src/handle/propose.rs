@@ -290,7 +290,11 @@ impl Handle {
 fn lane(body: &Body) -> admission::Lane {
     use admission::Lane;
     match body {
-        Body::Observe(_) | Body::Claim(_) | Body::Report(_) => Lane::Agents,
+        Body::Observe(_)
+        | Body::Claim(_)
+        | Body::Report(_)
+        | Body::Preflight(_)
+        | Body::Position(_) => Lane::Agents,
         Body::Open(_)
         | Body::Vote(_)
         | Body::Veto(_)

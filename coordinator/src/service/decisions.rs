@@ -49,15 +49,25 @@ impl Context {
         number: u64,
         full: bool,
     ) -> Result<Option<pb::Decision>, Status> {
+        match self.placed(near, cluster, number).await? {
+            Some(placed) => self.show_decision(placed, full).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Finds a decision at or after the leaf `near`, and reads the leaves that follow it.
+    pub(super) async fn placed(
+        &self,
+        near: u64,
+        cluster: &str,
+        number: u64,
+    ) -> Result<Option<Placed>, Status> {
         let (view, cluster) = (self.view()?, cluster.to_owned());
         let found = blocking::run(move || {
             let index = find(&view, near, &cluster, number)?;
             place(&view, &[index]).pop()
         });
-        match found.await.map_err(|error| Status::internal(error.to_string()))? {
-            Some(placed) => self.show_decision(placed, full).await.map(Some),
-            None => Ok(None),
-        }
+        found.await.map_err(|error| Status::internal(error.to_string()))
     }
 
     /// The decision that an entry with these leaves may have brought: it is looked for there first, because the
@@ -124,6 +134,7 @@ impl Context {
             .collect();
         let mut shown = show(&placed, &live, certified, full);
         shown.refused_by = refused_by;
+        self.explain(&placed, &mut shown).await?;
         Ok(shown)
     }
 }
@@ -200,6 +211,7 @@ fn show(placed: &Placed, live: &Live, certified: u64, full: bool) -> pb::Decisio
         leaf: if full { bytes.clone() } else { Vec::new() },
         certificate: Vec::new(),
         continued_by: story.continued_by.map_or(0, DecisionNumber::get),
+        ..pb::Decision::default()
     }
 }
 
@@ -262,6 +274,7 @@ fn executions(placed: &Placed, live: &Live) -> Vec<pb::Execution> {
             finished: report.map(|report| report.finished.into()),
             leaf_index: leaf.map(|(index, _)| *index),
             agent: name,
+            detail: String::new(),
         }
     };
     placed.decision.proposal.executor.iter().map(execution).collect()

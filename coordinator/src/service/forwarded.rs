@@ -59,6 +59,14 @@ pub(crate) async fn verify(
             of_caller(caller, &report.statement.agent)?;
             Body::Report(verify::verified_text(handle, verifiers, report).await?)
         }
+        Body::Preflight(preflight) => {
+            of_caller(caller, &preflight.statement.agent)?;
+            Body::Preflight(verify::verified_text(handle, verifiers, preflight).await?)
+        }
+        // A coordinator forwards the last position that it holds, after the agent has gone.
+        Body::Position(position) => {
+            Body::Position(verify::verified_text(handle, verifiers, position).await?)
+        }
         Body::Amend(signed) => {
             let old = verify::in_force(handle)?;
             Body::Amend(verify::operators_signed(verifiers, signed, &old.charter).await?)

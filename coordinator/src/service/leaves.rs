@@ -196,6 +196,7 @@ pub(crate) fn kind_of(bytes: &[u8]) -> Option<Kind> {
 
 /// An ended proposal, from the leaf that ended it.
 pub(crate) fn ended_proposal(index: u64, bytes: &[u8], full: bool) -> Option<pb::Proposal> {
+    let mut end_detail = String::new();
     let (proposal, state, token, number, notes) = match Leaf::parse(bytes).ok()? {
         // A continuation is the same proposal again.
         Leaf::Decision(decision) if decision.continues.is_none() => {
@@ -208,6 +209,9 @@ pub(crate) fn ended_proposal(index: u64, bytes: &[u8], full: bool) -> Option<pb:
                 note.map(|note| note.to_bytes()).unwrap_or_default()
             };
             let state = void_state(void.cause);
+            if void.detail != quorate_attest::id::Sentence::none() {
+                end_detail = void.detail.to_string();
+            }
             (void.proposal, state, String::new(), 0, (note(void.approve), note(void.reject)))
         }
         Leaf::Decision(_)
@@ -222,6 +226,7 @@ pub(crate) fn ended_proposal(index: u64, bytes: &[u8], full: bool) -> Option<pb:
     };
     let mut shown = show::proposal_text(&proposal, full);
     shown.state = state.into();
+    shown.end_detail = end_detail;
     shown.token = token;
     shown.decision_number = number;
     shown.leaf_index = Some(index);

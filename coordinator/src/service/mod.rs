@@ -9,6 +9,8 @@ mod automation;
 pub(crate) mod charters;
 mod decisions;
 pub(crate) mod error;
+mod executors;
+mod explain;
 pub(crate) mod feed;
 pub(crate) mod forwarded;
 mod incidents;
@@ -53,6 +55,7 @@ use crate::{
     app::{Readiness, StartError},
     catalog::Catalog,
     handle::{Asked, Handle, Written},
+    presence::Presence,
     records::Records,
     signer::SignerHandle,
     store_watch::StoreWatch,
@@ -88,6 +91,8 @@ pub struct Context {
     pub store: StoreWatch,
     /// The records of executed decisions.
     pub records: Records,
+    /// The agents' check-ins, and dry runs.
+    pub presence: Presence,
     /// Whether this process serves.
     pub readiness: Readiness,
     /// Rung when a new observation is held.
@@ -106,8 +111,9 @@ pub(crate) fn routes(
 ) -> Result<Routes, StartError> {
     use pb::v1::{
         agents_server::AgentsServer, automation_server::AutomationServer,
-        charters_server::ChartersServer, log_server::LogServer, proposals_server::ProposalsServer,
-        quorum_server::QuorumServer, status_server::StatusServer, votes_server::VotesServer,
+        charters_server::ChartersServer, executors_server::ExecutorsServer, log_server::LogServer,
+        proposals_server::ProposalsServer, quorum_server::QuorumServer,
+        status_server::StatusServer, votes_server::VotesServer,
     };
     macro_rules! limited {
         ($server:ident, $bytes:expr) => {
@@ -122,6 +128,7 @@ pub(crate) fn routes(
         .add_service(limited!(AgentsServer, AGENT_BYTES_MAX))
         .add_service(limited!(AutomationServer, SMALL_BYTES_MAX))
         .add_service(limited!(ChartersServer, REQUEST_BYTES_MAX))
+        .add_service(limited!(ExecutorsServer, SMALL_BYTES_MAX))
         .add_service(limited!(LogServer, REQUEST_BYTES_MAX))
         .add_service(limited!(ProposalsServer, REQUEST_BYTES_MAX))
         .add_service(limited!(QuorumServer, SMALL_BYTES_MAX))
@@ -136,6 +143,7 @@ pub(crate) fn routes(
         AgentsServer::<Context>::NAME,
         AutomationServer::<Context>::NAME,
         ChartersServer::<Context>::NAME,
+        ExecutorsServer::<Context>::NAME,
         LogServer::<Context>::NAME,
         ProposalsServer::<Context>::NAME,
         QuorumServer::<Context>::NAME,

@@ -191,7 +191,7 @@ impl Proposals for Context {
     }
 }
 
-fn read_text(bytes: &[u8]) -> Result<Proposal, Status> {
+pub(super) fn read_text(bytes: &[u8]) -> Result<Proposal, Status> {
     if bytes.len() > TEXT_BYTES_MAX {
         return Err(malformed("text", format!("{} bytes, at most {TEXT_BYTES_MAX}", bytes.len())));
     }

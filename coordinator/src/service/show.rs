@@ -7,6 +7,7 @@ use quorate_attest::{
     id::{ClusterId, KeyName, MemberId},
     log_time::{LogTime, Span},
     operator_statement::{Pause, Scope},
+    preflight::AcceptedLoss,
     proposal::Proposal,
     quorum::TallyResult,
     signed::Signed,
@@ -165,6 +166,9 @@ pub(crate) fn open_proposal(
         let note = |verdict| open.note(verdict).map(|note| note.to_bytes()).unwrap_or_default();
         shown.approve_note = note(Verdict::Approve);
         shown.reject_note = note(Verdict::Reject);
+        let evaluated =
+            |signed| pb::Preflight::evaluated(signed, AcceptedLoss::of(open.proposal()));
+        shown.preflights = machine.state().preflights(&open.id()).iter().map(evaluated).collect();
     }
     let Some(ledger) = machine.state().ledger() else { return shown };
     let charter = ledger.charter();
@@ -205,7 +209,10 @@ pub(crate) fn assessment(
     let veto = charter.policy(cluster, proposal.kind.class()).map(|policy| policy.veto);
     let (answering, members) = answering(machine, cluster, now);
     let id = proposal.id();
-    let mut blocks = refusals(&standing.waiting_for, now);
+    // The preflight follows the opening, as the votes do.
+    let mut waiting_for = standing.waiting_for.clone();
+    waiting_for.retain(|reason| !reason.is_pending_preflight());
+    let mut blocks = refusals(&waiting_for, now);
     if let Some(age) = stale_facts(machine, cluster, now) {
         blocks.iter_mut().for_each(|block| judge_by_stale_facts(block, age));
     }

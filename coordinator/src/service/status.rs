@@ -36,6 +36,7 @@ impl StatusService for Context {
         // Its hashes take as long as a snapshot, and no heartbeat must wait for them.
         let status = blocking::run(move || of_machine(&machine, now, request.with_hashes)).await;
         let mut status = status.map_err(|error| Status::internal(error.to_string()))?;
+        self.add_presence(&mut status.clusters).await?;
         let actions = self.actions(None).await?;
         for cluster in &mut status.clusters {
             let action = actions.iter().find(|action| action.cluster == cluster.name);
@@ -106,6 +107,7 @@ fn of_cluster(machine: &Machine, cluster: &ClusterId, now: LogTime) -> Option<pb
             agent: agent.map(|agent| agent.key.name().to_string()).unwrap_or_default(),
             seen: latest,
             tombstoned_by: tombstone.map(|by| ledger.token(by).to_string()).unwrap_or_default(),
+            ..pb::MemberStatus::default()
         }
     };
     Some(pb::ClusterStatus {

@@ -12,6 +12,8 @@ use quorate_attest::{
     number::Epoch,
     offline_start::is_permit,
     operator_statement::{Act, Override, Pause},
+    position::Position,
+    preflight::Preflight,
     signed::{Signed, SignedError},
     text::{Statement, TextError},
     vote::{Veto, Vote},
@@ -70,13 +72,14 @@ macro_rules! bound {
         }
     )*};
     (@in_force $self:ident) => { Some($self.epoch) };
-    // Claims and reports name the epoch of their decision.
+    // Claims and reports name the epoch of their decision, and a position names none.
     (@of_decision $self:ident) => { None };
 }
 
 bound!(
     Vote: in_force, Veto: in_force, Observe: in_force, Act: in_force,
-    Pause: in_force, Claim: of_decision, Report: of_decision
+    Pause: in_force, Claim: of_decision, Report: of_decision, Preflight: in_force,
+    Position: of_decision
 );
 
 impl Bound for Override {

@@ -13,8 +13,17 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-const SERVICES: [&str; 8] =
-    ["Agents", "Automation", "Charters", "Log", "Proposals", "Quorum", "Status", "Votes"];
+const SERVICES: [&str; 9] = [
+    "Agents",
+    "Automation",
+    "Charters",
+    "Executors",
+    "Log",
+    "Proposals",
+    "Quorum",
+    "Status",
+    "Votes",
+];
 
 /// The names one version of reflection lists.
 macro_rules! listed {

@@ -8,6 +8,7 @@
 //! | `probe` | | `{"signals": {name: value or null}}` |
 //! | `find` | | `{"findings": [{"signal", "target", "params": {name: value}, "evidence": [digest]}]}` |
 //! | `prepare` | | `{"witness": {..}, "changes": [name, ..], "preconditions": [{"name", "held", "fact"}]}` |
+//! | `position` | | `{"position": number or null}` |
 //! | `execute`, `rollback` | `"order": {"proposal", "token", "deadline_ms"}`, `witness` | `{"answer": .., "detail": ..}` |
 //! | `verify` | `witness` | `{"effect": .., "witness": {..}, "difference": ..}` |
 //!
@@ -15,6 +16,9 @@
 //! an answer counts only with exit code 0. A hang, a signal, another code or an answer that cannot
 //! be read is *unknown* for `execute`, *inconclusive* for `verify`, and no witness for `prepare`.
 //! At the deadline, and when operators abandon the action, the whole process group is killed.
+//!
+//! For the preflight, the answer to `prepare` may also have `position`, `free_bytes`, `needed_bytes`,
+//! `estimate_ms` and `warnings`. `position` has no target, and is called only with `position = true`.
 //!
 //! The adapters `http` and `jsonrpc` hand the same documents to a server ([`http`](super::http)).
 //!
@@ -47,14 +51,14 @@ use tokio_util::sync::CancellationToken;
 pub(super) use self::caller::Caller;
 use self::changes::Measured;
 use self::document::{
-    ExecuteJson, FindJson, FindingJson, OrderJson, PrepareJson, ProbeJson, Request, VerifyJson,
-    request, witness_json, witness_of,
+    ExecuteJson, FindJson, FindingJson, OrderJson, PositionJson, PrepareJson, ProbeJson, Request,
+    VerifyJson, request, witness_json, witness_of,
 };
 use super::child::{CallFailed, Program};
 use super::registry::{AdapterConfigError, Site, Table};
 use super::{
     Action, Adapter, Description, Execution, Finding, Held, Observation, Order, Precondition,
-    PrepareRefused, Prepared, Verdict,
+    Preflight, PrepareRefused, Prepared, Verdict,
 };
 use crate::plan::Plan;
 use crate::witness::{Measure, Witness};
@@ -75,9 +79,25 @@ pub struct ExecConfig {
     pub directory: Option<PathBuf>,
 }
 
+/// The whole table: [`ExecConfig`], and the keys that were added since.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExecTable {
+    command: Vec<String>,
+    kinds: Vec<String>,
+    #[serde(default)]
+    finds: Vec<String>,
+    #[serde(default)]
+    directory: Option<PathBuf>,
+    /// Whether the program answers the call `position`.
+    #[serde(default)]
+    position: bool,
+}
+
 /// The adapter of a table.
 pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
-    let config: ExecConfig = table.clone().read()?;
+    let ExecTable { command, kinds, finds, directory, position } = table.clone().read()?;
+    let config = ExecConfig { command, kinds, finds, directory };
     if config.command.is_empty() {
         return Err(table.refuse("command", "[]", "it names no program"));
     }
@@ -85,7 +105,7 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
     let adapter = ExecAdapter::new(ExecConfig { directory, ..config });
     let adapter =
         adapter.map_err(|refused| table.refuse("kinds", &refused.word, refused.to_string()))?;
-    Ok(Arc::new(adapter))
+    Ok(Arc::new(ExecAdapter { has_position: position, ..adapter }))
 }
 
 /// Carries kinds out by a program, or a server, that speaks JSON.
@@ -94,6 +114,7 @@ pub struct ExecAdapter {
     caller: Caller,
     kinds: Vec<Kind>,
     finds: Vec<Kind>,
+    has_position: bool,
 }
 
 impl ExecAdapter {
@@ -119,7 +140,7 @@ impl ExecAdapter {
             kinds.contains(&kind).then_some(kind).ok_or(UnknownKind { word: word.clone() })
         });
         let finds = finds.collect::<Result<_, _>>()?;
-        Ok(Self { caller, kinds, finds })
+        Ok(Self { caller, kinds, finds, has_position: false })
     }
 
     async fn call<T: DeserializeOwned>(
@@ -140,6 +161,49 @@ impl ExecAdapter {
         deadline: Duration,
     ) -> Result<T, CallFailed> {
         self.call(request, None, deadline, &CancellationToken::new()).await
+    }
+
+    /// Calls `prepare`, and returns the witness and everything else that the program measured.
+    async fn measure(
+        &self,
+        action: &Action,
+        deadline: Duration,
+    ) -> Result<(Witness, Preflight), PrepareRefused> {
+        if !self.kinds.contains(&action.kind) {
+            return Err(PrepareRefused::KindUnknown { kind: action.kind });
+        }
+        let request = request("prepare", action);
+        let answered = self
+            .ask::<PrepareJson>(&request, deadline)
+            .await
+            .map_err(|failure| PrepareRefused::NoWitness { why: failure.to_string() })?;
+        let witness = witness_of(answered.witness);
+        let changes = changes::promised(&answered.changes, &witness)
+            .map_err(|why| PrepareRefused::NoWitness { why })?;
+        let mut preconditions: Vec<Precondition> = answered
+            .preconditions
+            .into_iter()
+            .map(|condition| Precondition {
+                name: condition.name,
+                held: condition
+                    .held
+                    .map_or(Held::Unknown, |held| if held { Held::Yes } else { Held::No }),
+                fact: condition.fact,
+            })
+            .collect();
+        // A promise is no measurement: who measured nothing has no precondition, and nobody acts on that.
+        if !preconditions.is_empty() {
+            preconditions.push(changes);
+        }
+        let preflight = Preflight {
+            preconditions,
+            free_bytes: answered.free_bytes,
+            needed_bytes: answered.needed_bytes,
+            estimate: answered.estimate_ms.map(Duration::from_millis),
+            position: answered.position,
+            warnings: answered.warnings,
+        };
+        Ok((witness, preflight))
     }
 
     /// A refusal says that nothing was done. If what the program was to change is not as it was, it is
@@ -249,33 +313,27 @@ impl Adapter for ExecAdapter {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
-        if !self.kinds.contains(&action.kind) {
-            return Err(PrepareRefused::KindUnknown { kind: action.kind });
-        }
-        let request = request("prepare", action);
-        let answered = self
-            .ask::<PrepareJson>(&request, deadline)
-            .await
-            .map_err(|failure| PrepareRefused::NoWitness { why: failure.to_string() })?;
-        let witness = witness_of(answered.witness);
-        let changes = changes::promised(&answered.changes, &witness)
-            .map_err(|why| PrepareRefused::NoWitness { why })?;
-        let mut preconditions: Vec<Precondition> = answered
-            .preconditions
-            .into_iter()
-            .map(|condition| Precondition {
-                name: condition.name,
-                held: condition
-                    .held
-                    .map_or(Held::Unknown, |held| if held { Held::Yes } else { Held::No }),
-                fact: condition.fact,
-            })
-            .collect();
-        // A promise is no measurement: who measured nothing has no precondition, and nobody acts on that.
-        if !preconditions.is_empty() {
-            preconditions.push(changes);
-        }
+        let (witness, Preflight { preconditions, .. }) = self.measure(action, deadline).await?;
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+    }
+
+    async fn preflight(
+        &self,
+        action: &Action,
+        _plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        Ok(self.measure(action, deadline).await?.1)
+    }
+
+    async fn position(&self, deadline: Duration) -> Option<u64> {
+        if !self.has_position {
+            return None;
+        }
+        let (call, kind) = ("position", Kind::DeclareDead.as_str());
+        let request =
+            Request { call, kind, target: "", params: Vec::new(), order: None, witness: None };
+        self.ask::<PositionJson>(&request, deadline).await.ok()?.position
     }
 
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {

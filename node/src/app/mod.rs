@@ -40,6 +40,7 @@ use crate::hold::Standstill;
 use crate::journal::{Journal, JournalFault, JournalHandle, Owner};
 use crate::link::Link;
 use crate::playbook::PlaybookRefused;
+use crate::preflight::Preflighter;
 use crate::probe::{Examination, Probe};
 use crate::record::{self, Courier, Records};
 use crate::report::Reporter;
@@ -182,7 +183,8 @@ impl Agent {
         let system = charter.statement.cluster(&config.cluster).map(|line| &line.adapter);
         let shelf = shelf(config.playbooks.as_deref(), system, &adapters)?;
         tell_gaps(&adapters);
-        let quorum = Arc::new(Link::new(client(&config, &transport)?));
+        let link = Link::new(client(&config, &transport)?);
+        let quorum = Arc::new(link.clone());
         let tails = single_clients(&config, &transport)?;
         let offline = OfflineTasks::new(&config, &tls, &transport)?;
         let (journal, thread) = JournalHandle::spawn(journal).map_err(AgentError::Thread)?;
@@ -228,7 +230,7 @@ impl Agent {
         let readings = running.probe(&config, &clock);
         let records = Records::new(&config.data_dir);
         let shared = Shared { signer, journal, adapters, quorum, view, clock, permits, records };
-        running.work(shared.executor(&config, nonce), stopper);
+        running.work(shared.executor(&config, nonce), stopper, link);
         let watchman = {
             let fenced = running.fences(&config);
             offline.start(&mut running, &shared, fenced.clone());
@@ -346,7 +348,13 @@ impl Running {
         fenced
     }
 
-    fn work(&mut self, executor: Executor, stopper: Stopper) {
+    fn work(&mut self, executor: Executor, stopper: Stopper, link: Link) {
+        let preflighter = Preflighter::new(&executor, link, &stopper.data_dir);
+        let stop = self.stop.clone();
+        self.spawn("preflight", async move {
+            preflighter.run(stop).await;
+            Ok(())
+        });
         let reporter = Reporter::new(
             executor.name.clone(),
             executor.journal.clone(),

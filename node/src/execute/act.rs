@@ -61,7 +61,11 @@ impl Executor {
         let preparing = adapter.prepare(&order.action, &plan, self.deadlines.measure);
         // Adapters keep the deadline of each call themselves; this holds also for one that does not.
         match tokio::time::timeout(self.deadlines.measure * CALLS + REST, preparing).await {
-            Ok(prepared) => Ok(prepared?),
+            Ok(prepared) => {
+                let prepared = prepared?;
+                self.check_loss(order, &*adapter, &plan).await?;
+                Ok(prepared)
+            }
             Err(_) => Err(waits("the adapter does not come to an end of measuring")),
         }
     }
@@ -82,6 +86,7 @@ impl Executor {
         // A crash from here on repeats nothing: the outcome is unknown and will be probed.
         Failpoint::ActionStarted.reach();
         let _armed = self.arm(order);
+        self.quorum.explain(token.number, "executing");
         let stop = CancellationToken::new();
         let acted = {
             let mut acting = pin!(self.act(order, &prepared, stop.clone()));
@@ -163,6 +168,7 @@ impl Executor {
         match execution.answer {
             Answer::RefusedPrecondition | Answer::RefusedStaleFence => (execution, None),
             Answer::Applied | Answer::AlreadyApplied | Answer::Failed | Answer::Unknown => {
+                self.quorum.explain(order.token().number, "verifying the effect");
                 let verdict = self.measure(order, prepared).await;
                 (execution, Some(verdict))
             }
@@ -232,6 +238,9 @@ impl Executor {
             (Orders::Action, Some(_)) => Rollback::ToCome,
             (Orders::Action, None) | (Orders::Rollback, _) => Rollback::NoneOrOrdered,
         };
+        if !outcome.told.notes.is_empty() {
+            self.quorum.explain(decision.number, &outcome.told.notes.join("; "));
+        }
         let phase = phase_after(&report, rollback);
         // What leaves the outcome open is no leaf, and binds nothing.
         if phase == Phase::Done

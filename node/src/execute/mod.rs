@@ -17,6 +17,7 @@ mod act;
 mod claim;
 mod ended;
 mod judge;
+mod loss;
 mod resume;
 
 use std::sync::Arc;

@@ -16,6 +16,10 @@ use crate::journal::{Entry, Phase};
 use crate::report::{Outcome, Told, report_of};
 use crate::witness::Witness;
 
+/// The cause of an outcome that stays unknown for good.
+const LOST_TRACK: &str = "this agent's journal has no witness of an action that may have started; \
+                          inspect the member, then `quorate action abandon`";
+
 impl Executor {
     /// The same order again: what the journal says of it.
     pub(super) async fn resume(&self, order: &Order, entry: Entry) -> Result<Settled, Halt> {
@@ -36,7 +40,10 @@ impl Executor {
         let Some(prepared) = &entry.prepared else {
             // Said once: nothing here can ever tell more.
             return match &entry.report {
-                Some(_) => Ok(Settled::Known(Phase::Unknown)),
+                Some(_) => {
+                    self.quorum.explain(token.number, LOST_TRACK);
+                    Ok(Settled::Known(Phase::Unknown))
+                }
                 None => self.lost_track(order, &Witness::default()).await,
             };
         };
@@ -47,6 +54,7 @@ impl Executor {
         let found = self.found(prepared, &verdict);
         let outcome = Outcome::measured(&found, &prepared.witness, Some(&verdict), entry.started);
         tracing::warn!(%token, effect = %outcome.effect, difference = verdict.difference, "probed");
+        self.quorum.explain(token.number, &outcome.told.notes.join("; "));
         // An outcome that stays open is said once; a terminal one ends it.
         let said = entry.report.is_some() && outcome.effect == Effect::Inconclusive;
         if said { Ok(Settled::Known(Phase::Unknown)) } else { self.settle(order, outcome).await }
@@ -116,6 +124,7 @@ impl Executor {
         let (cluster, token) = (self.cluster.clone(), order.token());
         self.journal.with(move |journal| journal.unknown(&cluster, token)).await??;
         kill_orphans(&order.decision().proposal.id());
+        self.quorum.explain(token.number, LOST_TRACK);
         let outcome = Outcome {
             answer: Answer::Unknown,
             effect: Effect::Inconclusive,

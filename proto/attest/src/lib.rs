@@ -54,6 +54,8 @@ pub mod number;
 pub mod offline_start;
 pub mod operator_statement;
 pub mod policy;
+pub mod position;
+pub mod preflight;
 pub mod proof;
 pub mod proposal;
 pub mod quorum;

@@ -110,6 +110,8 @@ fn texts_made_from_the_grammar_on_the_page_are_read() {
     check_statement::<Report>();
     check_statement::<PeerStatement>();
     check_statement::<StartRequest>();
+    check_statement::<quorate_attest::position::Position>();
+    check_statement::<quorate_attest::preflight::Preflight>();
     check_statement::<Refusal>();
     check_statement::<Override>();
     check_statement::<Act>();

@@ -6,6 +6,7 @@
 
 mod channel;
 mod error;
+mod executors;
 mod methods;
 mod watch;
 

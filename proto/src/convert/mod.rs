@@ -3,6 +3,7 @@
 //! What is signed never passes here: it travels as exact bytes and is parsed by `quorate-attest`.
 
 mod class;
+mod preflight;
 mod time;
 
 use thiserror::Error;

@@ -27,6 +27,7 @@ mod fence;
 mod forgery;
 mod funeral;
 mod gates;
+mod lagging;
 mod late_undo;
 mod lone_signer;
 mod no_show;
@@ -54,7 +55,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 25] = [
+pub const ALL: [Scene; 26] = [
     scene("debate", "everybody proposes, votes, vetoes and reports at once", debate::play),
     scene("rush", "everything is approved at once, and the budget alone says no", rush::play),
     scene("forgery", "a leader puts votes into the log that nobody signed", forgery::play),
@@ -63,6 +64,11 @@ pub const ALL: [Scene; 25] = [
         "no-show",
         "executors fall silent, and the leader asks to cancel everything",
         no_show::play,
+    ),
+    scene(
+        "lagging",
+        "a survivor lags, and its preflight is missing, too bad or forged",
+        lagging::play,
     ),
     scene("relapse", "a restart does harm, and the next one is approved at once", relapse::play),
     scene("lone-signer", "one coordinator certifies what the others do not", lone_signer::play),

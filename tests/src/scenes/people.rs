@@ -6,6 +6,7 @@ use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
 use quorate_attest::number::{LeafIndex, Sequence};
 use quorate_attest::operator_statement::Override;
+use quorate_attest::preflight::{self, Check, CheckResult, Loss, Preflight, Purpose};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::refusal::{Cause, Refusal};
 use quorate_attest::signed::Signed;
@@ -49,10 +50,32 @@ impl Council {
     pub fn put_to_vote(&mut self, proposal: &Proposal, voters: &[&str]) -> bool {
         // A voter without a voice is refused, and a decision may come before the last vote.
         drop(self.apply(Body::Open(proposal.clone())));
+        if preflight::is_required(&self.founding.charter.statement, proposal) {
+            for agent in &proposal.executor {
+                let label = agent.as_str().rsplit('/').next().unwrap_or_default();
+                drop(self.apply(Body::Preflight(self.preflight(label, proposal, None))));
+            }
+        }
         for voter in voters {
             drop(self.vote(voter, proposal, Verdict::Approve));
         }
         self.decisions.last().is_some_and(|(_, decision)| decision.proposal == *proposal)
+    }
+
+    /// Signs an agent's preflight of an open proposal, whose one check passes.
+    #[must_use]
+    pub fn preflight(
+        &self,
+        by: &str,
+        proposal: &Proposal,
+        loss: Option<Loss>,
+    ) -> Signed<Preflight> {
+        let signer = &self.founding.signers[by];
+        let agent = signer.vkey().name().clone();
+        let mut preflight = Preflight::of(proposal, agent, Purpose::Opened, self.now);
+        preflight.check.push(Check::new(CheckResult::Passed, "witness", "taken"));
+        preflight.loss = loss;
+        signer.signed(preflight)
     }
 
     /// An operator vetoes, and is told so.

@@ -1,11 +1,14 @@
 //! The words of a declaration: `--survivor`, `--dead`, `--fenced`, `--disk` (R12).
 
 use clap::Args;
+use quorate_attest::charter::Charter;
 use quorate_attest::id::MemberId;
 use quorate_attest::proposal::Param;
+use quorate_attest::remediation::Kind;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::Fact;
 
+use super::Draft;
 use crate::failure::Failure;
 
 /// Who starts alone, who is dead, who is fenced: together the cluster's whole roster.
@@ -59,6 +62,19 @@ impl DeclareArgs {
         let param =
             |line: String| line.parse().map_err(|error| Failure::usage(format!("{line}: {error}")));
         lines.into_iter().map(param).collect()
+    }
+}
+
+/// Adds the usual `method` of the cluster's adapter to a declaration of death that names none.
+pub(super) fn add_default_method(draft: &mut Draft, charter: &Charter) {
+    let method = match charter.cluster(&draft.cluster).map(|line| line.adapter.as_str()) {
+        Some("etcd") => "force-new-cluster",
+        Some("inferadb-ledger") => "reseat",
+        Some(_) | None => return,
+    };
+    let has_method = draft.params.iter().any(|param| param.key.as_str() == "method");
+    if draft.kind == Kind::DeclareDead && !has_method {
+        draft.params.extend(format!("method {method}").parse::<Param>());
     }
 }
 

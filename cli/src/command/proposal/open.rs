@@ -1,32 +1,30 @@
-//! `proposal create`: what it would mean, the question, the act, and waiting for its end.
+//! `proposal create`: the dry run, the confirmation, the opening and the proposer's own vote.
 
-use std::time::Duration;
-
+use quorate_attest::charter::Charter;
+use quorate_attest::id::KeyName;
+use quorate_attest::preflight::{self, ACCEPT_LOSS_PARAM, AcceptedLoss};
+use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Class;
 use quorate_attest::text::Statement;
+use quorate_attest::vote::Verdict;
 use quorate_node::adapters::carrier_of;
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::pb::v1::watch_proposals_response::Event;
 use quorate_proto::pb::v1::{
-    Assessment, Decision, DecisionRef, DecisionState, Expectations, GetDecisionRequest,
-    ListFactsRequest, OpenProposalRequest, OpenProposalResponse, Proposal, ProposalState, Refusal,
-    View, WatchProposalsRequest,
+    Assessment, Expectations, ListFactsRequest, OpenProposalRequest, OpenProposalResponse,
+    ProposalState, Refusal, SubmitVoteRequest,
 };
 
-use super::declare::DeclareArgs;
-use super::{CreateArgs, Draft, open_draft};
+use super::declare::{DeclareArgs, add_default_method};
+use super::preflight::DryRun;
+use super::{CreateArgs, Draft, open_draft, wait_for};
 use crate::Done;
-use crate::command::Env;
+use crate::command::{Env, vote};
 use crate::confirm::{Danger, Question};
 use crate::connect::Session;
 use crate::exit::Exit;
 use crate::failure::{Failure, LocalReason};
-use crate::output::time::span;
-use crate::signing::sentence;
-use crate::view::{ms, next_votes, progress, short, word};
-
-/// How often a decision's state is looked at.
-const LOOK: Duration = Duration::from_millis(300);
+use crate::signing::{Signer, sentence};
+use crate::view::{next_votes, progress, short};
 
 /// How much is at stake in a class.
 pub(in crate::command) fn danger_of(class: Class) -> Danger {
@@ -74,38 +72,151 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> Done {
         session.identity.as_ref().map(quorate_proto::identity::Identity::key_name).ok_or_else(
             || Failure::local(LocalReason::ConfigInvalid, "proposing needs an identity"),
         )?;
+    let signer = args.approve.then(|| Signer::of(args.key.as_deref(), &session.context));
+    let signer = signer.transpose()?;
     let declare = declared(&args, &session, &charter).await?;
     let draft = draft(&args, &declare, &session, &charter)?;
-    let draft = args.rung.climb(draft, &session, &charter).await?;
+    let mut draft = args.rung.climb(draft, &session, &charter).await?;
+    add_default_method(&mut draft, &charter);
     let draft = super::executors::choose(draft, &session, &charter, &env.printer).await?;
-    let proposal = open_draft(draft, &charter, proposer)?;
-    for missing in not_said(&proposal, &charter) {
-        env.printer.say(missing);
-    }
-    let text = proposal.text().into_bytes();
-    let request = |validate_only, answering, request_id: String| OpenProposalRequest {
-        text: text.clone(),
-        validate_only,
-        request_id,
-        expect: Some(Expectations { answering, ..args.expect.message(Some(&args.confirmation)) }),
+    let (proposal, dry_run, mut assessed) =
+        assess(draft, proposer, &args, &session, &charter, env).await?;
+    let is_binding = preflight::is_required(&charter, &proposal);
+    let preflights = dry_run.shown(&charter, &proposal);
+    let blocks = if is_binding { dry_run.blocks(&proposal) } else { Vec::new() };
+    let add_dry_run = |response: &mut OpenProposalResponse| {
+        if let Some(shown) = response.proposal.as_mut().filter(|it| it.preflights.is_empty()) {
+            shown.preflights.clone_from(&preflights);
+        }
+        response.assessment.iter_mut().for_each(|it| it.blocks.extend(blocks.iter().cloned()));
     };
-    let first = request(true, args.expect.expect_answering, String::new());
-    let assessed = session.client.open_proposal(first).await?;
+    dry_run.missing.iter().for_each(|missing| env.printer.say(missing));
     if args.mutation.dry_run {
+        add_dry_run(&mut assessed);
         env.printer.print(&assessed)?;
         return Ok(exit_of(assessed.assessment.as_ref()));
     }
-    let assessment = assessed.assessment.clone().unwrap_or_default();
+    // With a confirmation by flag the preflight follows on standard output, unless it ends here.
+    let checked = if is_binding { dry_run.check(&proposal) } else { Ok(()) };
+    if args.confirmation.confirm.is_none() || checked.is_err() {
+        super::preflight::show(&preflights, env);
+    }
+    checked?;
+    let assessment = assessed.assessment.unwrap_or_default();
     let act = format!("{} {}", proposal.kind, proposal.target);
-    let asked = question(proposal.kind.class(), proposal.cluster.as_str(), act, &assessment);
+    let mut asked = question(proposal.kind.class(), proposal.cluster.as_str(), act, &assessment);
+    let accepted = proposal.single(ACCEPT_LOSS_PARAM);
+    asked.impact.extend(accepted.map(|param| format!("accept loss {}", param.value)));
     let answering = asked.settle(&args.confirmation, args.expect.expect_answering, &env.printer)?;
-    let sent = request(false, answering, args.mutation.request_id());
-    let response = session.client.open_proposal(sent).await?;
+    let sent = request(&proposal, &args, answering, Some(args.mutation.request_id()));
+    let mut response = session.client.open_proposal(sent).await?;
+    let voted = match &signer {
+        Some(signer) => approve(&proposal, signer, &session, &mut response).await,
+        None => Ok(()),
+    };
+    add_dry_run(&mut response);
     report(&response, &session.context.contexts, env)?;
+    voted?;
     match (args.wait.span(), &response.proposal) {
         (Some(limit), Some(proposal)) => wait_for(&session, &proposal.id, limit, env).await,
         _ => Ok(Exit::Ok),
     }
+}
+
+/// Builds the request that opens `proposal`, or without a `request_id` only validates it.
+fn request(
+    proposal: &quorate_attest::proposal::Proposal,
+    args: &CreateArgs,
+    answering: Option<u32>,
+    request_id: Option<String>,
+) -> OpenProposalRequest {
+    OpenProposalRequest {
+        text: proposal.text().into_bytes(),
+        validate_only: request_id.is_none(),
+        request_id: request_id.unwrap_or_default(),
+        expect: Some(Expectations { answering, ..args.expect.message(Some(&args.confirmation)) }),
+    }
+}
+
+/// Asks the coordinators and the executors what the draft would do, and returns the final text, which
+/// states the accepted loss.
+async fn assess(
+    mut draft: Draft,
+    proposer: KeyName,
+    args: &CreateArgs,
+    session: &Session,
+    charter: &Charter,
+    env: &Env,
+) -> Result<(quorate_attest::proposal::Proposal, DryRun, OpenProposalResponse), Failure> {
+    draft.params.extend(args.accept_loss.map(loss_param).transpose()?);
+    let mut proposal = open_draft(draft.clone(), charter, proposer.clone())?;
+    let is_binding = preflight::is_required(charter, &proposal);
+    if args.accept_loss.is_some() && !is_binding {
+        let why = "--accept-loss applies only to an irreversible kind under a charter of version 2";
+        return Err(Failure::usage(why).help("leave it out"));
+    }
+    for missing in not_said(&proposal, charter) {
+        env.printer.say(missing);
+    }
+    let validate = |proposal: &_| {
+        session.client.open_proposal(request(proposal, args, args.expect.expect_answering, None))
+    };
+    let assessed = validate(&proposal).await?;
+    if !args.mutation.dry_run && proposal.kind.class() != Class::Irreversible {
+        return Ok((proposal, DryRun::default(), assessed));
+    }
+    let dry_run = DryRun::ask(session, charter, &proposal, env).await?;
+    if is_binding && proposal.params(ACCEPT_LOSS_PARAM).next().is_none() {
+        draft.params.extend(dry_run.loss().map(AcceptedLoss::UpTo).map(loss_param).transpose()?);
+    }
+    // The dry run took time, which the expiry must not lose.
+    proposal = open_draft(draft, charter, proposer)?;
+    let assessed = validate(&proposal).await?;
+    Ok((proposal, dry_run, assessed))
+}
+
+fn loss_param(accepted: AcceptedLoss) -> Result<Param, Failure> {
+    let line = format!("{ACCEPT_LOSS_PARAM} {accepted}");
+    line.parse().map_err(|error| Failure::usage(format!("{line}: {error}")))
+}
+
+/// Casts the proposer's vote, and brings `response` up to date.
+async fn approve(
+    proposal: &quorate_attest::proposal::Proposal,
+    signer: &Signer,
+    session: &Session,
+    response: &mut OpenProposalResponse,
+) -> Result<(), Failure> {
+    let id = proposal.id().to_string();
+    let voting = async {
+        let note = vote::signed(signer, proposal, Verdict::Approve)?.to_bytes();
+        let request = SubmitVoteRequest { note, ..SubmitVoteRequest::default() };
+        Ok::<_, Failure>(session.client.submit_vote(request).await?.tally)
+    };
+    let voted = voting.await;
+    if let Ok((_, shown)) = super::statement(session, &id).await {
+        response.proposal = Some(shown);
+    }
+    match voted {
+        Ok(tally) => response.assessment.iter_mut().for_each(|it| it.tally.clone_from(&tally)),
+        // The observers' votes were enough.
+        Err(_)
+            if response
+                .proposal
+                .as_ref()
+                .is_some_and(|it| it.state() == ProposalState::Decided) => {}
+        Err(mut failure) => {
+            failure.message =
+                format!("the proposal is open, but your vote failed: {}", failure.message);
+            return Err(failure.help(quorate_proto::shell::command([
+                "quorate",
+                "vote",
+                "approve",
+                short(&id),
+            ])));
+        }
+    }
+    Ok(())
 }
 
 /// The declaration, with the digests that agents sign now.
@@ -209,152 +320,6 @@ fn exit_of(assessment: Option<&Assessment>) -> Exit {
 
 fn refusal_exit(refusal: &Refusal) -> Exit {
     ErrorCode::from_reason(&refusal.reason).map_or(Exit::Precondition, |code| code.exit().into())
-}
-
-/// Waits until the proposal has ended and its decision, if it became one, has an outcome.
-pub(in crate::command) async fn wait_for(
-    session: &Session,
-    id: &str,
-    limit: Duration,
-    env: &Env,
-) -> Done {
-    let waited = async {
-        match until_ended(session, id, env).await? {
-            Ended::Decided(of) => until_outcome(session, of, View::Basic, env).await,
-            Ended::Superseded => Ok(Exit::Ok),
-            Ended::WithoutEffect => Ok(Exit::Negative),
-        }
-    };
-    within(limit, waited, || format!("quorate proposal show {}", short(id))).await
-}
-
-/// Waits until the decision has an outcome.
-pub(in crate::command) async fn wait_for_outcome(
-    session: &Session,
-    of: DecisionRef,
-    limit: Duration,
-    env: &Env,
-) -> Done {
-    let help = format!("quorate decision show {}/{}", of.cluster, of.number);
-    within(limit, until_outcome(session, of, View::Full, env), || help).await
-}
-
-/// What is waited for, or that it took too long and what to look at.
-async fn within(
-    limit: Duration,
-    waited: impl Future<Output = Done>,
-    help: impl FnOnce() -> String,
-) -> Done {
-    tokio::time::timeout(limit, waited).await.unwrap_or_else(|_| {
-        let after = humantime::format_duration(limit);
-        let late = format!("not ended after {after}");
-        Err(Failure::local(LocalReason::WaitTimedOut, late).help(help()))
-    })
-}
-
-/// How a proposal ended.
-enum Ended {
-    Decided(DecisionRef),
-    Superseded,
-    WithoutEffect,
-}
-
-/// Prints the progress on each change until the proposal has ended.
-async fn until_ended(session: &Session, id: &str, env: &Env) -> Result<Ended, Failure> {
-    let mut watch = session.client.watch(WatchProposalsRequest {
-        id: id.to_owned(),
-        view: View::Basic.into(),
-        ..WatchProposalsRequest::default()
-    });
-    let mut last = String::new();
-    loop {
-        let Some(Event::Proposal(proposal)) = watch.next().await?.event else { continue };
-        let line = progress_line(&proposal);
-        if line != last {
-            env.printer.say(&line);
-            last = line;
-        }
-        match ProposalState::try_from(proposal.state) {
-            Ok(ProposalState::Decided) => {
-                let (cluster, number) = (proposal.cluster, proposal.decision_number);
-                return Ok(Ended::Decided(DecisionRef { cluster, number }));
-            }
-            Ok(ProposalState::Superseded) => return Ok(Ended::Superseded),
-            Ok(
-                ProposalState::Rejected
-                | ProposalState::Vetoed
-                | ProposalState::Withdrawn
-                | ProposalState::Expired
-                | ProposalState::EpochEnded,
-            ) => return Ok(Ended::WithoutEffect),
-            Ok(ProposalState::Open | ProposalState::Approved | ProposalState::Unspecified)
-            | Err(_) => {}
-        }
-    }
-}
-
-/// Prints each change until the decision has an outcome: 0 if it was effective, else 3.
-async fn until_outcome(session: &Session, mut of: DecisionRef, view: View, env: &Env) -> Done {
-    let mut last = DecisionState::Unspecified;
-    loop {
-        let request = GetDecisionRequest {
-            decision: Some(of.clone()),
-            consistency: session.consistency,
-            view: view.into(),
-        };
-        let response = session.client.get_decision(request).await?;
-        let state = response.decision.as_ref().map(Decision::state).unwrap_or_default();
-        if state != last {
-            last = state;
-            let word = word!(DecisionState, i32::from(state), "DECISION_STATE_");
-            env.printer.say(format!("decision {}/{}  {word}", of.cluster, of.number));
-        }
-        // The same action goes on under the next number, which will have the outcome.
-        let next = response.decision.as_ref().map_or(0, |decision| decision.continued_by);
-        if next > 0 {
-            of.number = next;
-            continue;
-        }
-        let exit = match state {
-            DecisionState::Effective => Some(Exit::Ok),
-            DecisionState::Ineffective
-            | DecisionState::Harmful
-            | DecisionState::Abandoned
-            | DecisionState::Voided
-            | DecisionState::None => Some(Exit::Negative),
-            DecisionState::Decided
-            | DecisionState::Certified
-            | DecisionState::Executing
-            | DecisionState::Inconclusive
-            | DecisionState::Continued
-            | DecisionState::Unspecified => None,
-        };
-        if let Some(exit) = exit {
-            env.printer.print(&response)?;
-            return Ok(exit);
-        }
-        tokio::time::sleep(LOOK).await;
-    }
-}
-
-/// `votes 2/3 (of 4)  proposal 9f3c41…  expires in 4m12s`.
-fn progress_line(proposal: &Proposal) -> String {
-    let tally = proposal.tally.as_ref().map(progress).unwrap_or_default();
-    let mut line = format!("votes {tally}  proposal {}", short(&proposal.id));
-    for refusal in &proposal.waiting_for {
-        line += &format!("  waiting: {}", refusal.reason);
-        if let Some(next) = ms(refusal.next_allowed.as_ref()) {
-            line += &format!(", next allowed at {}", crate::output::time::rfc3339(next));
-        }
-    }
-    if let Some(expires) = ms(proposal.expires.as_ref()) {
-        let now = crate::output::time::now_ms();
-        line += &format!("  expires in {}", span(expires.saturating_sub(now)));
-    }
-    if !proposal.token.is_empty() {
-        line += &format!("  → decision {}, token {}", proposal.decision_number, proposal.token);
-    }
-    line
 }
 
 #[cfg(test)]

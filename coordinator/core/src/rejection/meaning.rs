@@ -215,6 +215,10 @@ impl RuleRefused {
             "operators-first" => {
                 return Some(format!("quorate proposal show {}", self.fact("proposal")?));
             }
+            crate::preflight::RULE => {
+                let (state, loss) = (self.fact("state"), self.fact("loss"));
+                return Some(crate::preflight::remedy(proposal, state, loss));
+            }
             "held" => {
                 let who = self.fact("who").unwrap_or("its member");
                 return Some(format!("quorate agent release, on the host of {who}"));

@@ -7,8 +7,10 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, KeyName, MemberId, ProposalId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::mutant;
+use quorate_attest::preflight::Preflight;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
 use quorate_attest::vote::Verdict;
 
 use crate::ledger::{Ledger, Outage, Outages, Setbacks};
@@ -27,6 +29,8 @@ pub(crate) struct Circumstances<'a> {
     pub(crate) pinned: BTreeSet<Word>,
     /// For an automatic proposal: an operator's approved one that is about to need the slot.
     pub(crate) operators_next: Option<ProposalId>,
+    /// The executors' preflights.
+    pub(crate) preflights: &'a [Signed<Preflight>],
 }
 
 /// The whole input of a rule.

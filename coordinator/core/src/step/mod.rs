@@ -11,6 +11,7 @@ mod cancel;
 mod decide;
 mod open;
 mod operators;
+mod preflight;
 mod refuse;
 mod report;
 mod upgrade;

@@ -4,6 +4,7 @@
 #![allow(dead_code, reason = "each test binary uses its part")]
 
 mod charter;
+mod preflight;
 mod statements;
 pub(crate) mod times;
 

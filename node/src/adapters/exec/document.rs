@@ -70,6 +70,17 @@ pub(super) struct PrepareJson {
     #[serde(default)]
     pub(super) changes: Vec<String>,
     pub(super) preconditions: Vec<PreconditionJson>,
+    pub(super) position: Option<u64>,
+    pub(super) free_bytes: Option<u64>,
+    pub(super) needed_bytes: Option<u64>,
+    pub(super) estimate_ms: Option<u64>,
+    #[serde(default)]
+    pub(super) warnings: Vec<String>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct PositionJson {
+    pub(super) position: Option<u64>,
 }
 
 #[derive(Deserialize)]

@@ -15,6 +15,7 @@ mod ladder;
 mod last;
 mod operator;
 mod params;
+mod preflight;
 mod properties;
 mod response;
 mod slot;

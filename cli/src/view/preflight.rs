@@ -1,0 +1,82 @@
+//! An executor's preflight: the data loss first, then the positions and the checks.
+
+use quorate_attest::preflight::{Loss, printable};
+use quorate_proto::pb::v1::{MemberPosition, Preflight};
+
+use super::{at, last, span_ms};
+use crate::output::time::span;
+use crate::output::{Paper, Tone};
+
+/// Escapes text that an adapter wrote and a coordinator passed on.
+pub(crate) fn escaped(text: &str) -> String {
+    if text.is_empty() { String::new() } else { printable(text, 16 * 1_024) }
+}
+
+/// Draws one preflight under its own heading.
+pub(crate) fn draw(paper: &mut Paper, preflight: &Preflight) {
+    let occasion = if preflight.dry_run { " (dry run)" } else { "" };
+    paper.heading(format_args!("Preflight by {}{occasion}", escaped(last(&preflight.agent))));
+    let result = if preflight.passed {
+        paper.tone(Tone::Good, "✔ passed")
+    } else {
+        paper.tone(Tone::Bad, format!("✖ failed: {}", escaped(&preflight.failure)))
+    };
+    let space = [(preflight.free_bytes, "free"), (preflight.needed_bytes, "needed")];
+    let space =
+        space.iter().filter_map(|(count, word)| Some(format!("{} {word}", bytes((*count)?))));
+    paper.facts(&[
+        ("result", result),
+        ("loss", loss(paper, preflight)),
+        ("space", space.collect::<Vec<_>>().join(", ")),
+        ("estimate", span_ms(preflight.estimate.as_ref()).map(span).unwrap_or_default()),
+        ("measured", at(paper, preflight.time.as_ref())),
+    ]);
+    if !preflight.positions.is_empty() {
+        let row = |line: &MemberPosition| {
+            let position = line.position.map_or("unknown".to_owned(), |it| it.to_string());
+            vec![escaped(&line.member), position, at(paper, line.observed.as_ref())]
+        };
+        let rows = preflight.positions.iter().map(row).collect();
+        paper.table(&["member", "last known position", "measured"], rows);
+    }
+    for check in &preflight.checks {
+        let (sign, tone) = match check.result.as_str() {
+            "passed" => ("✔", Tone::Good),
+            "failed" => ("✖", Tone::Bad),
+            _ => ("?", Tone::Warn),
+        };
+        let sign = paper.tone(tone, sign);
+        paper.line(format_args!("{sign} {}: {}", escaped(&check.name), escaped(&check.fact)));
+    }
+    for warning in &preflight.warnings {
+        let line = paper.tone(Tone::Warn, format!("warning: {}", escaped(warning)));
+        paper.line(line);
+    }
+    if preflight.omitted > 0 {
+        let omitted = preflight.omitted;
+        paper.line(format_args!("{omitted} more checks, positions or warnings did not fit"));
+    }
+}
+
+fn loss(paper: &Paper, preflight: &Preflight) -> String {
+    let Ok(loss) = preflight.loss.parse::<Loss>() else { return String::new() };
+    let behind = format!(
+        "DATA WOULD BE LOST: the survivor is {} revisions or blocks behind the highest known position",
+        loss.known
+    );
+    match (loss.known, loss.has_unknown) {
+        (0, false) => paper.tone(Tone::Good, "none, up to the last known positions"),
+        (0, true) => paper.tone(Tone::Warn, "unknown: not every position is known"),
+        (_, false) => paper.tone(Tone::Bad, behind),
+        (_, true) => paper.tone(Tone::Bad, format!("{behind}, and not every position is known")),
+    }
+}
+
+fn bytes(count: u64) -> String {
+    match count {
+        ..10_240 => format!("{count} B"),
+        10_240..10_485_760 => format!("{} KiB", count >> 10),
+        10_485_760..10_737_418_240 => format!("{} MiB", count >> 20),
+        _ => format!("{} GiB", count >> 30),
+    }
+}

@@ -1,0 +1,74 @@
+//! Recording an executor's preflight, and the last position of a member.
+
+use quorate_attest::position::Position;
+use quorate_attest::preflight::{self, AcceptedLoss, Preflight, Purpose};
+use quorate_attest::signed::Signed;
+
+use crate::outcome::{Novelty, Outcome};
+use crate::rejection::Rejection;
+use crate::step::Step;
+
+impl Step<'_> {
+    /// Records the preflight of an open proposal. A newer one replaces its executor's earlier one,
+    /// unless it has the same result, so that an agent's retries append no entries.
+    pub(crate) fn preflight(&mut self, signed: Signed<Preflight>) -> Result<Outcome, Rejection> {
+        let new = &signed.statement;
+        self.check_in_force(&new.origin, new.epoch)?;
+        self.agent_signed(&signed, &new.agent, &new.cluster)?;
+        let id = new.proposal;
+        let proposal = self.state.open.get(&id).ok_or_else(|| self.closed(id))?.proposal();
+        if !preflight::is_required(self.charter()?, proposal) {
+            return Err(malformed("proposal", "the charter requires no preflight for it"));
+        }
+        if new.purpose != Purpose::Opened {
+            return Err(malformed("purpose", "a dry run does not count for an open proposal"));
+        }
+        if !proposal.executor.contains(&new.agent) {
+            let owner = proposal.executor.first().map_or_else(String::new, ToString::to_string);
+            return Err(Rejection::NotYours { name: new.agent.to_string(), owner });
+        }
+        let old = self.state.preflights(&id).iter().find(|old| old.statement.agent == new.agent);
+        if old.is_some_and(|old| old.statement.time >= new.time || is_same(&old.statement, new)) {
+            return Ok(Outcome::Observed { novelty: Novelty::Repeated });
+        }
+        let all = self.state.v2.preflights.of_proposal.entry(id).or_default();
+        all.retain(|old| old.statement.agent != new.agent);
+        all.push(signed);
+        Ok(Outcome::Observed { novelty: Novelty::New })
+    }
+
+    /// Records an agent's position, if it is newer than the recorded one.
+    pub(crate) fn position(&mut self, signed: Signed<Position>) -> Result<Outcome, Rejection> {
+        let new = &signed.statement;
+        self.check_origin(&new.origin)?;
+        self.agent_signed(&signed, &new.agent, &new.cluster)?;
+        let charter = self.charter()?;
+        if !charter.is_v2() {
+            return Err(malformed("position", "the charter is of version 1"));
+        }
+        if new.observed > self.now().saturating_add(charter.skew) {
+            return Err(malformed("observed", "it is in the future"));
+        }
+        let old = self.state.position(&new.agent);
+        if old.is_some_and(|old| old.statement.observed >= new.observed) {
+            return Ok(Outcome::Observed { novelty: Novelty::Repeated });
+        }
+        let charter = self.state.ledger.as_ref().ok_or(Rejection::NotFounded)?.charter();
+        let positions = &mut self.state.v2.preflights.positions;
+        positions.keep(|agent, _| charter.agent(agent).is_some());
+        positions.insert(new.agent.clone(), signed);
+        Ok(Outcome::Observed { novelty: Novelty::New })
+    }
+}
+
+/// Returns whether both have the same loss and the same unmet checks.
+fn is_same(old: &Preflight, new: &Preflight) -> bool {
+    let passes = |preflight: &Preflight| preflight.permits(AcceptedLoss::Any).is_ok();
+    old.loss == new.loss
+        && passes(old) == passes(new)
+        && old.unmet().map(|check| &check.name).eq(new.unmet().map(|check| &check.name))
+}
+
+fn malformed(field: &str, why: &str) -> Rejection {
+    Rejection::Malformed { field: field.to_owned(), why: why.to_owned() }
+}

@@ -1,0 +1,115 @@
+//! The data that an action would lose, and the loss that a proposal accepts.
+
+use std::fmt::{self, Display, Formatter};
+use std::str::FromStr;
+
+use crate::proposal::Proposal;
+use crate::text::{UnknownWord, decimal};
+
+/// The parameter that states the [`AcceptedLoss`] in the voted text.
+pub const ACCEPT_LOSS_PARAM: &str = "accept-loss";
+
+/// A loss in the guarded system's own unit, revisions or blocks: `40`, `unknown` or `40+unknown`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Loss {
+    /// The distance from the position that is kept to the highest known one.
+    pub known: u64,
+    /// Whether a position is missing, so that any amount may be lost besides.
+    pub has_unknown: bool,
+}
+
+impl Loss {
+    /// Every position is known, and none is above the one that is kept.
+    pub const NONE: Self = Self { known: 0, has_unknown: false };
+    /// No loss is known, and none can be excluded.
+    pub const UNKNOWN: Self = Self { known: 0, has_unknown: true };
+
+    /// Computes the loss of keeping position `kept` and discarding the `others`.
+    pub fn between(kept: Option<u64>, others: impl IntoIterator<Item = Option<u64>>) -> Self {
+        let Some(kept) = kept else { return Self::UNKNOWN };
+        others.into_iter().fold(Self::NONE, |loss, other| match other {
+            Some(other) => Self { known: loss.known.max(other.saturating_sub(kept)), ..loss },
+            None => Self { has_unknown: true, ..loss },
+        })
+    }
+
+    /// Returns the smallest loss that includes both.
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        let has_unknown = self.has_unknown || other.has_unknown;
+        Self { known: self.known.max(other.known), has_unknown }
+    }
+}
+
+impl Display for Loss {
+    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
+        match (self.known, self.has_unknown) {
+            (known, false) => write!(formatter, "{known}"),
+            (0, true) => formatter.write_str("unknown"),
+            (known, true) => write!(formatter, "{known}+unknown"),
+        }
+    }
+}
+
+impl FromStr for Loss {
+    type Err = UnknownWord;
+
+    fn from_str(word: &str) -> Result<Self, UnknownWord> {
+        if word == "unknown" {
+            return Ok(Self::UNKNOWN);
+        }
+        let number = word.strip_suffix("+unknown");
+        let digits = number.unwrap_or(word);
+        // `decimal` stops at 2^63 - 1, and a height may be any u64.
+        let known = decimal(digits).or_else(|| digits.parse().ok().filter(|n| *n > u64::MAX / 2));
+        known
+            .map(|known| Self { known, has_unknown: number.is_some() })
+            .ok_or_else(|| UnknownWord { kind: "loss", word: word.chars().take(64).collect() })
+    }
+}
+
+/// The loss that the voters of a proposal accept.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AcceptedLoss {
+    /// At most this loss.
+    UpTo(Loss),
+    /// `any`: no limit.
+    Any,
+}
+
+impl AcceptedLoss {
+    /// Reads it from a proposal. A text without the parameter accepts no known loss; one whose
+    /// parameter is unreadable or repeated accepts no loss at all.
+    pub fn of(proposal: &Proposal) -> Self {
+        if proposal.params(ACCEPT_LOSS_PARAM).next().is_none() {
+            return Self::UpTo(Loss::UNKNOWN);
+        }
+        let param = proposal.single(ACCEPT_LOSS_PARAM).filter(|param| param.extra.is_none());
+        param.and_then(|param| param.value.as_str().parse().ok()).unwrap_or(Self::UpTo(Loss::NONE))
+    }
+
+    /// Returns whether `loss` stays within it.
+    pub fn covers(self, loss: Loss) -> bool {
+        match self {
+            Self::UpTo(limit) => limit.or(loss) == limit,
+            Self::Any => true,
+        }
+    }
+}
+
+impl Display for AcceptedLoss {
+    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::UpTo(loss) => loss.fmt(formatter),
+            Self::Any => formatter.write_str("any"),
+        }
+    }
+}
+
+impl FromStr for AcceptedLoss {
+    type Err = UnknownWord;
+
+    fn from_str(word: &str) -> Result<Self, UnknownWord> {
+        if word == "any" { Ok(Self::Any) } else { word.parse().map(Self::UpTo) }
+    }
+}
