@@ -47,7 +47,7 @@ fn no_fault_breaks_a_promise() {
 }
 
 #[test]
-#[ignore = "looks into the optimised binary; run by .ci/run"]
+#[ignore = "looks into the optimised binary; run by .ci/nightly"]
 fn a_released_binary_knows_no_failpoint() {
     if !binary::is_optimised() {
         return eprintln!("robustness: LEFT OUT, {} names no optimised quorate", binary::VARIABLE);

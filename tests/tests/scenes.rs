@@ -4,19 +4,19 @@
 use std::collections::BTreeMap;
 
 use quorate_tests::binary;
-use quorate_tests::client::random;
 use quorate_tests::invariants::text::Leaf;
 use quorate_tests::invariants::{Action, Event};
 use quorate_tests::mutants::{ALL, Planted};
 use quorate_tests::scenes::court::Court;
 use quorate_tests::scenes::{self, Scene};
+use quorate_tests::seed::Seed;
 
-/// Of each scene, so many courses of events besides the first: fresh ones each time.
+/// Of each scene, so many courses of events besides the first: fresh ones, unless `QUORATE_TEST_SEED` is set.
 const FRESH: u64 = 2;
 
 #[test]
 fn no_scene_breaks_a_guarantee() {
-    let first = u64::from(u32::from_le_bytes(random()));
+    let first = Seed::of_this_run("scenes").number() >> 32;
     for seed in (0..=FRESH).map(|offset| if offset == 0 { 1 } else { first + offset }) {
         for scene in scenes::ALL {
             let name = scene.name;
@@ -91,7 +91,7 @@ fn every_planted_bug_names_a_scene_that_there_is_and_its_guarantee_is_one() {
 }
 
 #[test]
-#[ignore = "reads the optimised binary; run by .ci/run"]
+#[ignore = "reads the optimised binary; run by .ci/nightly"]
 fn no_release_holds_a_planted_bug() {
     assert!(binary::is_optimised(), "only there is a constant answer gone: see `mutant::is`");
     let program = std::fs::read(binary::quorate()).expect("the program");
