@@ -1,5 +1,8 @@
 //! `quorate status`: everything a person looks at first.
 
+mod advice;
+mod gather;
+
 use std::time::Duration;
 
 use clap::Args;
@@ -12,13 +15,17 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::View;
 use crate::output::time::parse_span;
+use crate::view::status::StatusPage;
 
 /// Arguments of `status`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
   quorate status --watch
-  quorate status --stale -o json")]
+  quorate status --stale -o json
+
+For an etcd or InferaDB Ledger cluster that has lost a member or its quorum, the page ends with the
+next command of the recovery.")]
 pub(crate) struct StatusArgs {
     /// Look again and again: redraws on a terminal, prints one object a line elsewhere [default
     /// span: 2s]
@@ -73,6 +80,8 @@ async fn once(session: &Session, args: &StatusArgs, env: &Env) -> Result<(), Fai
             env!("CARGO_PKG_VERSION")
         ));
     }
+    let recovery = gather::recovery(session, &status, env).await;
+    let status = StatusPage { status, recovery };
     if args.watch.is_none() {
         return env.printer.print(&status);
     }

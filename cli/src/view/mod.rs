@@ -10,7 +10,8 @@ mod leaf;
 mod preflight;
 mod proposal;
 mod quorum;
-mod status;
+pub(crate) mod recovery;
+pub(crate) mod status;
 mod tally;
 
 pub(crate) use decision::outcome as decision_outcome;

@@ -1,8 +1,10 @@
 //! The first page: what needs a person comes first.
 
 use quorate_proto::pb::v1::{ClusterStatus, GetStatusResponse, MemberState};
+use serde::Serialize;
 
 use super::leaf::head_facts;
+use super::recovery::Recovery;
 use super::{automation, decision, last, read_line, short, word};
 use crate::output::{Paper, Tone, View};
 
@@ -101,6 +103,26 @@ impl View for GetStatusResponse {
         }
         for cluster in &self.clusters {
             draw_cluster(paper, cluster);
+        }
+    }
+}
+
+/// The coordinator's answer, and the recovery advice derived from it.
+#[derive(Serialize)]
+pub(crate) struct StatusPage {
+    /// The answer; its fields stay at the top level of the JSON.
+    #[serde(flatten)]
+    pub status: GetStatusResponse,
+    /// One entry for each cluster that needs an operator.
+    pub recovery: Vec<Recovery>,
+}
+
+impl View for StatusPage {
+    fn draw(&self, paper: &mut Paper) {
+        self.status.draw(paper);
+        // Last, where it stays on the screen above the prompt.
+        for recovery in &self.recovery {
+            recovery.draw(paper);
         }
     }
 }

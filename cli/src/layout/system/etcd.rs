@@ -7,7 +7,7 @@ use super::{Identity, Start, SystemMember, quoted, url};
 const ALONE: &str = "--force-new-cluster";
 
 pub(super) fn probe(member: &SystemMember) -> String {
-    format!("tcp://{}", member.client)
+    format!("{}://{}", if member.is_tls() { "etcds" } else { "etcd" }, member.client)
 }
 
 pub(super) fn tables(own: &SystemMember, all: &[SystemMember]) -> String {

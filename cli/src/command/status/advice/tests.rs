@@ -1,0 +1,150 @@
+use MemberState::{Dead, Down, Unreachable, Up};
+use quorate_proto::pb::v1::{self as pb, Tally, Voter};
+
+use super::*;
+
+/// Builds a cluster from each member's health, whether its agent is live, and its revision.
+fn cluster(members: &[(MemberState, bool, u64)]) -> ClusterStatus {
+    let member =
+        |(n, (health, is_live, position)): (u32, &(MemberState, bool, u64))| MemberStatus {
+            member: format!("n{n}"),
+            agent: format!("q.org/agent/n{n}"),
+            health: (*health).into(),
+            agent_state: if *is_live { AgentState::Live } else { AgentState::Silent }.into(),
+            position: Some(*position),
+            tombstoned_by: if *health == Dead { "1.1" } else { "" }.to_owned(),
+            ..Default::default()
+        };
+    let has_dead = members.iter().any(|one| one.0 == Dead);
+    ClusterStatus {
+        name: "kv".to_owned(),
+        adapter: "etcd".to_owned(),
+        members: (1..).zip(members).map(member).collect(),
+        survivor: if has_dead { "n1" } else { "" }.to_owned(),
+        ..Default::default()
+    }
+}
+
+fn situation(cluster: &ClusterStatus) -> Situation<'_> {
+    Situation {
+        cluster,
+        facts: Vec::new(),
+        proposals: Vec::new(),
+        declaration: None,
+        contexts: &[],
+        context: None,
+        names_cluster: false,
+    }
+}
+
+fn decision(kind: &str, target: &str, state: DecisionState) -> Option<Decision> {
+    let (cluster, kind, target) = ("kv".to_owned(), kind.to_owned(), target.to_owned());
+    Some(Decision { cluster, number: 1, kind, target, state: state.into(), ..Default::default() })
+}
+
+fn stop(member: &str) -> Fact {
+    Fact {
+        agent: format!("q.org/agent/{member}"),
+        key: "stopped".to_owned(),
+        values: vec![member.to_owned(), "sha256:00".to_owned()],
+        fresh: true,
+        ..Default::default()
+    }
+}
+
+/// Returns whether the quorum is lost, and each step's action and member.
+fn outline(situation: &Situation<'_>) -> (bool, String) {
+    let advice = advise(situation).expect("advice");
+    let step = |step: &Step| format!("{:?} {}", step.action, step.member.as_deref().unwrap_or("-"));
+    (advice.quorum_lost, advice.next.iter().map(step).collect::<Vec<_>>().join(", "))
+}
+
+fn first_command(situation: &Situation<'_>) -> String {
+    advise(situation).expect("advice").next.remove(0).command
+}
+
+#[test]
+fn a_healthy_cluster_gets_no_advice() {
+    let healthy = cluster(&[(Up, true, 7); 3]);
+    assert!(!is_damaged(&healthy) && advise(&situation(&healthy)).is_none());
+}
+
+#[test]
+fn two_lost_hosts_lead_to_an_attested_declaration() {
+    let lost = cluster(&[(Unreachable, false, 7), (Up, true, 7), (Unreachable, false, 6)]);
+    assert_eq!(
+        first_command(&situation(&lost)),
+        "quorate proposal create declare-dead --survivor n2 --dead n1=attest:powered-off \
+         --dead n3=attest:powered-off --reason 'quorum lost' --approve"
+    );
+}
+
+#[test]
+fn a_lagging_survivor_is_named_with_its_loss() {
+    let lost = cluster(&[(Down, true, 7), (Unreachable, false, 47), (Unreachable, false, 40)]);
+    let step = advise(&situation(&lost)).expect("advice").next.remove(0);
+    assert!(step.why.contains("n1 is at least 40 revisions behind"), "{}", step.why);
+}
+
+#[test]
+fn members_that_can_be_started_come_before_a_declaration() {
+    let down = cluster(&[(Up, true, 7), (Down, true, 7), (Down, true, 7)]);
+    let expected = "StartMember n2, StartMember n3, Hold n2, Hold n3";
+    assert_eq!(outline(&situation(&down)), (true, expected.to_owned()));
+    let held = Situation { facts: vec![stop("n2"), stop("n3")], ..situation(&down) };
+    assert!(first_command(&held).contains("--survivor n1 --dead n2=stop --dead n3=stop"));
+}
+
+#[test]
+fn of_two_living_members_the_newer_survives_and_the_other_is_held() {
+    let gone = (Unreachable, false, 5);
+    let five = cluster(&[(Up, true, 7), (Up, true, 9), gone, gone, gone]);
+    assert_eq!(outline(&situation(&five)), (true, "Hold n1".to_owned()));
+}
+
+#[test]
+fn an_open_declaration_asks_for_the_missing_votes() {
+    let lost = cluster(&[(Up, true, 7), (Unreachable, false, 7), (Unreachable, false, 7)]);
+    let voter = |name: &str| Voter {
+        name: format!("q.org/operator/{name}"),
+        role: ValidatorRole::Operator.into(),
+        ..Default::default()
+    };
+    let proposal = Proposal {
+        id: format!("sha256:{}", "ab".repeat(32)),
+        kind: "declare-dead".to_owned(),
+        tally: Some(Tally { missing: vec![voter("ben"), voter("chen")], ..Default::default() }),
+        ..Default::default()
+    };
+    let contexts = ["ben".to_owned()];
+    let open = Situation { proposals: vec![proposal], contexts: &contexts, ..situation(&lost) };
+    assert_eq!(first_command(&open), "quorate vote approve abababababab --context ben --wait");
+}
+
+#[test]
+fn only_an_effective_declaration_leads_to_rejoining() {
+    let alone = cluster(&[(Up, true, 7), (Dead, true, 7), (Dead, false, 7)]);
+    for (state, expected) in [
+        (DecisionState::Certified, (true, "Wait -")),
+        (DecisionState::Ineffective, (true, "Declare n1")),
+        (DecisionState::Effective, (false, "Rejoin n2, Enrol n3, RunAgent n3, Rejoin n3")),
+    ] {
+        let declaration = decision("declare-dead", "cluster:kv", state);
+        let (is_lost, steps) = outline(&Situation { declaration, ..situation(&alone) });
+        assert_eq!((is_lost, steps.as_str()), expected, "{state:?}");
+    }
+}
+
+#[test]
+fn a_joining_member_does_not_count_against_the_quorum() {
+    let mut growing = cluster(&[(Up, true, 7), (Down, true, 0), (Dead, true, 0)]);
+    let decision = decision("readmit", "member:n2", DecisionState::Executing);
+    growing.action = Some(pb::Action { decision, ..Default::default() });
+    assert_eq!(outline(&situation(&growing)), (false, "Wait n2, Rejoin n3".to_owned()));
+}
+
+#[test]
+fn one_lost_host_is_replaced() {
+    let lost = cluster(&[(Up, true, 7), (Up, true, 7), (Unreachable, false, 7)]);
+    assert_eq!(outline(&situation(&lost)), (false, "Enrol n3, RunAgent n3, Rejoin n3".to_owned()));
+}
