@@ -7,7 +7,7 @@ use quorate_tests::binary;
 use quorate_tests::ports;
 
 /// From an empty directory to the last command.
-const MINUTES_MAX: &str = "5m";
+const MINUTES_MAX: &str = "10m";
 
 /// What a newcomer types: the lines behind `$`, with the lines that continue them.
 fn commands(page: &str) -> Vec<String> {
@@ -34,7 +34,7 @@ fn the_page_is_read_as_a_reader_reads_it() {
 }
 
 #[test]
-#[ignore = "a minute: a restart counts as effective only after its stability window; run by .ci/run"]
+#[ignore = "four minutes, mostly the default charter's waits; needs etcd and etcdctl; run by .ci/run"]
 fn every_command_of_the_tutorial_does_what_it_says() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the root");
     let page = std::fs::read_to_string(root.join("docs/tutorial.md")).expect("the tutorial");
@@ -42,7 +42,7 @@ fn every_command_of_the_tutorial_does_what_it_says() {
     std::os::unix::fs::symlink(root.join("docs"), place.path().join("docs")).expect("a link");
     // The build is this test's own, and its ports are free ones.
     let first = ports::block(9);
-    let members = ports::block(4);
+    let members = ports::block(8);
     let typed: Vec<String> = commands(&page)
         .into_iter()
         .filter(|command| !command.starts_with("cargo ") && !command.starts_with("export PATH"))
@@ -51,14 +51,15 @@ fn every_command_of_the_tutorial_does_what_it_says() {
         })
         .map(|command| {
             (1..=3).fold(command, |command, n| {
-                command.replace(&format!(":790{n}"), &format!(":{}", members + n))
+                command.replace(&format!(":79{n}0"), &format!(":{}", members + 2 * n))
             })
         })
-        .map(|command| command.replace(":790$n", &format!(":$(({members} + n))")))
         .collect();
     assert!(typed.len() > 15, "only {} commands were found", typed.len());
+    // The last command ends every process; as a trap it also runs after a failure.
+    let (last, typed) = typed.split_last().expect("commands");
     let script = format!(
-        "set -euo pipefail\ntrap 'kill $(jobs -p) 2>/dev/null; wait' EXIT\nset -x\n{}\n",
+        "set -euo pipefail\nend() {{ {last} || true; wait; }}\ntrap end EXIT\nset -x\n{}\n",
         typed.join("\n")
     );
     let programs = place.path().join("bin");
@@ -81,17 +82,23 @@ fn every_command_of_the_tutorial_does_what_it_says() {
     assert!(output.status.success(), "{}\n{said}", output.status);
     eprintln!("{said}");
     let told = [
-        "decision shop/1  effective\n",
-        "refused-precondition",
-        "✔ verified against the pinned charter\ndecision     token 1.1",
-        "ok       decision       token 1.1, restart member:n2 in shop\n",
-        "holds        2 decisions, 2 outcomes",
-        "✔ equal: coordinator 3 at size 5\n",
+        "attested loss  2m 4s",
+        "Cluster kv has lost quorum: 1 of 3 members answer",
+        "decision kv/1  effective",
+        "written before the loss\n",
+        "Cluster kv runs with 1 of 3 members; missing: n2, n3",
+        "✔ verified against the pinned charter",
+        "holds        3 decisions, 3 outcomes",
         "VERIFICATION_FAILED",
     ];
     for expected in told {
         assert!(said.contains(expected), "{expected} is missing in:\n{said}");
     }
-    let negative = said.matches("+ echo 'exit 3'\n").count();
-    assert_eq!(negative, 2, "the refused restart and the forged log\n{said}");
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(printed.matches(", started, n").count(), 3, "three members\n{said}");
+    assert_eq!(printed.matches("\nwritten after the loss\n").count(), 2, "on n2 and n3\n{said}");
+    // The page's declaration is the one that `status` printed.
+    let suggested = printed.lines().find(|line| line.contains("proposal create declare-dead"));
+    let suggested = suggested.expect("a suggested declaration").trim();
+    assert!(page.replace(" \\\n    ", " ").contains(suggested), "the page lacks: {suggested}");
 }
