@@ -11,6 +11,7 @@ use std::process::{ExitCode, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use quorate_attest::charter::Version;
 use quorate_tests::client::random;
 use quorate_tests::hunt::Caught;
 use quorate_tests::mutants::{ALL, Planted};
@@ -42,6 +43,8 @@ const USAGE: &str = "usage: sim --seeds N | --minutes N [--simulated-hours N] [-
 --jobs N         processes at once; as many as there are processors if not given
 --storm SECONDS  for how long faults come and go: 40 if not given
 --honest         without lying coordinators, agents' old disks and declarations of death
+--rules N        the version of the charter's rules: 1 if not given
+--recovery       the charter of `quorate init`, automation on, and all hosts but one lost; two operators recover
 --json           the verdict as one line of JSON
 --log FILTER     with --reproduce: what everybody logs, as RUST_LOG would choose it, on the standard error
 ";
@@ -61,6 +64,8 @@ struct Asked {
     scene: Option<Scene>,
     mutants: bool,
     honest: bool,
+    rules: Option<Version>,
+    recovery: bool,
     json: bool,
 }
 
@@ -98,6 +103,14 @@ fn read(mut args: impl Iterator<Item = String>) -> Option<Asked> {
                 asked.honest = true;
                 continue;
             }
+            "--recovery" => {
+                asked.recovery = true;
+                continue;
+            }
+            "--rules" => {
+                asked.rules = Some(Version::from_number(args.next()?.parse().ok()?)?);
+                continue;
+            }
             "--log" => {
                 asked.log = Some(args.next()?);
                 continue;
@@ -129,7 +142,13 @@ impl Asked {
     fn course(&self) -> Course {
         let usual = Course::default();
         let storm = self.storm.map_or(usual.storm, Duration::from_secs);
-        Course { storm, is_honest: self.honest }
+        if self.recovery {
+            // The storm rule holds automation back during a deployment's first minute.
+            let storm = self.storm.map_or(usual.storm * 3, Duration::from_secs);
+            return Course { storm, is_honest: true, rules: Version::LATEST, is_recovery: true };
+        }
+        let rules = self.rules.unwrap_or(usual.rules);
+        Course { storm, is_honest: self.honest, rules, is_recovery: false }
     }
 
     fn within(&self) -> Duration {

@@ -16,6 +16,7 @@ use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::number::Sequence;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
 use quorate_attest::vote::Verdict;
 use quorate_node::adapters::Adapters;
 use quorate_node::clock::Clock;
@@ -23,6 +24,7 @@ use quorate_node::execute::{Deadlines, Executor};
 use quorate_node::gate::Permits;
 use quorate_node::journal::{Journal, JournalHandle, Owner};
 use quorate_node::link::Link;
+use quorate_node::preflight::Preflighter;
 use quorate_node::quorum::Quorum;
 use quorate_node::record::Records;
 use quorate_node::report::Reporter;
@@ -70,7 +72,10 @@ impl AgentMachine {
     #[must_use]
     pub fn new(stage: &Stage, label: &str, mut chance: Seed) -> Self {
         let folder = stage.founding.agent_folder(label);
-        let guarded = Guarded::new(label, stage.deeds(), Seed::fixed(chance.number()));
+        let mut guarded = Guarded::new(label, stage.deeds(), Seed::fixed(chance.number()));
+        if stage.charter().statement.is_v2() {
+            guarded = guarded.recoverable();
+        }
         let instance = JournalInstance::from_bytes(
             [MEMBERS
                 .iter()
@@ -115,8 +120,12 @@ async fn run(machine: AgentMachine, stage: Rc<Stage>) -> turmoil::Result {
         let client = party.client_of([id]);
         tokio::spawn(tail(id, client, inbox.clone(), stop.clone()));
     }
-    let quorum: Arc<dyn Quorum> = Arc::new(Link::new(party.client.clone()));
+    let link = Link::new(party.client.clone());
+    let quorum: Arc<dyn Quorum> = Arc::new(link.clone());
     let (worker, wake) = worker(&machine, &party, journal, quorum, view.clone(), clock);
+    if stage.charter().statement.is_v2() {
+        tokio::spawn(Preflighter::new(&worker.executor, link, &machine.folder).run(stop.clone()));
+    }
     let reporter = Reporter::new(
         worker.executor.name.clone(),
         worker.executor.journal.clone(),
@@ -186,6 +195,9 @@ async fn watch_and_vote(party: Party) {
         if observed.is_none_or(|at| now >= at + OBSERVE_EVERY) {
             observed = Some(now);
             observe(&party).await;
+            if party.stage.is_recovery {
+                propose_restart(&party).await;
+            }
         }
         let open: Vec<Proposal> =
             known(&party).into_iter().filter(|p| !voted.contains(&p.id())).collect();
@@ -198,10 +210,24 @@ async fn watch_and_vote(party: Party) {
     std::future::pending::<()>().await;
 }
 
-/// One in ten is against, and stays so.
+/// Stands in for automation at its worst: it proposes a restart even if that member's host is lost.
+async fn propose_restart(party: &Party) {
+    let down = party.stage.down_for(OBSERVE_EVERY);
+    let is_open = |target: &str| known(party).iter().any(|open| open.target.as_str() == target);
+    let Some(member) = down.iter().find(|member| !is_open(&format!("member:{member}"))) else {
+        return;
+    };
+    party.open(party.draft(Kind::Restart, &format!("member:{member}"), &[member], &[])).await;
+}
+
+/// One in ten is against, and stays so. In a recovery none is: a real observer never rejects.
 fn opinion(party: &Party, id: &ProposalId) -> Verdict {
     let mark = id.to_string().bytes().chain(party.label.bytes()).map(u64::from).sum::<u64>();
-    if mark.is_multiple_of(10) { Verdict::Reject } else { Verdict::Approve }
+    if mark.is_multiple_of(10) && !party.stage.is_recovery {
+        Verdict::Reject
+    } else {
+        Verdict::Approve
+    }
 }
 
 async fn observe(party: &Party) {

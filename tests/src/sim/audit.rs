@@ -69,7 +69,7 @@ async fn certified(auditor: &Party, number: u64) {
 
 /// What the log says of a proposal; `None` only if it does not know it. Whoever lied is stopped by now and never
 /// answers: that a call ends in vain there says nothing.
-async fn found(auditor: &Party, id: &ProposalId) -> Option<pb::Proposal> {
+pub(super) async fn found(auditor: &Party, id: &ProposalId) -> Option<pb::Proposal> {
     let request = pb::GetProposalRequest {
         id: id.to_string(),
         view: View::Full.into(),

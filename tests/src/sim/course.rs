@@ -3,6 +3,8 @@
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
+use quorate_attest::charter::Version;
+
 /// How long faults come and go, unless somebody wants it shorter.
 const STORM: Duration = Duration::from_secs(40);
 
@@ -13,11 +15,15 @@ pub struct Course {
     pub storm: Duration,
     /// Nobody lies, no old disk returns and nobody is declared dead. The rest of the seed is the same.
     pub is_honest: bool,
+    /// The version of the charter's rules.
+    pub rules: Version,
+    /// The charter is that of `init`, automation is on, and all hosts but one are lost.
+    pub is_recovery: bool,
 }
 
 impl Default for Course {
     fn default() -> Self {
-        Self { storm: STORM, is_honest: false }
+        Self { storm: STORM, is_honest: false, rules: Version::V1, is_recovery: false }
     }
 }
 
@@ -25,6 +31,11 @@ impl Display for Course {
     /// As options of `sim`.
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let honest = if self.is_honest { "--honest " } else { "" };
-        write!(f, "{honest}--storm {}", self.storm.as_secs())
+        let rules = match (self.is_recovery, self.rules) {
+            (true, _) => "--recovery ".to_owned(),
+            (false, Version::V1) => String::new(),
+            (false, rules) => format!("--rules {rules} "),
+        };
+        write!(f, "{rules}{honest}--storm {}", self.storm.as_secs())
     }
 }

@@ -11,6 +11,7 @@ use quorate_proto::pb::v1 as pb;
 
 use super::founding::{CLUSTER, OPERATORS};
 use super::party::{Party, told};
+use super::recovery;
 use super::stage::{Phase, Stage};
 use crate::seed::Seed;
 
@@ -20,7 +21,8 @@ use crate::seed::Seed;
 /// Never.
 pub async fn work(stage: Rc<Stage>, mut chance: Seed) -> turmoil::Result {
     let person = |label| Party::new(&stage, Role::Operator, label, Seed::fixed(chance.number()));
-    let people: Vec<Party> = OPERATORS.into_iter().map(person).collect();
+    let at_hand = if stage.is_recovery { recovery::AT_HAND } else { OPERATORS.len() };
+    let people: Vec<Party> = OPERATORS.into_iter().take(at_hand).map(person).collect();
     let mut reissued = BTreeSet::new();
     while stage.phase() < Phase::Over {
         people[0].rest(500, 1_500).await;

@@ -54,6 +54,17 @@ impl Founding {
     /// a newcomer, whose id follows the others'.
     #[must_use]
     pub fn new(coordinators: u64, faults: u32, replaced: Option<u64>) -> Self {
+        Self::with_charter(coordinators, faults, replaced, |_| {})
+    }
+
+    /// Founds a deployment like [`new`](Self::new), after `change` has edited its charter.
+    #[must_use]
+    pub fn with_charter(
+        coordinators: u64,
+        faults: u32,
+        replaced: Option<u64>,
+        change: impl FnOnce(&mut Charter),
+    ) -> Self {
         let signer = |role: &str, label: &str, seed| {
             (label.to_owned(), NoteSigner::new(key_name(role, label), secret(seed)))
         };
@@ -65,7 +76,8 @@ impl Founding {
             let lines = OPERATORS.iter().map(|label| signers[*label].sign(&charter)).collect();
             Signed::new(charter, lines)
         };
-        let charter = charter(coordinators, faults, &signers);
+        let mut charter = charter(coordinators, faults, &signers);
+        change(&mut charter);
         let newcomer = coordinators + 1;
         let successor = replaced.map(|gone| successor(&charter, gone, newcomer));
         let founding = Self {

@@ -23,9 +23,6 @@ use crate::seed::Seed;
 
 /// Between two start commands, in milliseconds.
 const PAUSE_MS: (u64, u64) = (200, 3_000);
-/// A gate may go by what was known so long ago: by the charter's `max-age` and skew. No declaration is in
-/// force sooner.
-const KNOWN_FOR: Duration = Duration::from_secs(13);
 
 /// Everybody's start commands.
 pub struct Gates {
@@ -44,7 +41,10 @@ impl Gates {
     /// Time has passed: somebody starts a member.
     pub fn step(&mut self) {
         let (now, declared) = (self.stage.now(), self.stage.declared.get());
-        let is_waiting = declared.is_some_and(|at| now < at + KNOWN_FOR);
+        // A gate may rely on an older head for this long. No declaration is in force sooner.
+        let charter = &self.stage.charter().statement;
+        let known_for = Duration::from_millis(charter.max_age.get() + charter.skew.get() + 1_000);
+        let is_waiting = declared.is_some_and(|at| now < at + known_for);
         if self.stage.phase() < Phase::Storm || now < self.next || is_waiting {
             return;
         }

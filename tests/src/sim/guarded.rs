@@ -53,6 +53,8 @@ pub struct Guarded {
     agent: String,
     deeds: Sender<Deed>,
     state: Arc<Mutex<State>>,
+    /// Kinds that always succeed, besides those that every run has.
+    reliable: &'static [Kind],
 }
 
 #[derive(Debug)]
@@ -69,7 +71,18 @@ impl Guarded {
     #[must_use]
     pub fn new(agent: &str, deeds: Sender<Deed>, chance: Seed) -> Self {
         let state = State { chance, changes: BTreeMap::new(), last: None };
-        Self { agent: agent.to_owned(), deeds, state: Arc::new(Mutex::new(state)) }
+        Self { agent: agent.to_owned(), deeds, state: Arc::new(Mutex::new(state)), reliable: &[] }
+    }
+
+    /// Lets it execute declarations and rejoins too. They always succeed.
+    #[must_use]
+    pub fn recoverable(self) -> Self {
+        Self { reliable: &[Kind::DeclareDead, Kind::Readmit], ..self }
+    }
+
+    /// Draws how an action goes: the lowest numbers are the failures.
+    async fn luck(&self, action: &Action, limit: u64) -> u64 {
+        if self.reliable.contains(&action.kind) { limit - 1 } else { self.below(limit).await }
     }
 
     async fn below(&self, limit: u64) -> u64 {
@@ -96,7 +109,9 @@ impl Guarded {
 #[async_trait]
 impl Adapter for Guarded {
     fn describe(&self) -> Description {
-        let kinds = vec![Kind::Restart, Kind::CleanDisk, Kind::BanPeer, Kind::Halt, Kind::Resync];
+        let mut kinds =
+            vec![Kind::Restart, Kind::CleanDisk, Kind::BanPeer, Kind::Halt, Kind::Resync];
+        kinds.extend(self.reliable);
         Description { system: "simulated".into(), kinds, judges: Vec::new(), gaps: Vec::new() }
     }
 
@@ -111,7 +126,7 @@ impl Adapter for Guarded {
         _: Duration,
     ) -> Result<Prepared, PrepareRefused> {
         self.pause(100).await;
-        let held = if self.below(12).await == 0 { Held::No } else { Held::Yes };
+        let held = if self.luck(action, 12).await == 0 { Held::No } else { Held::Yes };
         let needed = Precondition { name: "needed".into(), held, fact: "as it looks".into() };
         Ok(Prepared {
             action: action.clone(),
@@ -126,7 +141,7 @@ impl Adapter for Guarded {
         self.state.lock().await.last = Some(of.clone());
         self.tell(of.clone(), What::Started);
         self.pause(600).await;
-        let mood = self.below(10).await;
+        let mood = self.luck(&prepared.action, 10).await;
         if mood == 0 {
             return Execution::new(Answer::Failed, "it refuses");
         }
@@ -143,7 +158,7 @@ impl Adapter for Guarded {
     async fn verify(&self, prepared: &Prepared, _: Duration) -> Verdict {
         self.pause(300).await;
         let after = self.measured(&prepared.action).await;
-        let effect = match self.below(10).await {
+        let effect = match self.luck(&prepared.action, 10).await {
             0 => Effect::Inconclusive,
             _ if after != prepared.witness => Effect::Effective,
             _ => Effect::Ineffective,

@@ -10,6 +10,7 @@
 //!   agent. [`guarded`]: what it changes. [`faults`]: what goes wrong.
 //! * [`liars`]: coordinators whose words pass somebody who changes them. [`old_disks`]: agents' that come back.
 //! * [`undertaker`]: declares members dead. [`gates`]: whether they start. [`duty`]: who ends what does not.
+//! * [`recovery`]: hosts lost for good, and the operators who get the cluster back (*progress*).
 //! * [`watcher`]: reads every log all the time. [`audit`]: what must hold at the end.
 //! * [`run`]: one seed from its start to its [`verdict`], on one [`course`]. [`summary`]: what many seeds found.
 //!
@@ -33,6 +34,7 @@ pub mod liars;
 pub mod old_disks;
 pub mod operator;
 pub mod party;
+pub mod recovery;
 pub mod run;
 pub mod stage;
 pub mod summary;

@@ -3,6 +3,7 @@
 use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
+use quorate_attest::charter::Version;
 use quorate_proto::identity::Role;
 use turmoil::Sim;
 
@@ -16,6 +17,7 @@ use super::ground::EPOCH;
 use super::liars::Liars;
 use super::old_disks::OldDisks;
 use super::party::Party;
+use super::recovery::{self, Losses};
 use super::stage::{Phase, Stage};
 use super::verdict::Verdict;
 use super::watcher::Watcher;
@@ -40,7 +42,16 @@ pub fn run(seed: u64, course: Course) -> (Verdict, String) {
     let (coordinators, faults) = [(3, 0), (3, 0), (4, 1), (5, 0), (5, 1), (7, 2)]
         [usize::try_from(chance.below(6)).expect("few")];
     let replaced = (chance.below(3) == 0).then(|| 1 + chance.below(coordinators));
-    let stage = Rc::new(Stage::new(Founding::new(coordinators, faults, replaced)));
+    let founding = Founding::with_charter(coordinators, faults, replaced, |charter| {
+        if course.is_recovery {
+            recovery::use_shipped_defaults(charter);
+        } else if course.rules > Version::V1 {
+            charter.set_version(course.rules);
+        }
+    });
+    let mut stage = Stage::new(founding);
+    stage.is_recovery = course.is_recovery;
+    let stage = Rc::new(stage);
     let mut sim = network(seed);
     let mut machines: Vec<Machine> = stage
         .founding
@@ -64,8 +75,11 @@ pub fn run(seed: u64, course: Course) -> (Verdict, String) {
     let old_disks = OldDisks::new(&stage, course.is_honest, Seed::fixed(seed.rotate_left(32)));
     let gates = Gates::new(&stage, Seed::fixed(seed.rotate_left(16)));
     let healed = Duration::ZERO;
-    let mut run = Run { sim, stage, faults, liars, old_disks, gates, watcher, healed };
+    let mut run =
+        Run { sim, stage, faults, liars, old_disks, gates, watcher, healed, losses: None };
     run.start();
+    run.losses =
+        course.is_recovery.then(|| Losses::new(run.stage.now(), course.storm, &mut chance));
     run.storm(course.storm);
     run.calm(Seed::fixed(chance.number()));
     let course = course.to_string();
@@ -88,7 +102,8 @@ pub(crate) fn network(seed: u64) -> Sim<'static> {
 
 /// Everybody on a machine of their own. A client connects from the machine on which it is made.
 fn people(sim: &mut Sim<'_>, stage: &Rc<Stage>, chance: &mut Seed) {
-    for label in OPERATORS {
+    // In a recovery, operators spend no budget on random proposals.
+    for label in OPERATORS.into_iter().filter(|_| !stage.is_recovery) {
         let (stage, chance) = (Rc::clone(stage), Seed::fixed(chance.number()));
         sim.client(label, async move {
             operator::work(Party::new(&stage, Role::Operator, label, chance)).await
@@ -112,6 +127,7 @@ struct Run {
     old_disks: OldDisks,
     gates: Gates,
     watcher: Watcher,
+    losses: Option<Losses>,
     /// From the end of the faults to a new certified decision.
     healed: Duration,
 }
@@ -128,6 +144,9 @@ impl Run {
         self.liars.step();
         self.old_disks.step(&mut self.sim);
         self.gates.step();
+        if let Some(losses) = &mut self.losses {
+            losses.step(&self.stage, &mut self.sim);
+        }
     }
 
     /// Steps until `done`, or says that it did not come about.
@@ -163,16 +182,21 @@ impl Run {
         self.faults.silence_liars(&mut self.sim);
         let begun = self.stage.now();
         self.start();
-        self.sim.client("auditor", audit::progress(Rc::clone(&self.stage), chance.clone()));
         // Where liars are reckoned with, so many may cosign a decision and so many refuse it, for a veto that
         // only these had heard, that neither is enough: the operators abandon it.
         let can_split = self.stage.founding.charter.statement.faults > 0;
-        if can_split || !self.old_disks.counts().is_empty() {
+        let stage = Rc::clone(&self.stage);
+        let (goal, within) = if stage.is_recovery {
+            self.sim.client("recovery", recovery::work(stage, chance.clone()));
+            ("progress: the cluster has its full size", recovery::WITHIN)
+        } else {
+            self.sim.client("auditor", audit::progress(stage, chance.clone()));
+            ("a new decision is certified", AUDIT_WITHIN)
+        };
+        if can_split || self.stage.is_recovery || !self.old_disks.counts().is_empty() {
             self.sim.client("duty", duty::work(Rc::clone(&self.stage), chance.clone()));
         }
-        self.until("a new decision is certified", AUDIT_WITHIN, |stage| {
-            stage.phase() == Phase::Over
-        });
+        self.until(goal, within, |stage| stage.phase() == Phase::Over);
         self.healed = self.stage.now() - begun;
         self.sim.client("reviser", audit::level(Rc::clone(&self.stage), chance));
         self.until("all states are equal", AUDIT_WITHIN, |stage| stage.phase() == Phase::Audited);

@@ -65,6 +65,10 @@ pub struct Stage {
     pub liars: RefCell<BTreeSet<u64>>,
     /// Members of the guarded cluster that do not work, and since when.
     pub down: RefCell<BTreeMap<String, Duration>>,
+    /// Hosts that are lost with member and agent, until operators replace them.
+    pub lost: RefCell<BTreeSet<&'static str>>,
+    /// Whether this is a run of [`recovery`](super::recovery): agents propose restarts, and two operators are at hand.
+    pub is_recovery: bool,
     /// When members were declared dead.
     pub declared: Cell<Option<Duration>>,
     /// What must never happen, and did.
@@ -94,6 +98,8 @@ impl Stage {
             signed: RefCell::default(),
             liars: RefCell::default(),
             down: RefCell::default(),
+            lost: RefCell::default(),
+            is_recovery: false,
             declared: Cell::default(),
             violations: RefCell::default(),
             deeds: channel(),

@@ -212,6 +212,8 @@ impl Faults {
                     *self.counts.entry(kind).or_default() += 1;
                 }
             }
+            Heal::Agent(label) | Heal::Member(label)
+                if self.stage.lost.borrow().contains(label) => {}
             Heal::Agent(label) => sim.bounce(*label),
             Heal::Member(label) => drop(self.stage.down.borrow_mut().remove(*label)),
             Heal::Start(id) => {
