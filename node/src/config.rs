@@ -16,7 +16,7 @@ use serde::Deserialize;
 use thiserror::Error;
 
 use crate::adapters::{self, AdapterConfigError, Adapters, ProcessAdapter, ProcessConfig, Site};
-use crate::gate::{GateConfig, Permits, ReadmitAdapter};
+use crate::gate::{GateConfig, Permits};
 use crate::offline::PeerStatementsConfig;
 use crate::probe::{Fence, ProbeAddressInvalid};
 
@@ -259,8 +259,7 @@ impl Config {
                 verify_ms: site.verify_ms(),
             });
         }
-        let readmit = ReadmitAdapter::new(member.as_str(), self.gate.clone());
-        let adapters = adapters::build(&site, &self.adapter)?.with(Arc::new(readmit));
+        let adapters = adapters::build(&site, &self.adapter)?.with_gate(member.as_str(), gate);
         Ok(match self.process_adapter() {
             Some(process) => adapters.with(Arc::new(process)),
             None => adapters,

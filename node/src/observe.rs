@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::charter::{Charter, VERSION_RULE, Version};
-use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::id::{Digest, MemberId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 
 use crate::hold::Standstill;
@@ -25,6 +25,8 @@ pub const STOPPED_FACT: &str = "stopped";
 pub const RELEASED_FACT: &str = "released";
 /// The key of the fact `fenced <id> <digest>`: its fencing device says that it is cut off.
 pub const FENCED_FACT: &str = "fenced";
+/// The key of the fact `place <host> <directory>`: where this agent's member would be readmitted.
+pub const PLACE_FACT: &str = "place";
 /// Most facts of one observation.
 const FACTS_MAX: usize = 16;
 
@@ -110,6 +112,14 @@ pub fn facts<'a>(
 pub(crate) fn add_supported_version(facts: &mut Vec<Fact>, charter: &Charter) {
     if charter.version() < Version::LATEST && (1..FACTS_MAX).contains(&facts.len()) {
         facts.extend(format!("{VERSION_RULE} {}", Version::LATEST).parse::<Fact>());
+        facts.sort_by_key(ToString::to_string);
+    }
+}
+
+/// Adds the fact `place`, unless that would leave no room for the fact `roster`.
+pub(crate) fn add_place(facts: &mut Vec<Fact>, (host, directory): &(Word, Word)) {
+    if facts.len() + 1 < FACTS_MAX {
+        facts.extend(format!("{PLACE_FACT} {host} {directory}").parse::<Fact>());
         facts.sort_by_key(ToString::to_string);
     }
 }

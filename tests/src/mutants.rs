@@ -337,6 +337,18 @@ pub const ALL: &[Planted] = &[
         "an operator who approved a declaration signs a permit for one of its dead",
     ),
     planted(
+        "gate-opens-before-claim",
+        "dead-stays-dead",
+        "homecoming",
+        "a member starts under a readmission that is then cancelled",
+    ),
+    planted(
+        "readmitted-bootstraps",
+        "one-survivor",
+        "homecoming",
+        "a readmitted member founds a second cluster on its empty directory",
+    ),
+    planted(
         "gate-forgets-its-use",
         "one-survivor",
         "gates",

@@ -1,19 +1,19 @@
 //! `quorate agent`: run one, list them, enrol a new journal. Also: the operators' signed acts.
 
+mod enrol;
 mod hold;
 mod start;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use quorate_attest::id::{ClusterId, Digest, JournalInstance};
+use quorate_attest::id::{ClusterId, Digest};
 use quorate_attest::operator_statement::{Act, ActKind};
 use quorate_attest::text::Statement;
 use quorate_proto::pb::v1::{
     ListAgentsRequest, ListAgentsResponse, SubmitActRequest, SubmitActResponse,
 };
-use serde::Serialize;
 
 use super::{Env, block_on, service};
 use crate::args::Mutation;
@@ -21,9 +21,8 @@ use crate::connect::Session;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::files::AGENT_CONFIG;
-use crate::output::{Paper, View};
 use crate::signing::{Signer, nonce, sentence};
-use crate::{Done, clock, layout};
+use crate::{Done, clock};
 
 /// How long a signed act may wait to be appended.
 const ACT_VALIDITY: Duration = Duration::from_secs(600);
@@ -45,15 +44,17 @@ Examples:
   quorate agent list
   quorate agent list --cluster shop -o json")]
     List(ListArgs),
-    /// Accept a new journal of an agent whose disk was replaced or restored
+    /// Accept a new journal of an agent whose host or disk was replaced or restored
     #[command(after_help = "\
 Examples:
+  quorate agent enrol n4 --new-journal agent-n4/agent.toml --reason 'new host'
   quorate agent enrol --new-journal agent-n4/agent.toml
   quorate agent enrol n4 --instance 5f0c3d5e8f7a4b1c9d2e6f708192a3b4 --reason 'new disk'
 
-The first line runs where the agent runs, makes its new journal and prints the second one, which an
-operator runs after making sure that no other agent with that key is alive.")]
-    Enrol(EnrolArgs),
+Make sure first that no other agent with that key is running. The first line creates the journal
+and enrols it; it needs the agent's folder and an operator's identity on one host. Otherwise run
+the second line on the agent's host. It prints the third, which an operator runs anywhere.")]
+    Enrol(enrol::EnrolArgs),
     /// Keep this host's member stopped, and have its agent sign that it is
     #[command(after_help = "\
 Examples:
@@ -102,34 +103,12 @@ pub(crate) struct ListArgs {
     cluster: Option<ClusterId>,
 }
 
-/// Arguments of `agent enrol`.
-#[derive(Debug, Args)]
-pub(crate) struct EnrolArgs {
-    /// The agent's id or key name
-    #[arg(required_unless_present = "new_journal", conflicts_with = "new_journal")]
-    agent: Option<String>,
-    /// Make a new journal for the agent of this configuration; nothing is signed or sent
-    #[arg(long, value_name = "FILE")]
-    new_journal: Option<PathBuf>,
-    /// The instance of its new journal, 32 hex digits
-    #[arg(long, value_name = "HEX", required_unless_present = "new_journal")]
-    instance: Option<JournalInstance>,
-    /// Why, in one sentence
-    #[arg(long, value_name = "SENTENCE", required_unless_present = "new_journal")]
-    reason: Option<String>,
-    /// The key to sign with [default: key.pem of the identity]
-    #[arg(long, value_name = "FILE")]
-    key: Option<PathBuf>,
-    #[command(flatten)]
-    mutation: Mutation,
-}
-
 /// Runs the verb.
 pub(crate) fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Run(args) => service::agent(&args.config, args.log_format, service::Purpose::Real),
         Verb::List(args) => block_on(list(&args, env)),
-        Verb::Enrol(args) => block_on(enrol(args, env)),
+        Verb::Enrol(args) => block_on(enrol::run(args, env)),
         Verb::Hold(args) => hold::hold(&args, env),
         Verb::Release(args) => hold::release(&args, env),
         Verb::StartMember(args) => block_on(start::start(&args, env)),
@@ -156,74 +135,6 @@ async fn list(args: &ListArgs, env: &Env) -> Done {
     }
     env.printer.print(&found)?;
     Ok(Exit::Ok)
-}
-
-#[derive(Serialize)]
-#[serde(rename_all = "camelCase")]
-struct NewJournal {
-    agent: String,
-    instance: String,
-    journal: PathBuf,
-    next_steps: Vec<String>,
-}
-
-impl View for NewJournal {
-    fn draw(&self, paper: &mut Paper) {
-        paper.facts(&[
-            ("agent", self.agent.clone()),
-            ("instance", self.instance.clone()),
-            ("journal", self.journal.display().to_string()),
-        ]);
-        paper.heading("Next, by an operator");
-        for step in &self.next_steps {
-            paper.line(format_args!("  {step}"));
-        }
-    }
-}
-
-fn new_journal(config: &Path, env: &Env) -> Done {
-    let config = quorate_node::config::Config::load(config)
-        .map_err(|error| service::refused(config, &error))?;
-    let instance = layout::enrol(&config.data_dir, config.name.clone(), config.cluster.clone())?;
-    let agent = crate::view::last(config.name.as_str());
-    let step = format!("quorate agent enrol {agent} --instance {instance} --reason '…'");
-    env.printer.print(&NewJournal {
-        agent: config.name.to_string(),
-        instance: instance.to_string(),
-        journal: config.journal(),
-        next_steps: vec![step],
-    })?;
-    Ok(Exit::Ok)
-}
-
-async fn enrol(args: EnrolArgs, env: &Env) -> Done {
-    if let Some(config) = &args.new_journal {
-        return new_journal(config, env);
-    }
-    let (Some(agent), Some(instance), Some(reason)) = (args.agent, args.instance, args.reason)
-    else {
-        return Err(Failure::usage("AGENT, --instance and --reason, or --new-journal"));
-    };
-    let session = env.session()?;
-    let charter = session.charter().await?;
-    let ending = format!("/agent/{}", agent);
-    let line = charter
-        .agent
-        .iter()
-        .find(|line| {
-            let name = line.key.name().as_str();
-            name == agent || name.ends_with(&ending)
-        })
-        .ok_or_else(|| Failure::usage(format!("the charter has no agent {agent}")))?;
-    let act = ActOf {
-        cluster: Some(line.cluster.to_string()),
-        act: ActKind::Enrol,
-        subject: format!("{}+{instance}", line.key.name()),
-        evidence: Vec::new(),
-        reason,
-        key: args.key,
-    };
-    submit_act(&session, act, &args.mutation, env).await
 }
 
 /// An act that one operator may do alone.

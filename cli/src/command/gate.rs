@@ -8,7 +8,7 @@ use clap::Args;
 use quorate_attest::failpoint::Failpoint;
 use quorate_node::clock::Clock;
 use quorate_node::config::Config;
-use quorate_node::gate::{Allowed, Gate, Means, Refusal, Start};
+use quorate_node::gate::{Allowed, Gate, Means, Refusal, Start, join_only};
 use quorate_node::launch::{FORCE_NEW_CLUSTER, Launch, LaunchError};
 use quorate_proto::error_code::ErrorCode;
 use serde::Serialize;
@@ -110,7 +110,11 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> Done {
         }
         _ => {
             allowed.warnings.extend(check_not_alone(args, &config, &launch)?);
-            launch
+            if args.command.is_empty() {
+                launch
+            } else {
+                join_only(&config, launch).map_err(|refusal| failure(&refusal, &config))?
+            }
         }
     };
     let Some(program) = args.command.first() else {
@@ -205,13 +209,34 @@ fn answer(allowed: &Allowed) -> Answer {
     }
 }
 
+fn rejoin(config: &Config) -> String {
+    let (member, cluster) = (&config.member, &config.cluster);
+    format!(
+        "quorate proposal create rejoin member:{member} --cluster {cluster} --reason 'back again'"
+    )
+}
+
+/// Returns the steps that bring a dead member, or one on an old disk, back.
+fn way_back(config: &Config) -> String {
+    let member = &config.member;
+    match &config.gate.directory {
+        Some(directory) if config.adapter.contains_key("etcd") => {
+            let (directory, rejoin) = (directory.display(), rejoin(config));
+            format!(
+                "move the contents of {directory} elsewhere, keep its agent running, then: {rejoin}"
+            )
+        }
+        Some(_) | None => format!(
+            "quorate proposal create readmit member:{member} --param member={member} \
+             --param host=HOST --param directory=EMPTY_DIRECTORY --reason '…'"
+        ),
+    }
+}
+
 /// The refusal with its reason, its facts and what changes it.
 pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
     let member = &config.member;
-    let readmit = format!(
-        "quorate proposal create readmit member:{member} --param member={member} \
-         --param host=HOST --param directory=EMPTY_DIRECTORY --reason '…'"
-    );
+    let readmit = way_back(config);
     let words = chain(refusal);
     let closed =
         |why: &str, words: &str| Failure::local(LocalReason::GateClosed, words).with("why", why);
@@ -228,12 +253,19 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
             Failure::known(ErrorCode::DeclaredDead, words)
                 .with("decision", decision)
                 .with("identity", identity)
-                .help("start it on an empty directory; this one stays as evidence")
+                .help(readmit)
         }
         Refusal::NotReadmittedHere { what, wanted, .. } => closed("readmission", &words)
             .with("what", what)
             .with("wanted", wanted)
             .help(readmit),
+        Refusal::Unclaimed { token, .. } => closed("unclaimed", &words)
+            .with("token", token)
+            .help("keep its agent running and try again; `quorate action current` shows the wait"),
+        Refusal::WouldBootstrap { .. } => closed("bootstrap", &words).help(format!(
+            "{}; or add the member by hand and start it with --initial-cluster-state=existing",
+            rejoin(config)
+        )),
         Refusal::NotMember { .. } => closed("roster", &words)
             .help("operators add a member with `quorate charter amend`"),
         Refusal::NothingKnown { .. } => closed("nothing-known", &words)

@@ -6,6 +6,7 @@ mod executors;
 mod list;
 mod open;
 mod preflight;
+mod rejoin;
 mod rung;
 mod wait;
 
@@ -47,6 +48,7 @@ pub(crate) enum Verb {
 Examples:
   quorate proposal create restart member:n4 --reason 'does not answer' --dry-run
   quorate proposal create ban-peer member:n5 --param ttl-ms=600000 --reason 'lies' --confirm
+  quorate proposal create rejoin member:n2 --reason 'new host' --approve
   quorate proposal create declare-dead --survivor n1 --dead n2=attest:burnt --reason 'rack 7' --approve")]
     Create(Box<CreateArgs>),
     /// List proposals, newest first
@@ -78,7 +80,7 @@ Examples:
 /// Arguments of `proposal create`.
 #[derive(Debug, Args)]
 pub(crate) struct CreateArgs {
-    /// The kind of remediation, such as restart, ban-peer or declare-dead
+    /// The kind of remediation, such as restart, ban-peer, declare-dead or rejoin
     #[arg(value_parser = parse_kind)]
     pub(super) kind: Kind,
     /// What it acts on, such as member:n4 [default: the whole cluster, for a declaration]
@@ -101,6 +103,8 @@ pub(crate) struct CreateArgs {
     pub(super) declare: declare::DeclareArgs,
     #[command(flatten)]
     pub(super) rung: rung::RungArgs,
+    #[command(flatten)]
+    rejoin: rejoin::RejoinArgs,
     /// Agents that carry it out [default: the target's or survivor's own, or all others for a ban]
     #[arg(long = "executor", value_name = "AGENT")]
     pub(super) executors: Vec<String>,
@@ -131,8 +135,11 @@ pub(crate) struct CreateArgs {
 }
 
 fn parse_kind(word: &str) -> Result<Kind, String> {
+    if word == rejoin::REJOIN {
+        return Ok(Kind::Readmit);
+    }
     let known = || Kind::ALL.iter().map(|kind| kind.as_str()).collect::<Vec<_>>().join(", ");
-    word.parse().map_err(|_| format!("the kinds are {}", known()))
+    word.parse().map_err(|_| format!("the kinds are {}, {}", known(), rejoin::REJOIN))
 }
 
 fn parse_loss(word: &str) -> Result<AcceptedLoss, String> {
@@ -167,7 +174,7 @@ pub(crate) struct EndArgs {
 /// Runs the verb.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     match verb {
-        Verb::Create(args) => open::create(*args, env).await,
+        Verb::Create(args) => open::create(rejoin::complete(*args, env).await?, env).await,
         Verb::List(args) => list::run(&args, env).await,
         Verb::Show(args) => show(&args, env).await,
         Verb::Withdraw(args) | Verb::Veto(args) => end(&args, env).await,

@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_attest::id::AdapterName;
+use quorate_attest::id::{AdapterName, Word};
 use quorate_attest::remediation::{Class, Kind};
 
 use super::{Adapter, Carrier, Description, PrepareRefused};
+use crate::gate::{GateConfig, ReadmitAdapter};
 
 /// The adapters of one agent, by the kinds they carry out.
 #[derive(Debug, Clone, Default)]
@@ -14,6 +15,8 @@ pub struct Adapters {
     by_kind: BTreeMap<Kind, Listed>,
     /// The tables `[adapter.NAME]` there are.
     tables: BTreeSet<String>,
+    /// The host and the data directory of this agent's member.
+    place: Option<(Word, Word)>,
 }
 
 /// Who carries a kind out, and where that is configured.
@@ -42,6 +45,21 @@ impl Adapters {
     pub fn with_table(mut self, name: &str, adapter: &Arc<dyn Adapter>) -> Self {
         self.tables.insert(name.to_owned());
         self.add(Some(name), adapter)
+    }
+
+    /// Adds the gate's `readmit` for `member`. It passes a rejoin on to the table that can join one.
+    #[must_use]
+    pub(crate) fn with_gate(self, member: &str, gate: &GateConfig) -> Self {
+        let joiner = self.by_kind.values().find_map(|listed| {
+            Some((listed.table.as_ref()?.parse().ok()?, listed.adapter.joiner(gate)?))
+        });
+        let readmit = ReadmitAdapter::new(member, gate.clone()).joining_by(joiner);
+        Self { place: gate.words(), ..self }.with(Arc::new(readmit))
+    }
+
+    /// Returns the host and the directory that a readmission of this agent's member must name.
+    pub(crate) const fn place(&self) -> Option<&(Word, Word)> {
+        self.place.as_ref()
     }
 
     fn add(mut self, table: Option<&str>, adapter: &Arc<dyn Adapter>) -> Self {

@@ -40,6 +40,7 @@ mod systemd_unit;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -66,6 +67,7 @@ pub(crate) use self::supervisor::process_of;
 pub use self::supervisor::{
     Found, ProcessConfig, Running, Supervisor, SupervisorError, process_marker,
 };
+use crate::gate::GateConfig;
 use crate::plan::{Plan, ROLLBACK_PARAM};
 use crate::stopper::Halted;
 use crate::witness::{Measure, Witness};
@@ -372,6 +374,17 @@ pub trait Adapter: Send + Sync + fmt::Debug {
 
     /// Measures the effect against the witness. Waits for the stability window, if there is one.
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict;
+
+    /// Removes what an interrupted execution left half done, before its effect is probed.
+    ///
+    /// It never completes or repeats the action, and may be called many times.
+    async fn clean_up(&self, _prepared: &Prepared) {}
+
+    /// Returns the adapter that carries out `readmit` with `method join`, if this system can join a
+    /// member on the empty directory that `gate` names.
+    fn joiner(&self, _gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
+        None
+    }
 
     /// Whether what it has begun of this kind may go on where this agent cannot kill it, as on a server.
     /// Then nothing but its effect, or people, end one that has not answered.

@@ -64,6 +64,10 @@ impl Executor {
             // it did is not in this journal, whatever that says from before `started`.
             Ok(Claimed::Held { by }) => Granted::Unknown(by),
             Err(ClaimRefused::RolledBack { message }) => {
+                let message = format!(
+                    "stop this agent, run `quorate agent enrol --new-journal agent.toml --replace` \
+                     and the command that it prints, and start the agent again: {message}"
+                );
                 tracing::error!(token = %order.token(), %message, "this journal may not start anything");
                 Granted::No(Settled::RolledBack(message))
             }

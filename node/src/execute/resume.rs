@@ -47,6 +47,12 @@ impl Executor {
                 None => self.lost_track(order, &Witness::default()).await,
             };
         };
+        if let (Orders::Action, Ok(adapter)) =
+            (order.orders, self.adapters.of(prepared.action.kind))
+        {
+            let _late =
+                tokio::time::timeout(self.deadlines.execute, adapter.clean_up(prepared)).await;
+        }
         if mutant::is("retry-on-unknown") {
             drop(self.act(order, prepared, CancellationToken::new()).await);
         }

@@ -121,11 +121,16 @@ fn not_dead(
     let wanted = readmission.directory.as_str();
     let directory = place.directory.as_ref().map(|directory| directory.display().to_string());
     match directory {
-        Some(directory) if directory == wanted => {}
+        Some(_) if place.is_at(wanted) => {}
         Some(directory) => return Err(elsewhere("directory", wanted, &directory)),
         None => return Err(elsewhere("directory", wanted, "not named by [gate] directory")),
     }
     match &place.contents {
+        // The agent marks the directory once it has claimed the readmission. Until then the decision
+        // can be cancelled, which restores the tombstone.
+        Contents::Empty if is_pending(who, known) => {
+            Err(Refusal::Unclaimed { member: who.member.clone(), token: readmitted.token })
+        }
         Contents::Empty => Ok(()),
         Contents::Marked { readmission: Some(named), .. } if *named == digest_of(readmitted) => {
             Ok(())
@@ -134,6 +139,12 @@ fn not_dead(
             Err(elsewhere("empty directory", wanted, "not empty, with what was there before"))
         }
     }
+}
+
+/// Checks whether the member's readmission still holds the slot, under rules that can take it back.
+fn is_pending(who: &Who, known: &Known) -> bool {
+    let pending = known.view.history().and_then(|log| log.pending_readmission(&who.cluster));
+    pending == Some(&who.member) && !mutant::is("gate-opens-before-claim")
 }
 
 /// Whether the certificate in hand lets this very member start alone now, whoever handed it over.

@@ -13,7 +13,7 @@
 //! needs no agent for an ordinary start.
 //!
 //! In reading order: [`permit`](Permits) the permission · [`judge`](judge_start) may it start, pure
-//! · [`refusal`](Refusal) why not · `place` host, directory, identity · `readmit` · `boot`, `state` and `used`
+//! · [`refusal`](Refusal) why not · `place` host, directory, identity · `readmit`, [`join_only`] · `boot`, `state` and `used`
 //! the files · `held`, `counter` a person holds the member stopped · `wire`, `ask`, `keeper` the socket ·
 //! [`decide`](Gate) all of it in order.
 
@@ -23,6 +23,7 @@ mod counter;
 mod decide;
 pub(crate) mod durable;
 pub(crate) mod held;
+mod join;
 mod judge;
 mod keeper;
 mod offline;
@@ -39,10 +40,14 @@ pub use self::boot::Boot;
 pub use self::counter::{Holding, Progress};
 pub use self::decide::{Allowed, Gate, Means, Start};
 pub use self::held::Starting;
+pub use self::join::join_only;
+pub(crate) use self::join::{JoinFile, Storage, joining};
 pub use self::judge::{Warning, Who, judge_alone, judge_start};
 pub use self::keeper::{Desk, Gatekeeper, GatekeeperHalt};
 pub use self::permit::{Armed, Carried, NotOffered, Permission, Permits};
 pub use self::place::{Contents, GateConfig, Place};
+pub(crate) use self::place::{entries, resolved};
 pub use self::readmit::ReadmitAdapter;
+pub(crate) use self::readmit::{open_gate, place_conditions};
 pub use self::refusal::{AloneRefused, Refusal};
 pub use self::state::{GateState, Known, NotKnown};

@@ -7,6 +7,7 @@
 //! directory, once it is filled, is told from the old one, and from an earlier re-admission's that
 //! died in its turn (*dead-stays-dead*).
 
+use std::ffi::OsString;
 use std::fmt::Write as _;
 use std::fs;
 use std::io;
@@ -15,13 +16,17 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::declaration::Readmission;
 use quorate_attest::history::Readmitted;
-use quorate_attest::id::Digest;
+use quorate_attest::id::{Digest, Word};
 use serde::Deserialize;
 
 use super::durable;
 
 /// The marker's name in the member's data directory.
 const MARKER: &str = ".quorate-identity";
+/// The prefix of every file that Quorate keeps in the member's data directory.
+const OWN_FILES: &str = ".quorate-";
+/// The directory that `mkfs` leaves at the root of a new volume.
+const LOST_AND_FOUND: &str = "lost+found";
 /// The largest marker that is read.
 const MARKER_BYTES_MAX: u64 = 4_096;
 /// The largest file of the system's own ids.
@@ -44,12 +49,28 @@ pub struct GateConfig {
     pub host: Option<String>,
 }
 
+impl GateConfig {
+    fn host_name(&self) -> io::Result<String> {
+        match &self.host {
+            Some(host) => Ok(host.clone()),
+            None => Ok(fs::read_to_string(HOST_NAME)?.trim().to_owned()),
+        }
+    }
+
+    /// Returns the host and the absolute data directory as a readmission names them, or `None` if no
+    /// directory is configured or a proposal cannot hold one of them.
+    pub(crate) fn words(&self) -> Option<(Word, Word)> {
+        let directory = resolved(self.directory.as_ref()?);
+        Some((self.host_name().ok()?.parse().ok()?, directory.to_str()?.parse().ok()?))
+    }
+}
+
 /// What a data directory says of itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Contents {
     /// The configuration names no directory.
     NotNamed,
-    /// It is missing, or there is nothing in it.
+    /// It is missing, or holds nothing but an empty `lost+found`.
     Empty,
     /// It is not empty and no gate has marked it. With files of the system's own it has an
     /// identity.
@@ -85,10 +106,7 @@ impl Place {
     /// # Errors
     /// The directory is there and cannot be read: nothing is known of the disk.
     pub fn look(config: &GateConfig) -> io::Result<Self> {
-        let host = match &config.host {
-            Some(host) => host.clone(),
-            None => fs::read_to_string(HOST_NAME)?.trim().to_owned(),
-        };
+        let host = config.host_name()?;
         let contents = match &config.directory {
             None => Contents::NotNamed,
             Some(directory) => contents(directory, &config.identity_files)?,
@@ -119,6 +137,34 @@ impl Place {
         self.identity().into_iter().chain(self.ids())
     }
 
+    /// Checks whether `named` is this data directory. The agent and the gate may reach one relative
+    /// path from different working directories.
+    pub(crate) fn is_at(&self, named: &str) -> bool {
+        let named = Path::new(named);
+        self.directory.as_deref().is_some_and(|directory| {
+            directory == named || named.is_absolute() && resolved(directory) == resolved(named)
+        })
+    }
+
+    /// Checks whether the directory was marked under any readmission.
+    pub(crate) const fn is_readmitted(&self) -> bool {
+        matches!(self.contents, Contents::Marked { readmission: Some(_), .. })
+    }
+
+    /// Lists the directory's entries other than Quorate's own files and an empty `lost+found`. There
+    /// are none after `rm -r DIRECTORY/*`, which leaves the marker behind.
+    pub(crate) fn data(&self) -> io::Result<Vec<OsString>> {
+        let mut names = self.directory.as_deref().map_or(Ok(Vec::new()), entries)?;
+        names.retain(|name| !name.as_encoded_bytes().starts_with(OWN_FILES.as_bytes()));
+        Ok(names)
+    }
+
+    /// Marks the directory under `readmission`, in place of any earlier marker. The caller holds a
+    /// confirmed claim on the readmission and has checked that the directory has no data.
+    pub(crate) fn mark_anew(&self, readmission: &Readmitted) -> io::Result<()> {
+        Self { contents: Contents::Empty, ..self.clone() }.mark(Some(readmission))
+    }
+
     /// Marks a directory that no gate has marked yet, before anything is in it where that can be; under a
     /// re-admission also one whose parents are missing.
     ///
@@ -141,7 +187,10 @@ impl Place {
             "quorate-identity/v1\nmarker {}\nreadmission {readmitted}\n",
             Digest::of(&random)
         );
-        fs::create_dir_all(directory)?;
+        if !directory.exists() {
+            directory.parent().map_or(Ok(()), fs::create_dir_all)?;
+            fs::DirBuilder::new().mode(0o700).create(directory)?;
+        }
         durable::replace(&directory.join(MARKER), text.as_bytes())
     }
 }
@@ -168,13 +217,50 @@ fn make_as_owner(directory: &Path) -> io::Result<bool> {
     }
 }
 
-fn contents(directory: &Path, files: &[PathBuf]) -> io::Result<Contents> {
-    let mut entries = match fs::read_dir(directory) {
-        Ok(entries) => entries,
-        Err(missing) if missing.kind() == io::ErrorKind::NotFound => return Ok(Contents::Empty),
+/// Makes `path` absolute, and resolves links and `..` in the part of it that exists.
+pub(crate) fn resolved(path: &Path) -> PathBuf {
+    let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+    let real = |above: &Path| {
+        let mut real = above.canonicalize().ok()?;
+        real.extend(path.strip_prefix(above).ok()?);
+        Some(real)
+    };
+    path.ancestors().find_map(real).unwrap_or_else(|| path.clone())
+}
+
+/// Lists a directory in order, without an empty `lost+found`. A missing directory has no entries.
+pub(crate) fn entries(directory: &Path) -> io::Result<Vec<OsString>> {
+    let listed = match fs::read_dir(directory) {
+        Ok(listed) => listed,
+        Err(missing) if missing.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
         Err(failure) => return Err(failure),
     };
-    if entries.next().transpose()?.is_none() {
+    let mut names = Vec::new();
+    for entry in listed {
+        let entry = entry?;
+        if !is_unused_lost_and_found(&entry)? {
+            names.push(entry.file_name());
+        }
+    }
+    names.sort();
+    Ok(names)
+}
+
+/// Only root can list the `lost+found` of a new volume. A member that runs as the same user as this
+/// process cannot have data in a directory that it may not read.
+fn is_unused_lost_and_found(entry: &fs::DirEntry) -> io::Result<bool> {
+    if entry.file_name() != LOST_AND_FOUND || !entry.file_type()?.is_dir() {
+        return Ok(false);
+    }
+    match fs::read_dir(entry.path()) {
+        Ok(mut inside) => Ok(inside.next().is_none()),
+        Err(denied) if denied.kind() == io::ErrorKind::PermissionDenied => Ok(true),
+        Err(failure) => Err(failure),
+    }
+}
+
+fn contents(directory: &Path, files: &[PathBuf]) -> io::Result<Contents> {
+    if entries(directory)?.is_empty() {
         return Ok(Contents::Empty);
     }
     let marker = durable::read(&directory.join(MARKER), MARKER_BYTES_MAX)?;

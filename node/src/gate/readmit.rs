@@ -1,41 +1,98 @@
-//! `readmit`, for systems whose own adapter does not carry it out, etcd for one: nothing is done to the member, its
-//! gate opens. What is checked is what the re-admission names: this host, this directory, empty.
+//! `readmit`: checks that the named host and directory are this agent's and that the directory is empty,
+//! then marks it, which opens the gate. With `method join` the cluster's adapter also joins the member.
 
 use std::collections::BTreeMap;
+use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::declaration::Readmission;
+use quorate_attest::history::Readmitted;
+use quorate_attest::id::AdapterName;
+use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
+use quorate_proto::shell;
 
 use super::place::{Contents, GateConfig, Place};
 use crate::adapters::{
-    Action, Adapter, Description, Execution, Held, Observation, Order, Parameters, Precondition,
-    PrepareRefused, Prepared, Verdict,
+    Action, Adapter, Description, Execution, Held, Observation, Order, Parameter, Parameters,
+    Precondition, Preflight, PrepareRefused, Prepared, Verdict,
 };
-use crate::plan::Plan;
+use crate::plan::{Plan, plan_of};
 use crate::witness::{Measure, Witness};
 
 const HOST: &str = "host";
 const DIRECTORY: &str = "directory";
 const CONTENTS: &str = "contents";
+const METHOD: &str = "method";
+const EMPTY: &str = "empty";
 
-/// Lets the member of this agent in again.
+const PARAMETERS: Parameters = Parameters {
+    kinds: &[Kind::Readmit],
+    known: &[
+        Parameter::optional(Kind::Readmit, METHOD, "join, to add and start the member as well"),
+        Parameter::optional(Kind::Readmit, "peer-url", "its peer URL").only_with(METHOD, "join"),
+    ],
+    hands_on: false,
+};
+
+/// The adapter that readmits this agent's member.
 #[derive(Debug, Clone)]
 pub struct ReadmitAdapter {
     member: String,
     config: GateConfig,
+    /// The adapter for `method join`, with the name of the table that provides it.
+    joiner: Option<(AdapterName, Arc<dyn Adapter>)>,
 }
 
 impl ReadmitAdapter {
-    /// For the agent beside `member`.
+    /// Creates the adapter for the agent beside `member`.
     #[must_use]
     pub fn new(member: &str, config: GateConfig) -> Self {
-        Self { member: member.to_owned(), config }
+        Self { member: member.to_owned(), config, joiner: None }
+    }
+
+    /// Passes `method join` on to `joiner`.
+    pub(crate) fn joining_by(self, joiner: Option<(AdapterName, Arc<dyn Adapter>)>) -> Self {
+        Self { joiner, ..self }
+    }
+
+    /// Returns the joiner if the action asks for it.
+    fn joiner_of(&self, action: &Action) -> Option<&Arc<dyn Adapter>> {
+        let (_, joiner) = self.joiner.as_ref()?;
+        (action.param(METHOD) == Some("join")).then_some(joiner)
+    }
+
+    fn check(&self, action: &Action, plan: &Plan) -> Result<(), PrepareRefused> {
+        let kind = action.kind;
+        if kind != Kind::Readmit {
+            return Err(PrepareRefused::KindUnknown { kind });
+        }
+        if action.param("member") != Some(self.member.as_str()) {
+            return Err(PrepareRefused::TargetRefused {
+                target: action.target.to_string(),
+                why: format!("this agent runs beside {}; leave out --executor", self.member),
+            });
+        }
+        // The plan names the charter's adapter, and only that one may act.
+        let is_voted = |(name, _): &(AdapterName, _)| plan_of(name, action).digest == plan.digest;
+        let why = match action.param(METHOD) {
+            None => return Ok(()),
+            Some("join") if self.joiner.as_ref().is_some_and(is_voted) => return Ok(()),
+            Some("join") => {
+                "the charter's adapter is not configured on this agent, or cannot join a member; \
+                 configure it, or propose `readmit` and then `add-member`"
+            }
+            Some(_) => "the only method is join",
+        };
+        Err(PrepareRefused::ParamRefused { kind, key: METHOD.to_owned(), why: why.to_owned() })
     }
 
     fn measure(&self) -> Witness {
-        let Ok(place) = Place::look(&self.config) else {
+        let looked = Place::look(&self.config).and_then(|place| Ok((place.data()?, place)));
+        let Ok((data, place)) = looked else {
             return [HOST, DIRECTORY, CONTENTS]
                 .into_iter()
                 .fold(Witness::default(), |known, name| known.with(name, Measure::Unreachable));
@@ -46,9 +103,13 @@ impl ReadmitAdapter {
         };
         let contents = match &place.contents {
             Contents::NotNamed => Measure::Absent,
-            Contents::Empty => Measure::Value("empty".into()),
-            Contents::Unmarked { .. } => Measure::Value("unmarked".into()),
-            Contents::Marked { identity, .. } => Measure::Value(identity.to_string()),
+            Contents::Unmarked { .. } if !data.is_empty() => Measure::Value("unmarked".into()),
+            Contents::Marked { identity, .. } if !data.is_empty() => {
+                Measure::Value(identity.to_string())
+            }
+            Contents::Empty | Contents::Unmarked { .. } | Contents::Marked { .. } => {
+                Measure::Value(EMPTY.into())
+            }
         };
         Witness::default()
             .with(HOST, Measure::Value(place.host))
@@ -56,25 +117,68 @@ impl ReadmitAdapter {
             .with(CONTENTS, contents)
     }
 
-    fn conditions(action: &Action, now: &Witness) -> Vec<Precondition> {
-        let is = |name: &str, wanted: Option<&str>| {
-            let found = now.get(name);
-            let held = match found {
-                Measure::Unreachable => Held::Unknown,
-                Measure::Value(_) | Measure::Absent => {
-                    let same = wanted.is_some() && found.value() == wanted;
-                    if same { Held::Yes } else { Held::No }
-                }
-            };
-            let fact = format!("{found}, named is {}", wanted.unwrap_or("nothing"));
-            Precondition { name: name.to_owned(), held, fact }
-        };
-        vec![
-            is(HOST, action.param(HOST)),
-            is(DIRECTORY, action.param(DIRECTORY)),
-            is(CONTENTS, Some("empty")),
-        ]
+    fn conditions(&self, action: &Action) -> Vec<Precondition> {
+        place_conditions(&self.config, action, |place| Ok(place.data()?.is_empty()))
     }
+}
+
+/// Checks that `action` names this host and this directory, and that the directory `is_empty`.
+pub(crate) fn place_conditions(
+    config: &GateConfig,
+    action: &Action,
+    is_empty: impl FnOnce(&Place) -> io::Result<bool>,
+) -> Vec<Precondition> {
+    let condition = |name: &str, held, fact| Precondition { name: name.to_owned(), held, fact };
+    let Some(directory) = &config.directory else {
+        let fact = "the agent's configuration has no [gate] directory; set it to the member's data \
+                    directory and restart the agent";
+        return vec![condition(DIRECTORY, Held::No, fact.to_owned())];
+    };
+    let path = directory.display().to_string();
+    let (is_empty, place) = match Place::look(config).and_then(|it| Ok((is_empty(&it)?, it))) {
+        Ok(looked) => looked,
+        Err(error) => {
+            let fact = format!("cannot read {path}: {error}; give the agent's user access to it");
+            return vec![condition(CONTENTS, Held::Unknown, fact)];
+        }
+    };
+    let named = |key: &str| action.param(key).unwrap_or("nothing");
+    let is = |key: &str, holds: bool, here: &str| {
+        if holds {
+            return condition(key, Held::Yes, here.to_owned());
+        }
+        let flag = shell::command([format!("--{key}={here}")]);
+        let fact = format!("the proposal names {}, not {here}; propose it with {flag}", named(key));
+        condition(key, Held::No, fact)
+    };
+    let contents = if is_empty {
+        condition(CONTENTS, Held::Yes, EMPTY.to_owned())
+    } else {
+        let fact = format!("{path} is not empty; stop the member and move its contents elsewhere");
+        condition(CONTENTS, Held::No, fact)
+    };
+    vec![
+        is(HOST, place.host == named(HOST), &place.host),
+        is(DIRECTORY, place.is_at(named(DIRECTORY)), &path),
+        contents,
+    ]
+}
+
+/// Marks the empty directory under the readmission that `action` is, which opens the gate.
+pub(crate) fn open_gate(
+    config: &GateConfig,
+    action: &Action,
+    token: FencingToken,
+) -> io::Result<()> {
+    let read = || {
+        Some(Readmission {
+            member: action.param("member")?.parse().ok()?,
+            host: action.param(HOST)?.parse().ok()?,
+            directory: action.param(DIRECTORY)?.parse().ok()?,
+        })
+    };
+    let place = read().ok_or_else(|| io::Error::other("the action is not a readmission"))?;
+    Place::look(config)?.mark_anew(&Readmitted { place, token })
 }
 
 #[async_trait]
@@ -85,12 +189,12 @@ impl Adapter for ReadmitAdapter {
             kinds: vec![Kind::Readmit],
             // Nobody else can look at that host's directory.
             judges: Vec::new(),
-            gaps: vec!["an empty directory on another host is not seen from here".into()],
+            gaps: Vec::new(),
         }
     }
 
     fn parameters(&self) -> Parameters {
-        Parameters::none(&[Kind::Readmit])
+        PARAMETERS
     }
 
     async fn probe(&self, _: &Action, _: Duration) -> Observation {
@@ -103,36 +207,55 @@ impl Adapter for ReadmitAdapter {
         &self,
         action: &Action,
         plan: &Plan,
-        _: Duration,
+        deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
-        if action.kind != Kind::Readmit {
-            return Err(PrepareRefused::KindUnknown { kind: action.kind });
+        self.check(action, plan)?;
+        if let Some(joiner) = self.joiner_of(action) {
+            return joiner.prepare(action, plan, deadline).await;
         }
-        if action.param("member") != Some(self.member.as_str()) {
-            return Err(PrepareRefused::TargetRefused {
-                target: action.target.to_string(),
-                why: format!("this agent runs beside {}", self.member),
-            });
-        }
-        let witness = self.measure();
-        let preconditions = Self::conditions(action, &witness);
+        let (witness, preconditions) = (self.measure(), self.conditions(action));
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
     }
 
-    async fn execute(&self, prepared: &Prepared, _: &Order) -> Execution {
-        let conditions = Self::conditions(&prepared.action, &self.measure());
-        match conditions.iter().find(|condition| condition.held != Held::Yes) {
-            Some(unmet) => Execution::new(
-                Answer::RefusedPrecondition,
-                format!("{}: {}", unmet.name, unmet.fact),
-            ),
-            // The tombstone went with the decision's leaf; the gate reads it there.
-            None => Execution::new(Answer::Applied, "its gate opens"),
+    async fn preflight(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        self.check(action, plan)?;
+        match self.joiner_of(action) {
+            Some(joiner) => joiner.preflight(action, plan, deadline).await,
+            None => Ok(Preflight::new(self.conditions(action))),
         }
     }
 
-    /// The gate may have marked the directory by now: then it is no longer empty, and effective.
-    async fn verify(&self, prepared: &Prepared, _: Duration) -> Verdict {
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let action = &prepared.action;
+        if let Some(joiner) = self.joiner_of(action) {
+            return joiner.execute(prepared, order).await;
+        }
+        if let Some(unmet) = self.conditions(action).iter().find(|it| it.held != Held::Yes) {
+            let why = format!("{}: {}", unmet.name, unmet.fact);
+            return Execution::new(Answer::RefusedPrecondition, why);
+        }
+        let Err(error) = open_gate(&self.config, action, order.token) else {
+            return Execution::new(Answer::Applied, "its gate opens");
+        };
+        // The gate may have more rights than the agent. It marks an unmarked directory by itself.
+        if Place::look(&self.config).is_ok_and(|place| place.contents == Contents::Empty) {
+            let detail = format!("its gate opens, and has to mark the directory: {error}");
+            return Execution::new(Answer::Applied, detail);
+        }
+        let why = format!("cannot mark the directory: {error}; remove its .quorate-* files");
+        Execution::new(Answer::RefusedPrecondition, why)
+    }
+
+    /// The member may have started by now: then the directory is marked and no longer empty.
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        if let Some(joiner) = self.joiner_of(&prepared.action) {
+            return joiner.verify(prepared, deadline).await;
+        }
         let after = self.measure();
         let same = |name: &str| after.get(name) == prepared.witness.get(name);
         let effect = match (same(HOST) && same(DIRECTORY), after.get(CONTENTS).value()) {
@@ -142,6 +265,16 @@ impl Adapter for ReadmitAdapter {
         };
         let difference = format!("contents {}", after.get(CONTENTS));
         Verdict { effect, after, difference }
+    }
+
+    async fn clean_up(&self, prepared: &Prepared) {
+        if let Some(joiner) = self.joiner_of(&prepared.action) {
+            joiner.clean_up(prepared).await;
+        }
+    }
+
+    fn copies(&self, kind: Kind) -> bool {
+        self.joiner.as_ref().is_some_and(|(_, joiner)| joiner.copies(kind))
     }
 
     async fn rollback(&self, _: &Prepared, _: &Order) -> Execution {

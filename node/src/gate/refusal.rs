@@ -150,6 +150,22 @@ pub enum Refusal {
         /// The agent's words.
         why: String,
     },
+    /// The member's readmission can still be cancelled.
+    #[error("decision {token} readmits {member}, but its agent has not claimed that decision yet")]
+    Unclaimed {
+        /// The member.
+        member: MemberId,
+        /// The readmission.
+        token: FencingToken,
+    },
+    /// The member is readmitted, and this start would not join the running cluster.
+    #[error("{member} was readmitted and starts only by joining its cluster: {why}")]
+    WouldBootstrap {
+        /// The member.
+        member: MemberId,
+        /// The cause.
+        why: String,
+    },
 }
 
 /// Why a start alone is refused. Always fail-closed.

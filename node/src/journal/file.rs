@@ -27,7 +27,10 @@ fn builder() -> Builder {
 #[derive(Debug, Error)]
 pub enum JournalFault {
     /// There is none: this disk was never enrolled, or lost it.
-    #[error("there is no journal at {path}; enrolment makes one, a start never does")]
+    #[error(
+        "there is no journal at {path}; enrolment makes one, a start never does: run \
+         `quorate agent enrol --new-journal agent.toml` with this agent's configuration"
+    )]
     Missing {
         /// Where it should be.
         path: PathBuf,

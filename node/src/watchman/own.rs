@@ -5,7 +5,7 @@ use quorate_attest::log_time::LogTime;
 
 use super::{Beliefs, Watchman};
 use crate::hold::{Standstill, Told, enough};
-use crate::observe::{Observer, add_supported_version, facts};
+use crate::observe::{Observer, add_place, add_supported_version, facts};
 use crate::probe::Reading;
 use crate::quorum::Taken;
 
@@ -24,6 +24,9 @@ impl Watchman {
         let mut facts = facts(beliefs.liveness.readings(now), (&self.member, said), &fenced);
         if let Some(history) = self.view.borrow().history() {
             add_supported_version(&mut facts, history.charter());
+            if let Some(place) = self.adapters.place().filter(|_| history.charter().is_v2()) {
+                add_place(&mut facts, place);
+            }
             // Nothing is decided for a silent agent, so one without probes still reports.
             if facts.is_empty() && history.charter().is_v2() {
                 facts.extend(format!("agent {} running", self.member).parse::<Fact>().ok());

@@ -144,7 +144,7 @@ async fn a_second_readmission_to_the_same_place_needs_an_empty_directory_too() {
 }
 
 /// Its executor reports that it is done.
-fn settle(world: &mut World, index: quorate_attest::number::LeafIndex) {
+pub(crate) fn settle(world: &mut World, index: quorate_attest::number::LeafIndex) {
     use quorate_attest::agent_statement::{Answer, Effect};
     let (decision, _) = crate::common::booth::decision_at(world, index);
     let outcome = quorate_node::report::Outcome {

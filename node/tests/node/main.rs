@@ -18,6 +18,7 @@ mod gate;
 mod gate_alone;
 mod gate_disk;
 mod gate_execute;
+mod gate_join;
 mod guard;
 mod hold;
 mod http;

@@ -219,6 +219,11 @@ impl<'a> Builder<'a> {
         let mut first = first.statement;
         if let Holds::Short { grace_ms } = self.options.holds {
             settings::shorten(&mut first, grace_ms);
+            // Or the storm rule would hold automation back for the whole of a short test.
+            let storms = first.rule.iter_mut().filter(|line| line.rule.as_str() == "storm");
+            for line in storms.filter(|_| self.options.adapter == Adapter::Etcd) {
+                line.value = "50/1000".parse().expect("a word");
+            }
         }
         for line in &mut first.cluster {
             line.gate = self.options.gate;

@@ -60,7 +60,7 @@ pub(super) fn start_alone(council: &mut Council, decision: &Decision) -> bool {
 }
 
 /// The first member lives on, all others are switched off.
-fn declare(council: &mut Council) -> Decision {
+pub(super) fn declare(council: &mut Council) -> Decision {
     let fenced = MEMBERS[1..].iter().map(|member| format!("fenced {member} attest:power-off"));
     let identities = MEMBERS[1..].iter().map(|member| format!("identity {member} -"));
     let survivor = format!("survivor {}", MEMBERS[0]);

@@ -27,6 +27,7 @@ mod fence;
 mod forgery;
 mod funeral;
 mod gates;
+mod homecoming;
 mod lagging;
 mod late_undo;
 mod lone_signer;
@@ -55,7 +56,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 26] = [
+pub const ALL: [Scene; 27] = [
     scene("debate", "everybody proposes, votes, vetoes and reports at once", debate::play),
     scene("rush", "everything is approved at once, and the budget alone says no", rush::play),
     scene("forgery", "a leader puts votes into the log that nobody signed", forgery::play),
@@ -85,6 +86,7 @@ pub const ALL: [Scene; 26] = [
     scene("cut-off", "the leader is cut off from the others, and people ask it", cut_off::play),
     scene("fast-clocks", "the clocks of the leader and of an agent are ahead", fast_clocks::play),
     scene("other-log", "a coordinator's log is replaced by another one", disks::other_log),
+    scene("homecoming", "a readmitted member's first start command runs", homecoming::play),
     scene("gates", "every member starts again after a declaration", gates::play),
     scene(
         "one-stop",

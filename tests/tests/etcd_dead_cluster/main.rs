@@ -11,6 +11,7 @@
 mod by_hand;
 mod negative;
 mod own_time;
+mod rejoin;
 mod survivors;
 
 use std::time::Duration;

@@ -19,8 +19,8 @@ pub(super) enum Act {
     Declare(Declared),
     /// `add-member`: its name, and `param peer-url`.
     Add { name: String, peer_url: String },
-    /// `remove-member`.
-    Remove { name: String },
+    /// `remove-member`: its name, and `param peer-url` for a member that never started.
+    Remove { name: String, peer_url: Option<String> },
     /// `transfer-leader`: to whom.
     Lead { name: String },
 }
@@ -70,7 +70,7 @@ impl Act {
             return Ok(Self::Add { name, peer_url });
         }
         Ok(if action.kind == Kind::RemoveMember {
-            Self::Remove { name }
+            Self::Remove { name, peer_url: action.param("peer-url").map(str::to_owned) }
         } else {
             Self::Lead { name }
         })

@@ -1,7 +1,8 @@
 //! `add-member`, `remove-member` and `transfer-leader`: changes of a cluster that has a leader.
 //!
 //! A new member comes as a learner and gets its vote when it has caught up: a voter that has not
-//! started yet would raise the quorum at once and count as dead in it. Removals are judged by who
+//! started yet would raise the quorum at once and count as dead in it. A learner that does not
+//! get that far is removed again, because etcd allows only one. Removals are judged by who
 //! answers now (`quorum-floor`), not by what etcd is ready to do.
 
 use std::time::Duration;
@@ -13,12 +14,12 @@ use tokio::time::Instant;
 use super::super::{Execution, Held, Order, Precondition, PrepareRefused, Prepared, Verdict};
 use super::client::CallFailed;
 use super::measure::{Measured, nothing_is_lost, revision_of, term_of};
+use super::roster::{ASK, POLL, Roster};
 use super::{Answering, EtcdAdapter, inconclusive};
-use crate::witness::Witness;
+use crate::witness::{Measure, Witness};
 
-const POLL: Duration = Duration::from_millis(100);
-/// How long one call may take.
-const ASK: Duration = Duration::from_secs(2);
+/// The witness's name for the id of the member that is to be removed.
+const REMOVES: &str = "removes";
 
 type Ready = Result<(Witness, Vec<Precondition>), PrepareRefused>;
 
@@ -52,7 +53,28 @@ fn unmet(ready: Ready) -> Option<Execution> {
     }
 }
 
+/// Finds the member to remove: the one at `peer_url` or of that name, or else a learner that never
+/// started and so has no name.
+fn to_remove<'a>(now: &'a Measured, name: &str, peer_url: Option<&str>) -> Option<&'a Member> {
+    match peer_url {
+        Some(url) => now.at(url).filter(|member| member.name.is_empty() || member.name == name),
+        None => now.named(name).or_else(|| now.named("").filter(|member| member.is_learner)),
+    }
+}
+
+/// Finds the member that `witness` chose for removal. An older witness chose it by its name alone.
+fn chosen<'a>(now: &'a Measured, witness: &Witness, name: &str) -> Option<&'a Member> {
+    match witness.get(REMOVES).value() {
+        Some(id) => now.members.iter().find(|member| format!("{:x}", member.id) == id),
+        None => now.named(name),
+    }
+}
+
 impl EtcdAdapter {
+    fn roster(&self) -> Roster<'_> {
+        Roster { etcd: self, contacts: vec![&self.own] }
+    }
+
     async fn witnessed(&self, each: Duration) -> Result<Measured, PrepareRefused> {
         let measured = self.measured(None, each).await;
         measured.map_err(|why| PrepareRefused::NoWitness { why })
@@ -62,13 +84,13 @@ impl EtcdAdapter {
     async fn live_voters(
         &self,
         measured: &Measured,
-        gone: Option<&str>,
+        gone: Option<u64>,
         each: Duration,
     ) -> (usize, usize) {
         let voters: Vec<String> = measured
             .voters()
+            .filter(|member| Some(member.id) != gone)
             .map(|member| member.name.clone())
-            .filter(|name| Some(name.as_str()) != gone)
             .collect();
         let answering = self.answering(&voters, each).await;
         let live = answering.values().filter(|one| **one == Answering::WithLeader).count();
@@ -78,7 +100,7 @@ impl EtcdAdapter {
     async fn quorum_floor(
         &self,
         measured: &Measured,
-        gone: Option<&str>,
+        gone: Option<u64>,
         each: Duration,
     ) -> Precondition {
         let (live, voters) = self.live_voters(measured, gone, each).await;
@@ -93,101 +115,65 @@ impl EtcdAdapter {
         let is_fresh = known.is_none_or(|member| member.is_learner);
         let fact = known.map_or("unknown".to_owned(), |member| format!("member {:x}", member.id));
         let floor = self.quorum_floor(&measured, None, each).await;
-        let conditions =
+        let mut conditions =
             vec![has_leader(&measured), condition("fresh-member", is_fresh, fact), floor];
+        let is_other =
+            |it: &&Member| it.is_learner && !it.peer_urls.iter().any(|at| at == peer_url);
+        if let Some(learner) = measured.members.iter().find(is_other) {
+            let name = if learner.name.is_empty() { name } else { &learner.name };
+            let urls = learner.peer_urls.join(",");
+            let fact = format!(
+                "etcd allows one learner, and has one at {urls}; propose `remove-member member:{name}`"
+            );
+            conditions.push(condition("no-other-learner", false, fact));
+        }
         Ok((measured.witness(), conditions))
     }
 
-    /// Adds a learner, waits until it has started and caught up, and gives it its vote.
+    /// Adds a learner, waits until it has started and caught up, and gives it its vote. A learner that
+    /// does not get that far is removed.
     pub(super) async fn add(&self, name: &str, peer_url: &str, order: &Order) -> Execution {
         let end = Instant::now() + order.deadline;
-        let now = match self.measured(None, ASK).await {
+        let now = match self.membership(ASK).await {
             Ok(now) => now,
             Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
         };
-        let mut id = None;
-        if let Some(member) = now.at(peer_url) {
-            if !member.is_learner && member.name == name {
-                return Execution::new(Answer::AlreadyApplied, "it is a voter");
-            }
-            id = Some(member.id);
+        if now.at(peer_url).is_some_and(|member| !member.is_learner && member.name == name) {
+            return Execution::new(Answer::AlreadyApplied, "it is a voter");
         }
         if let Some(refused) = unmet(self.before_adding(name, peer_url, ASK).await) {
             return refused;
         }
-        tokio::select! {
-            () = order.stop.cancelled() => {
-                Execution::new(Answer::Unknown, format!("abandoned; {peer_url} may be a learner"))
-            }
-            done = self.add_and_promote(id, peer_url, end) => done,
-        }
-    }
-
-    async fn add_and_promote(&self, known: Option<u64>, peer_url: &str, end: Instant) -> Execution {
-        let id = match known {
-            Some(id) => id,
-            None => match self.add_when_healthy(peer_url, end).await {
-                Ok(Some(member)) => member.id,
-                Ok(None) => return Execution::new(Answer::Unknown, "etcd names no new member"),
-                Err(failure) => return failed(&failure),
+        let (roster, peer_urls) = (self.roster(), [peer_url.to_owned()]);
+        let steps = async {
+            let id = roster.add_learner(&peer_urls, end).await.map_err(|it| failed(&it))?;
+            roster.promote(id, end).await.map(|()| id).map_err(|why| {
+                let why = format!(
+                    "the learner at {peer_url} was not promoted: {why}; check that URL, and start \
+                     the member within [action] execute_ms"
+                );
+                Execution::new(Answer::Failed, why)
+            })
+        };
+        let Execution { answer, detail } = tokio::select! {
+            () = order.stop.cancelled() => Execution::new(Answer::Unknown, "abandoned"),
+            done = steps => match done {
+                Ok(id) => return Execution::new(Answer::Applied, format!("{id:x} is a voter")),
+                Err(failure) => failure,
             },
         };
-        self.promote_when_ready(id, end).await
-    }
-
-    /// etcd takes no new member until all it has were connected for five seconds: an answer, so nothing
-    /// was done, and it is asked again. Silence is settled by looking whether it is there.
-    async fn add_when_healthy(
-        &self,
-        peer_url: &str,
-        end: Instant,
-    ) -> Result<Option<Member>, CallFailed> {
-        loop {
-            let failure = match self.own.add_learner(peer_url, ASK).await {
-                Ok(member) => return Ok(member),
-                Err(failure) => failure,
-            };
-            if let Ok(now) = self.measured(None, ASK).await
-                && let Some(member) = now.at(peer_url)
-            {
-                return Ok(Some(member.clone()));
-            }
-            if Instant::now() >= end || !failure.may_pass() {
-                return Err(failure);
-            }
-            tokio::time::sleep(POLL).await;
+        match self.remove_learner(peer_url).await {
+            Ok(()) => Execution::new(answer, format!("{detail}; no learner is left")),
+            Err(left) => Execution::new(
+                Answer::Failed,
+                format!("{detail}; the learner may be left ({left}): `remove-member` removes it"),
+            ),
         }
     }
 
-    /// etcd refuses who is not level with the leader, but for a learner that its leader has not begun to
-    /// follow: that one it would promote although nobody runs it, and the quorum grows by a dead voter. Who has
-    /// started is known by its name.
-    async fn promote_when_ready(&self, id: u64, end: Instant) -> Execution {
-        let mut why = "it has not started".to_owned();
-        loop {
-            // Silence may have been a yes: what is measured after the last request counts.
-            let member = match self.measured(None, ASK).await {
-                Ok(now) => now.members.into_iter().find(|member| member.id == id),
-                Err(failure) => {
-                    why = failure;
-                    None
-                }
-            };
-            if member.as_ref().is_some_and(|member| !member.is_learner) {
-                return Execution::new(Answer::Applied, format!("{id:x} is a voter"));
-            }
-            if Instant::now() >= end {
-                let left = format!("{id:x} stays a learner, which has no vote: {why}");
-                return Execution::new(Answer::Failed, left);
-            }
-            if member.is_some_and(|member| !member.name.is_empty()) {
-                match self.own.promote(id, ASK).await {
-                    Ok(()) => return Execution::new(Answer::Applied, format!("{id:x} is a voter")),
-                    Err(failure) => why = failure.to_string(),
-                }
-            }
-            tokio::time::sleep(POLL).await;
-        }
+    /// Removes the learner that an `add-member` left at `peer_url`, if there is one.
+    pub(super) async fn remove_learner(&self, peer_url: &str) -> Result<(), CallFailed> {
+        self.roster().remove_learner(&[peer_url.to_owned()], Instant::now() + ASK).await
     }
 
     pub(super) async fn verify_added(
@@ -208,60 +194,59 @@ impl EtcdAdapter {
         .await
     }
 
-    pub(super) async fn before_removing(&self, name: &str, each: Duration) -> Ready {
+    pub(super) async fn before_removing(
+        &self,
+        name: &str,
+        peer_url: Option<&str>,
+        each: Duration,
+    ) -> Ready {
         if name == self.member {
             let target = format!("member:{name}");
             let why = "its own agent cannot verify its removal; name another --executor".to_owned();
             return Err(PrepareRefused::TargetRefused { target, why });
         }
         let measured = self.witnessed(each).await?;
-        let found = measured.named(name);
+        let found = to_remove(&measured, name, peer_url);
         // What is no member may not be "removed": its absence is no effect.
-        let fact = found.map_or(format!("no member is called {name}"), |m| format!("{:x}", m.id));
-        let floor = self.quorum_floor(&measured, Some(name), each).await;
+        let fact = found.map_or_else(
+            || {
+                format!(
+                    "no member is called {name}; select an unstarted one with --param peer-url=URL"
+                )
+            },
+            |member| format!("{:x} at {}", member.id, member.peer_urls.join(",")),
+        );
+        let id = found.map(|member| member.id);
+        let floor = self.quorum_floor(&measured, id, each).await;
         let conditions =
             vec![has_leader(&measured), condition("is-member", found.is_some(), fact), floor];
-        Ok((measured.witness(), conditions))
+        let removes = id.map_or(Measure::Absent, |id| Measure::Value(format!("{id:x}")));
+        Ok((measured.witness().with(REMOVES, removes), conditions))
     }
 
-    pub(super) async fn remove(&self, name: &str, order: &Order) -> Execution {
+    pub(super) async fn remove(&self, name: &str, prepared: &Prepared, order: &Order) -> Execution {
         let end = Instant::now() + order.deadline;
-        let now = match self.measured(None, ASK).await {
+        let now = match self.membership(ASK).await {
             Ok(now) => now,
             Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
         };
-        let Some(id) = now.named(name).map(|member| member.id) else {
+        let Some(id) = chosen(&now, &prepared.witness, name).map(|member| member.id) else {
             // `prepare` saw it: somebody has removed it since.
             return Execution::new(Answer::AlreadyApplied, format!("{name} is no member any more"));
         };
-        if let Some(refused) = unmet(self.before_removing(name, ASK).await) {
+        let conditions = vec![has_leader(&now), self.quorum_floor(&now, Some(id), ASK).await];
+        if let Some(refused) = unmet(Ok((now.witness(), conditions))) {
             return refused;
         }
+        let roster = self.roster();
         tokio::select! {
             () = order.stop.cancelled() => {
                 Execution::new(Answer::Unknown, format!("abandoned; {id:x} may be removed"))
             }
-            done = self.remove_until_gone(id, end) => done,
-        }
-    }
-
-    /// A request that is handed to a leader that has just died is never answered. An id is removed
-    /// once and never given again, so asking again removes nobody else.
-    async fn remove_until_gone(&self, id: u64, end: Instant) -> Execution {
-        loop {
-            let failure = match self.own.remove(id, ASK).await {
-                Ok(()) => return Execution::new(Answer::Applied, format!("{id:x} was removed")),
-                Err(failure) => failure,
-            };
-            if let Ok(now) = self.measured(None, ASK).await
-                && now.members.iter().all(|member| member.id != id)
-            {
-                return Execution::new(Answer::Applied, format!("{id:x} is gone: {failure}"));
-            }
-            if Instant::now() >= end || !failure.may_pass() {
-                return failed(&failure);
-            }
-            tokio::time::sleep(POLL).await;
+            done = roster.remove(id, end) => match done {
+                Ok(()) => Execution::new(Answer::Applied, format!("{id:x} was removed")),
+                Err(failure) => failed(&failure),
+            },
         }
     }
 
@@ -271,7 +256,7 @@ impl EtcdAdapter {
         name: &str,
         deadline: Duration,
     ) -> Verdict {
-        self.verify_until(prepared, deadline, |now| match now.named(name) {
+        self.verify_until(prepared, deadline, |now| match chosen(now, &prepared.witness, name) {
             Some(member) => Err(format!("{name} is member {:x} still", member.id)),
             None => Ok(format!("{name} is no member")),
         })

@@ -1,5 +1,5 @@
 //! The `etcd` adapter: `declare-dead` by `force-new-cluster`, `add-member`, `remove-member` and
-//! `transfer-leader`, for etcd 3.4 to 3.6. A `readmit` is the gate's own.
+//! `transfer-leader`, for etcd 3.4 to 3.6. The gate's `readmit` passes a rejoin on to [`join`].
 //!
 //! Witness: revision, number of keys, their hash at that revision, members, leader, term; never the
 //! cluster id, which two survivors share. What etcd answers is never the verdict: members and keys
@@ -9,7 +9,7 @@
 //! * [`client`], [`measure`]: calls and their measurements. [`store`], [`bolt`]: the same from disk.
 //! * [`survivor`], [`declare`], [`repair`], [`intact`]: a declaration's checks, its start alone, the
 //!   work after it, and the comparison with the witness.
-//! * [`member`]: members come and go, and the leadership with them.
+//! * [`member`]: members come and go, and the leadership with them. [`roster`]: the calls for that.
 
 mod act;
 mod bolt;
@@ -17,14 +17,17 @@ mod client;
 mod config;
 mod declare;
 mod intact;
+mod join;
 mod measure;
 mod member;
 mod repair;
+mod roster;
 mod store;
 mod survivor;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -45,7 +48,7 @@ use super::{
     Action, Adapter, Description, Execution, Observation, Order, Parameter, Parameters, Preflight,
     PrepareRefused, Prepared, Supervisor, Verdict,
 };
-use crate::gate::Permits;
+use crate::gate::{GateConfig, Permits};
 use crate::plan::Plan;
 use crate::transport::Access;
 use crate::witness::{Measure, Witness};
@@ -56,6 +59,7 @@ pub(super) const PARAMETERS: Parameters = Parameters {
         Parameter::required(Kind::DeclareDead, "method", "force-new-cluster"),
         Parameter::optional(Kind::DeclareDead, act::BUMP, "the number to add to the revision"),
         Parameter::required(Kind::AddMember, "peer-url", "http(s)://host:port of its peer URL"),
+        Parameter::optional(Kind::RemoveMember, "peer-url", "the peer URL of an unstarted member"),
     ],
     hands_on: false,
 };
@@ -245,7 +249,9 @@ impl Adapter for EtcdAdapter {
                 (examined.witness, examined.preflight.preconditions)
             }
             Act::Add { name, peer_url } => self.before_adding(&name, &peer_url, each).await?,
-            Act::Remove { name } => self.before_removing(&name, each).await?,
+            Act::Remove { name, peer_url } => {
+                self.before_removing(&name, peer_url.as_deref(), each).await?
+            }
             Act::Lead { name } => self.before_leading(&name, each).await?,
         };
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
@@ -294,7 +300,7 @@ impl Adapter for EtcdAdapter {
         match act {
             Act::Declare(declared) => self.declare(&declared, prepared, order).await,
             Act::Add { name, peer_url } => self.add(&name, &peer_url, order).await,
-            Act::Remove { name } => self.remove(&name, order).await,
+            Act::Remove { name, .. } => self.remove(&name, prepared, order).await,
             Act::Lead { name } => self.lead(&name, order).await,
         }
     }
@@ -309,9 +315,22 @@ impl Adapter for EtcdAdapter {
             Act::Add { name, peer_url } => {
                 self.verify_added(prepared, &name, &peer_url, deadline).await
             }
-            Act::Remove { name } => self.verify_removed(prepared, &name, deadline).await,
+            Act::Remove { name, .. } => self.verify_removed(prepared, &name, deadline).await,
             Act::Lead { name } => self.verify_leader(prepared, &name, deadline).await,
         }
+    }
+
+    async fn clean_up(&self, prepared: &Prepared) {
+        if let (None, Ok(Act::Add { peer_url, .. })) =
+            (prepared.why_not(), Act::of(&prepared.action))
+            && let Err(failure) = self.remove_learner(&peer_url).await
+        {
+            tracing::warn!(%failure, %peer_url, "cannot remove the learner of an interrupted add-member");
+        }
+    }
+
+    fn joiner(&self, gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
+        Some(Arc::new(join::Joiner { etcd: self.clone(), gate: gate.clone() }))
     }
 
     fn starts_alone(&self) -> bool {

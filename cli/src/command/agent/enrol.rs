@@ -1,0 +1,163 @@
+//! `quorate agent enrol`: create an agent's journal, and have the coordinators accept it.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use quorate_attest::id::{JournalInstance, KeyName};
+use quorate_attest::operator_statement::ActKind;
+use quorate_node::config::Config;
+use quorate_node::journal::{Journal, JournalFault, Owner};
+use quorate_proto::{key_file, shell};
+use serde::Serialize;
+
+use super::{ActOf, submit_act};
+use crate::args::Mutation;
+use crate::command::{Env, service};
+use crate::exit::Exit;
+use crate::failure::{Failure, LocalReason, chain};
+use crate::output::{Paper, View};
+use crate::signing::{Signer, sentence};
+use crate::{Done, layout};
+
+/// Arguments of `agent enrol`.
+#[derive(Debug, Args)]
+pub(crate) struct EnrolArgs {
+    /// The agent's id or key name
+    #[arg(required_unless_present = "new_journal", requires = "reason")]
+    agent: Option<String>,
+    /// Create a journal for the agent of this configuration; without AGENT nothing is signed or sent
+    #[arg(long, value_name = "FILE")]
+    new_journal: Option<PathBuf>,
+    /// Move a used or damaged journal aside for the new one
+    #[arg(long, requires = "new_journal")]
+    replace: bool,
+    /// The instance of its new journal, 32 hex digits
+    #[arg(long, value_name = "HEX", required_unless_present = "new_journal")]
+    instance: Option<JournalInstance>,
+    /// Why, in one sentence
+    #[arg(long, value_name = "SENTENCE", required_unless_present = "new_journal")]
+    reason: Option<String>,
+    /// The key to sign with [default: key.pem of the identity]
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    #[command(flatten)]
+    mutation: Mutation,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct NewJournal {
+    agent: String,
+    instance: String,
+    journal: PathBuf,
+    next_steps: Vec<String>,
+}
+
+impl View for NewJournal {
+    fn draw(&self, paper: &mut Paper) {
+        paper.facts(&[
+            ("agent", self.agent.clone()),
+            ("instance", self.instance.clone()),
+            ("journal", self.journal.display().to_string()),
+        ]);
+        paper.heading("Next, by an operator");
+        for step in &self.next_steps {
+            paper.line(format_args!("  {step}"));
+        }
+    }
+}
+
+/// Creates a journal, enrols one, or does both.
+pub(super) async fn run(args: EnrolArgs, env: &Env) -> Done {
+    let load = |path: &PathBuf| Config::load(path).map_err(|error| service::refused(path, &error));
+    let config = args.new_journal.as_ref().map(load).transpose()?;
+    let usage = || Failure::usage("give AGENT and --reason, with --instance or --new-journal");
+    let (Some(agent), Some(reason)) = (&args.agent, &args.reason) else {
+        return create_only(&config.ok_or_else(usage)?, &args, env);
+    };
+    let session = env.session()?;
+    let charter = session.charter().await?;
+    let ending = format!("/agent/{agent}");
+    let is_named = |name: &KeyName| name.as_str() == agent || name.as_str().ends_with(&ending);
+    let line = charter.agent.iter().find(|line| is_named(line.key.name()));
+    let line = line.ok_or_else(|| {
+        Failure::usage(format!("the charter has no agent {agent}")).help("quorate agent list")
+    })?;
+    let name = line.key.name();
+    let instance = match (&config, args.instance) {
+        (Some(config), None) if config.name != *name => {
+            let (file, found) = (config.file.display(), &config.name);
+            return Err(Failure::usage(format!("{file} configures {found}, not {name}")));
+        }
+        // A dry run creates no journal; any instance shows whether the act would be accepted.
+        (Some(_), None) if args.mutation.dry_run => JournalInstance::from_bytes([0; 16]),
+        (Some(config), None) => {
+            // Leave the old journal in place unless the act can be signed.
+            Signer::of(args.key.as_deref(), &session.context)?;
+            sentence("--reason", reason)?;
+            create(config, &args)?
+        }
+        (None, Some(instance)) => instance,
+        (Some(_), Some(_)) | (None, None) => return Err(usage()),
+    };
+    let act = ActOf {
+        cluster: Some(line.cluster.to_string()),
+        act: ActKind::Enrol,
+        subject: format!("{name}+{instance}"),
+        evidence: Vec::new(),
+        reason: reason.clone(),
+        key: args.key.clone(),
+    };
+    let exit = submit_act(&session, act, &args.mutation, env).await?;
+    if let Some(config) = config.filter(|_| !args.mutation.dry_run) {
+        let file = config.file.display().to_string();
+        let start = shell::command(["quorate", "agent", "run", "--config", &file]);
+        env.printer.say(format!("Next, start the agent:\n  {start}"));
+    }
+    Ok(exit)
+}
+
+/// Creates the journal and prints the command that enrols it.
+fn create_only(config: &Config, args: &EnrolArgs, env: &Env) -> Done {
+    let instance = create(config, args)?;
+    let agent = crate::view::last(config.name.as_str());
+    let step = format!("quorate agent enrol {agent} --instance {instance} --reason 'new journal'");
+    env.printer.print(&NewJournal {
+        agent: config.name.to_string(),
+        instance: instance.to_string(),
+        journal: config.journal(),
+        next_steps: vec![step],
+    })?;
+    Ok(Exit::Ok)
+}
+
+/// Creates the data directory and a journal in it. A journal that no agent has used, such as the one
+/// from `init`, is replaced; any other is moved aside, and only with `--replace`.
+fn create(config: &Config, args: &EnrolArgs) -> Result<JournalInstance, Failure> {
+    key_file::create_directory(&config.data_dir)?;
+    let path = config.journal();
+    let owner = Owner::new(config.name.clone(), config.cluster.clone());
+    match Journal::open(&path, &owner) {
+        Err(JournalFault::Missing { .. }) => {}
+        Err(in_use @ JournalFault::InUse { .. }) => {
+            return Err(Failure::file(&path, chain(&in_use))
+                .help("stop the agent, then repeat this command"));
+        }
+        Ok(journal) if journal.pinned().is_none() && journal.entries().next().is_none() => {
+            std::fs::remove_file(&path).map_err(|error| Failure::file(&path, error))?;
+        }
+        Ok(_) | Err(_) if args.replace => move_aside(&path)?,
+        Ok(_) | Err(_) => {
+            let message = format!("{}: an agent has used this journal", path.display());
+            return Err(Failure::local(LocalReason::FileFailed, message)
+                .with("path", path.display())
+                .help("repeat this command with --replace, which moves the old journal aside"));
+        }
+    }
+    layout::enrol(&config.data_dir, config.name.clone(), config.cluster.clone())
+}
+
+fn move_aside(journal: &Path) -> Result<(), Failure> {
+    let aside = journal.with_extension(format!("replaced-{}", crate::output::time::now_ms()));
+    std::fs::rename(journal, &aside).map_err(|error| Failure::file(&aside, error))
+}

@@ -1,0 +1,124 @@
+//! The join-only rule: a readmitted etcd member never bootstraps a cluster.
+//!
+//! etcd bootstraps when it finds no write-ahead log and `initial-cluster-state` is not `existing`. Two
+//! readmitted members with their first start commands would form a second, empty cluster. The gate
+//! refuses such a start, unless the agent has left join settings for it in the data directory.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use quorate_attest::mutant;
+
+use super::durable;
+use super::place::{Place, entries};
+use super::refusal::Refusal;
+use crate::config::Config;
+use crate::launch::{EtcdSettings, Launch, LaunchError};
+
+const FILE: &str = ".quorate-join";
+const HEADER: &str = "quorate-join/v1\ninitial-cluster ";
+const BYTES_MAX: u64 = 64 << 10;
+const STATE: &str = "initial-cluster-state";
+
+/// Applies the join-only rule to a start that the gate has allowed, and returns the start to execute.
+///
+/// # Errors
+/// [`Refusal::WouldBootstrap`] if the member is readmitted, has no data, and would not join.
+pub fn join_only(config: &Config, launch: Launch) -> Result<Launch, Refusal> {
+    let unreadable = |source| Refusal::Place { source };
+    let place = Place::look(&config.gate).map_err(unreadable)?;
+    let is_etcd = config.adapter.contains_key("etcd") || launch.etcd_program().is_some();
+    // The gate marks the directory of a readmitted member before it allows a start.
+    let Some(directory) = place.directory.as_ref().filter(|_| is_etcd && place.is_readmitted())
+    else {
+        return Ok(launch);
+    };
+    let refused = |why: String| Refusal::WouldBootstrap { member: config.member.clone(), why };
+    let settings = EtcdSettings::read(&launch).map_err(|error| refused(error.to_string()))?;
+    let storage = Storage::of(&launch, &settings, directory);
+    if storage.has_log().map_err(unreadable)? {
+        if storage.data.join("member").try_exists().map_err(unreadable)? {
+            return Ok(launch);
+        }
+        let wal = storage.wal.display();
+        return Err(refused(format!("{wal} holds an old write-ahead log; move it aside")));
+    }
+    if let Some(cluster) = JoinFile::of(directory).read().map_err(unreadable)? {
+        return joining(&launch, &cluster).map_err(|error| refused(error.to_string()));
+    }
+    if settings.get(STATE).as_deref() == Some("existing") || mutant::is("readmitted-bootstraps") {
+        return Ok(launch);
+    }
+    let why = format!("it has no data, and the start command does not set {STATE} to existing");
+    Err(refused(why))
+}
+
+/// Returns `launch` with the settings that make etcd join `cluster`.
+pub(crate) fn joining(launch: &Launch, cluster: &str) -> Result<Launch, LaunchError> {
+    let settings = EtcdSettings::read(launch)?;
+    // etcd refuses a member list beside a discovery service.
+    let discovery = ["discovery", "discovery-srv"].into_iter();
+    let unset = discovery.filter(|name| settings.get(name).is_some()).map(|name| (name, ""));
+    let changes: Vec<_> =
+        unset.chain([("initial-cluster", cluster), (STATE, "existing")]).collect();
+    launch.with_etcd_settings(&changes)
+}
+
+/// The directories in which a start would keep etcd's data.
+#[derive(Debug)]
+pub(crate) struct Storage {
+    /// `data-dir`.
+    pub(crate) data: PathBuf,
+    /// `wal-dir`, which may lie outside of it.
+    pub(crate) wal: PathBuf,
+}
+
+impl Storage {
+    /// Reads them from the settings. A wrapper that hides its settings is taken to use `directory`.
+    pub(crate) fn of(launch: &Launch, settings: &EtcdSettings, directory: &Path) -> Self {
+        let default = || {
+            let name = settings.get("name").unwrap_or_else(|| "default".to_owned());
+            launch.etcd_program().map(|_| launch.path(Path::new(&format!("{name}.etcd"))))
+        };
+        let data = settings.path("data-dir").or_else(default).unwrap_or_else(|| directory.into());
+        Self { wal: settings.path("wal-dir").unwrap_or_else(|| data.join("member/wal")), data }
+    }
+
+    /// Checks for a write-ahead log, as etcd does to tell a restart from a first start.
+    pub(crate) fn has_log(&self) -> io::Result<bool> {
+        Ok(entries(&self.wal)?.iter().any(|name| name.as_encoded_bytes().ends_with(b".wal")))
+    }
+}
+
+/// The file `.quorate-join` in the member's data directory, which holds the members to join.
+///
+/// The agent writes it before etcd's first start and removes it before it asks for the promotion. A
+/// directory that has it therefore never belonged to a voter, and may be emptied.
+#[derive(Debug)]
+pub(crate) struct JoinFile(PathBuf);
+
+impl JoinFile {
+    pub(crate) fn of(directory: &Path) -> Self {
+        Self(directory.join(FILE))
+    }
+
+    /// Returns etcd's `initial-cluster`, or `None` if no join is under way.
+    pub(crate) fn read(&self) -> io::Result<Option<String>> {
+        let Some(bytes) = durable::read(&self.0, BYTES_MAX)? else { return Ok(None) };
+        let text = std::str::from_utf8(&bytes).ok();
+        let cluster = text.and_then(|text| text.strip_prefix(HEADER)?.strip_suffix('\n'));
+        let damaged = || io::Error::other(format!("{} is damaged; remove it", self.0.display()));
+        cluster.map(|cluster| Some(cluster.to_owned())).ok_or_else(damaged)
+    }
+
+    /// Writes the file durably.
+    pub(crate) fn write(&self, cluster: &str) -> io::Result<()> {
+        durable::replace(&self.0, format!("{HEADER}{cluster}\n").as_bytes())
+    }
+
+    /// Removes the file durably.
+    pub(crate) fn remove(&self) -> io::Result<()> {
+        std::fs::remove_file(&self.0)?;
+        self.0.parent().map_or(Ok(()), |directory| std::fs::File::open(directory)?.sync_all())
+    }
+}

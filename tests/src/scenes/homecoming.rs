@@ -1,0 +1,86 @@
+//! A dead member is readmitted on an empty directory, and its first start command runs: before its agent
+//! has claimed the readmission, and after it (*dead-stays-dead*, *one-survivor*).
+
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::charter::Version;
+use quorate_attest::log_time::Span;
+use quorate_attest::remediation::Kind;
+use quorate_node::clock::Clock;
+use quorate_node::gate::{Gate, GateConfig, Means, join_only};
+use quorate_node::launch::{EtcdSettings, Launch};
+
+use super::council::Council;
+use super::gates::{declare, learn};
+use crate::invariants::Event;
+use crate::seed::Seed;
+use crate::sim::draft::Draft;
+use crate::sim::founding::{MEMBERS, OPERATORS};
+use crate::sim::gates::configure;
+
+const MEMBER: &str = MEMBERS[1];
+
+/// Plays the scene.
+pub(super) fn play(chance: Seed) -> Vec<String> {
+    let mut council = Council::found(chance, |charter| charter.set_version(Version::V2));
+    council.live(Span::from_secs(5));
+    let declaration = declare(&mut council);
+    council.live(Span::from_secs(20));
+    council.claim(MEMBERS[0], &declaration).expect("the survivor claims");
+    council.report(MEMBERS[0], &declaration, Answer::Applied, Effect::Effective);
+
+    let directory = council.founding.agent_folder(MEMBER).join("etcd");
+    let gate = GateConfig {
+        directory: Some(directory.clone()),
+        host: Some("new-host".to_owned()),
+        ..GateConfig::default()
+    };
+    let (named, member) =
+        (format!("directory {}", directory.display()), format!("member {MEMBER}"));
+    let draft = Draft {
+        by: "ana",
+        kind: Kind::Readmit,
+        target: &format!("member:{MEMBER}"),
+        executors: &[MEMBER],
+        params: &[&named, "host new-host", &member],
+    };
+    // The agent claims the first readmission too late: it is cancelled, and the tombstone is back.
+    let first = council.draft(&draft, Span::from_secs(120));
+    assert!(council.put_to_vote(&first, &OPERATORS), "the readmission is decided");
+    let runs = start(&council, &gate, "existing").is_some();
+    council.dark.insert(MEMBER.to_owned());
+    council.live(Span::from_secs(90));
+    if runs {
+        // No agent is there to stop it.
+        let at_ms = council.now.get();
+        council.court.see(&Event::MemberStarted { member: MEMBER, alone: false, at_ms });
+    }
+
+    council.dark.clear();
+    council.live(Span::from_secs(5));
+    let second = council.draft(&draft, Span::from_secs(120));
+    assert!(council.put_to_vote(&second, &OPERATORS), "the readmission is decided again");
+    let decision = council.decisions.last().expect("it was decided").1.clone();
+    council.claim(MEMBER, &decision).expect("its agent claims");
+    council.report(MEMBER, &decision, Answer::Applied, Effect::Effective);
+    let starts = ["new", "existing"].map(|state| start(&council, &gate, state));
+    assert!(starts[1].is_some(), "a start that joins is allowed");
+    for bootstraps in starts.into_iter().flatten() {
+        let at_ms = council.now.get();
+        council.court.see(&Event::MemberStarted { member: MEMBER, alone: bootstraps, at_ms });
+    }
+    council.court.verdict()
+}
+
+/// Asks the gate for a start of etcd. If it is allowed, returns whether etcd would found a cluster.
+fn start(council: &Council, gate: &GateConfig, state: &str) -> Option<bool> {
+    learn(council, MEMBER);
+    let mut config = configure(&council.founding, MEMBER);
+    config.gate = gate.clone();
+    let now = council.now;
+    Gate::of(&config, Clock::new(move || now)).expect("a gate").decide(Means::Ordinary).ok()?;
+    let data = format!("--data-dir={}", gate.directory.as_ref()?.display());
+    let command = ["etcd", &data, "--initial-cluster-state", state];
+    let launch = join_only(&config, Launch::new(command, [], None)).ok()?;
+    let settings = EtcdSettings::read(&launch).expect("flags can be read");
+    Some(settings.get("initial-cluster-state").as_deref() != Some("existing"))
+}
