@@ -62,6 +62,8 @@ fn main() -> Result<(), Box<dyn Error>> {
         .build_client(env::var_os("CARGO_FEATURE_CLIENT").is_some())
         .build_server(env::var_os("CARGO_FEATURE_SERVER").is_some())
         .build_transport(false)
+        // Calls can then be added without breaking existing servers.
+        .generate_default_stubs(true)
         .compile_fds(protox::compile(FOREIGN, ["."])?)?;
     Ok(())
 }

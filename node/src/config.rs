@@ -260,10 +260,11 @@ impl Config {
             });
         }
         let adapters = adapters::build(&site, &self.adapter)?.with_gate(member.as_str(), gate);
-        Ok(match self.process_adapter() {
+        let adapters = match self.process_adapter() {
             Some(process) => adapters.with(Arc::new(process)),
             None => adapters,
-        })
+        };
+        Ok(adapters.judging_restarts())
     }
 
     /// What restarts the member's process, if this agent runs it.

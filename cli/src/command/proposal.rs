@@ -8,6 +8,7 @@ mod open;
 mod preflight;
 mod rejoin;
 mod rung;
+mod seat;
 mod wait;
 
 use std::path::PathBuf;
@@ -174,7 +175,10 @@ pub(crate) struct EndArgs {
 /// Runs the verb.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     match verb {
-        Verb::Create(args) => open::create(rejoin::complete(*args, env).await?, env).await,
+        Verb::Create(args) => {
+            let args = rejoin::complete(*args, env).await?;
+            open::create(seat::complete(args, env).await?, env).await
+        }
         Verb::List(args) => list::run(&args, env).await,
         Verb::Show(args) => show(&args, env).await,
         Verb::Withdraw(args) | Verb::Veto(args) => end(&args, env).await,

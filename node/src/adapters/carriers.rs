@@ -6,6 +6,7 @@ use std::sync::Arc;
 use quorate_attest::id::{AdapterName, Word};
 use quorate_attest::remediation::{Class, Kind};
 
+use super::restart::JudgedRestart;
 use super::{Adapter, Carrier, Description, PrepareRefused};
 use crate::gate::{GateConfig, ReadmitAdapter};
 
@@ -67,6 +68,17 @@ impl Adapters {
             let listed =
                 || Listed { table: table.map(str::to_owned), adapter: Arc::clone(adapter) };
             self.by_kind.entry(kind).or_insert_with(listed);
+        }
+        self
+    }
+
+    /// Puts `restart` under the judgement of the cluster's own adapter, if that has a judge.
+    #[must_use]
+    pub(crate) fn judging_restarts(mut self) -> Self {
+        let judge = self.by_kind.values().find_map(|listed| listed.adapter.restart_judge());
+        if let (Some(judge), Some(listed)) = (judge, self.by_kind.get_mut(&Kind::Restart)) {
+            let restarter = Arc::clone(&listed.adapter);
+            listed.adapter = Arc::new(JudgedRestart { restarter, judge });
         }
         self
     }

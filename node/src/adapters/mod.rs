@@ -19,7 +19,6 @@ mod etcd;
 mod exec;
 mod forensic;
 mod forgery;
-mod grpc;
 mod http;
 mod inferadb_ledger;
 mod neo;
@@ -32,6 +31,7 @@ mod preflight;
 mod process;
 mod qfs;
 mod registry;
+mod restart;
 mod service;
 mod supervisor;
 mod systemd;
@@ -63,6 +63,7 @@ pub use self::process::ProcessAdapter;
 pub use self::registry::{
     AdapterConfigError, Site, Table, build, carrier_of, carriers_of, is_out_of_reach,
 };
+pub use self::restart::RestartJudge;
 pub(crate) use self::supervisor::process_of;
 pub use self::supervisor::{
     Found, ProcessConfig, Running, Supervisor, SupervisorError, process_marker,
@@ -401,6 +402,11 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// Whether it copies a data directory for this kind. That takes as long as the data is large.
     fn copies(&self, _kind: Kind) -> bool {
         false
+    }
+
+    /// Returns the judge of restarts that another adapter carries out on this cluster's members.
+    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
+        None
     }
 
     /// Stops the member beside this agent, where this adapter runs it.

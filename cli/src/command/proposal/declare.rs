@@ -20,7 +20,7 @@ pub(crate) struct DeclareArgs {
     /// A dead member, and how it is known to act no longer: attest:TEXT, stop (what its agent
     /// signs now), stop:DIGEST, proof (what an agent's fencing probe signs now) or proof:DIGEST
     #[arg(long, value_name = "MEMBER=HOW", requires = "survivor", help_heading = "Declaration")]
-    dead: Vec<String>,
+    pub(super) dead: Vec<String>,
     /// A member that is alive and not chosen, and how it was stopped
     #[arg(long, value_name = "MEMBER=HOW", requires = "survivor", help_heading = "Declaration")]
     fenced: Vec<String>,

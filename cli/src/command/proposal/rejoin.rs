@@ -16,8 +16,8 @@ use crate::failure::Failure;
 /// The word that stands for `readmit` with `method join`.
 pub(super) const REJOIN: &str = "rejoin";
 /// How long an agent that was just started may take to report its place.
-const PATIENCE: Duration = Duration::from_secs(15);
-const POLL: Duration = Duration::from_millis(250);
+pub(super) const PATIENCE: Duration = Duration::from_secs(15);
+pub(super) const POLL: Duration = Duration::from_millis(250);
 
 /// The place of a member that comes back.
 #[derive(Debug, Args)]
@@ -66,7 +66,7 @@ pub(super) async fn complete(mut args: CreateArgs, env: &Env) -> Result<CreateAr
     Ok(args)
 }
 
-fn typed<'a>(params: &'a [String], key: &str) -> Option<&'a str> {
+pub(super) fn typed<'a>(params: &'a [String], key: &str) -> Option<&'a str> {
     params.iter().find_map(|param| param.strip_prefix(key)?.strip_prefix('='))
 }
 

@@ -12,38 +12,30 @@ use quorate_proto::foreign::ledger::{
     CheckIntegrityRequest, CheckIntegrityResponse, GetClusterInfoRequest, GetClusterInfoResponse,
     GetNodeInfoRequest, GetNodeInfoResponse, GetTipRequest, GetTipResponse, HealthCheckRequest,
     HealthCheckResponse, JoinClusterRequest, JoinClusterResponse, LeaveClusterRequest,
-    LeaveClusterResponse, ListOrganizationsRequest, ListOrganizationsResponse, ListVaultsRequest,
-    ListVaultsResponse, OrganizationSlug, ReadRequest, ReadResponse, RecoverVaultRequest,
-    RecoverVaultResponse, UserSlug, VaultSlug, WriteRequest, WriteResponse,
+    LeaveClusterResponse, ListEntitiesRequest, ListEntitiesResponse, ListOrganizationsRequest,
+    ListOrganizationsResponse, ListRelationshipsRequest, ListRelationshipsResponse,
+    ListVaultsRequest, ListVaultsResponse, OrganizationSlug, ReadRequest, ReadResponse,
+    RecoverVaultRequest, RecoverVaultResponse, UserSlug, VaultSlug, WriteRequest, WriteResponse,
 };
-use tonic::transport::{Channel, Endpoint};
 use tonic::{Response, Status};
 
-use super::super::grpc::{bottom, endpoint};
 use super::cluster::{Vault, Version};
+use crate::transport::{Authorized, Server};
+
+/// The largest page of a listing.
+const PAGE_BYTES_MAX: usize = 64 << 20;
 
 /// One node's address.
 #[derive(Debug, Clone)]
-pub(super) struct Client(Endpoint);
+pub(super) struct Client(pub(super) Server);
 
 impl Client {
-    /// A client of `http://host:port`; nothing is connected.
-    pub(super) fn new(url: &str) -> Result<Self, String> {
-        endpoint(url).map(Self)
-    }
-
     async fn call<T, F, Fut>(&self, deadline: Duration, call: F) -> Result<T, String>
     where
-        F: FnOnce(Channel) -> Fut + Send,
+        F: FnOnce(Authorized) -> Fut + Send,
         Fut: Future<Output = Result<Response<T>, Status>> + Send,
     {
-        let asked = async {
-            let channel = self.0.connect().await.map_err(|error| bottom(&error))?;
-            let answer = call(channel).await.map(Response::into_inner);
-            answer.map_err(|status| format!("{:?}: {}", status.code(), status.message()))
-        };
-        let late = |_| Err(format!("no answer within {} ms", deadline.as_millis()));
-        tokio::time::timeout(deadline, asked).await.unwrap_or_else(late)
+        self.0.grpc_authorized(deadline, call).await.map_err(|failure| failure.to_string())
     }
 
     /// `GetNodeInfo`.
@@ -114,7 +106,7 @@ impl Client {
 
     /// Whether anything accepts a connection there. A process that is stopped, and may go on, does.
     pub(super) async fn accepts(&self, deadline: Duration) -> bool {
-        tokio::time::timeout(deadline, self.0.connect()).await.is_ok_and(|tried| tried.is_ok())
+        self.0.accepts(deadline).await
     }
 
     /// `Read` of one key, from this node's own data.
@@ -125,6 +117,50 @@ impl Client {
     ) -> Result<ReadResponse, String> {
         let ask = |channel| async move { ReadServiceClient::new(channel).read(request).await };
         self.call(deadline, ask).await
+    }
+
+    /// Lists one page of this node's entities.
+    pub(super) async fn entities(
+        &self,
+        request: ListEntitiesRequest,
+        deadline: Duration,
+    ) -> Result<ListEntitiesResponse, String> {
+        let ask = |channel| async move {
+            ReadServiceClient::new(channel)
+                .max_decoding_message_size(PAGE_BYTES_MAX)
+                .list_entities(request)
+                .await
+        };
+        self.call(deadline, ask).await
+    }
+
+    /// Lists one page of this node's relationships.
+    pub(super) async fn relationships(
+        &self,
+        request: ListRelationshipsRequest,
+        deadline: Duration,
+    ) -> Result<ListRelationshipsResponse, String> {
+        let ask = |channel| async move {
+            ReadServiceClient::new(channel).list_relationships(request).await
+        };
+        self.call(deadline, ask).await
+    }
+
+    /// Reads this node's height of a vault from a listing of one relationship.
+    pub(super) async fn height(
+        &self,
+        vault: Vault,
+        caller: u64,
+        deadline: Duration,
+    ) -> Result<u64, String> {
+        let request = ListRelationshipsRequest {
+            organization: organization(vault),
+            vault: vault_slug(vault),
+            caller: Some(UserSlug { slug: caller }),
+            limit: 1,
+            page_token: String::new(),
+        };
+        Ok(self.relationships(request, deadline).await?.block_height)
     }
 
     /// `Write`.

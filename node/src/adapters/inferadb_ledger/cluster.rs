@@ -11,6 +11,7 @@ use futures::future::join_all;
 use quorate_proto::foreign::ledger::ClusterMemberRole;
 
 use super::client::Client;
+use super::{Precondition, condition};
 use crate::witness::{Measure, Witness};
 
 /// Which of the two APIs a node speaks.
@@ -20,6 +21,15 @@ pub(super) enum Version {
     A,
     /// A group for each region, organisation and vault; vaults by `VaultService`.
     B,
+}
+
+impl Version {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::A => "A",
+            Self::B => "B",
+        }
+    }
 }
 
 /// A vault of an organisation.
@@ -42,6 +52,19 @@ pub(super) struct Tip {
     pub(super) root: String,
 }
 
+impl Tip {
+    /// Checks for the same height and, where both have one, the same root.
+    pub(super) fn matches(&self, other: &Self) -> bool {
+        let comparable = !self.root.is_empty() && !other.root.is_empty();
+        self.height == other.height && (!comparable || self.root == other.root)
+    }
+
+    /// Checks whether there are blocks and no state root for them.
+    pub(super) fn lacks_root(&self) -> bool {
+        self.height > 0 && self.root.is_empty()
+    }
+}
+
 /// What one node says.
 #[derive(Debug, Clone)]
 pub(super) struct Says {
@@ -49,6 +72,8 @@ pub(super) struct Says {
     pub(super) version: Version,
     /// Its members: id, and whether it votes.
     pub(super) members: BTreeMap<u64, bool>,
+    /// The address of each member, by id.
+    pub(super) addresses: BTreeMap<u64, String>,
     /// 0 if it knows none.
     pub(super) leader: u64,
     pub(super) tips: BTreeMap<Vault, Tip>,
@@ -56,10 +81,35 @@ pub(super) struct Says {
     pub(super) diverged: BTreeSet<Vault>,
 }
 
+impl Says {
+    /// Checks whether the node belongs to a cluster. One that waits to join lists no members.
+    pub(super) fn is_member(&self) -> bool {
+        self.members.contains_key(&self.id)
+    }
+
+    /// Finds the id of the member at `address`.
+    pub(super) fn id_at(&self, address: &str) -> Option<u64> {
+        self.addresses.iter().find(|(_, at)| *at == address).map(|(id, _)| *id)
+    }
+
+    /// Sums the heights of all vaults.
+    pub(super) fn position(&self) -> u64 {
+        self.tips.values().fold(0, |sum, tip| sum.saturating_add(tip.height))
+    }
+
+    /// Finds a vault that has kept its height and lost its blocks, as after a restart of version A.
+    pub(super) fn emptied(&self) -> Option<Vault> {
+        let mut tips = self.tips.iter().filter(|_| self.version == Version::A);
+        tips.find(|(_, tip)| tip.lacks_root()).map(|(vault, _)| *vault)
+    }
+}
+
 /// One configured node.
 #[derive(Debug, Clone)]
 pub(super) struct Node {
     pub(super) member: String,
+    /// The `host:port` at which the other nodes reach it.
+    pub(super) address: String,
     pub(super) client: Client,
 }
 
@@ -71,24 +121,52 @@ pub(super) struct Cluster<'a> {
 
 impl Node {
     async fn says(&self, caller: u64, deadline: Duration) -> Result<Says, String> {
+        let mut says = self.tips(caller, deadline).await?;
+        for vault in says.tips.keys() {
+            let health = self.client.health(*vault, deadline).await?;
+            if health.details.get("health_status").is_some_and(|status| status == "diverged") {
+                says.diverged.insert(*vault);
+            }
+        }
+        Ok(says)
+    }
+
+    /// Reads a vault's tip. At version B only the vault's leader answers `GetTip`; the others give
+    /// their height with any listing, and no root.
+    pub(super) async fn tip(
+        &self,
+        vault: Vault,
+        (version, caller): (Version, u64),
+        deadline: Duration,
+    ) -> Result<Tip, String> {
+        let tip = match self.client.tip(vault, deadline).await {
+            Err(_) if version == Version::B => {
+                let height = self.client.height(vault, caller, deadline).await?;
+                return Ok(Tip { height, root: String::new() });
+            }
+            tip => tip?,
+        };
+        let root = tip.state_root.unwrap_or_default().value;
+        Ok(Tip {
+            height: tip.height,
+            root: root.iter().map(|byte| format!("{byte:02x}")).collect(),
+        })
+    }
+
+    /// Asks for everything except the health of vaults.
+    pub(super) async fn tips(&self, caller: u64, deadline: Duration) -> Result<Says, String> {
         let node = self.client.node(deadline).await?;
         let version = if node.state.is_empty() { Version::A } else { Version::B };
         let cluster = self.client.cluster(deadline).await?;
         let voter = i32::from(ClusterMemberRole::Voter);
         let members = cluster.members.iter().map(|one| (one.node_id, one.role == voter)).collect();
-        let (mut tips, mut diverged) = (BTreeMap::new(), BTreeSet::new());
+        let addresses = cluster.members.into_iter().map(|one| (one.node_id, one.address)).collect();
+        let mut tips = BTreeMap::new();
         for vault in self.vaults(version, caller, deadline).await? {
-            let tip = self.client.tip(vault, deadline).await?;
-            let root = tip.state_root.unwrap_or_default().value;
-            let root = root.iter().map(|byte| format!("{byte:02x}")).collect();
-            tips.insert(vault, Tip { height: tip.height, root });
-            let health = self.client.health(vault, deadline).await?;
-            if health.details.get("health_status").is_some_and(|status| status == "diverged") {
-                diverged.insert(vault);
-            }
+            tips.insert(vault, self.tip(vault, (version, caller), deadline).await?);
         }
         let (id, leader) = (node.node_id, cluster.leader_id);
-        Ok(Says { id, version, members, leader, tips, diverged })
+        Ok(Says { id, version, members, addresses, leader, tips, diverged: BTreeSet::new() })
     }
 
     /// Pages to the end: a count of one page is no count.
@@ -134,14 +212,48 @@ impl<'a> Cluster<'a> {
         self.live().find(|(node, _)| node.member == member)
     }
 
-    /// The leader that every live node names, if it answers and they name one.
-    pub(super) fn leader(&self) -> Option<(&'a Node, &Says)> {
-        let named: BTreeSet<u64> = self.live().map(|(_, says)| says.leader).collect();
-        let leader = *named.first().filter(|leader| **leader != 0 && named.len() == 1)?;
-        self.live().find(|(_, says)| says.id == leader)
+    /// Lists the nodes that answer and belong to a cluster.
+    pub(super) fn members(&self) -> impl Iterator<Item = (&'a Node, &Says)> {
+        self.live().filter(|(_, says)| says.is_member())
     }
 
-    /// The tip that more than half of all configured nodes agree on.
+    /// Explains why the node of `member` is not among those that answer.
+    pub(super) fn silence(&self, member: &str) -> String {
+        match self.nodes.iter().find(|(node, _)| node.member == member) {
+            Some((_, Err(why))) => format!("{member} does not answer: {why}"),
+            Some((_, Ok(_))) => format!("{member} answers"),
+            None => format!("{member} is not in `nodes` of [adapter.inferadb-ledger]; add it"),
+        }
+    }
+
+    /// Finds the one node that all of its own members, as far as they answer, name as their leader.
+    /// A node that waits to join, or was removed, is not asked.
+    pub(super) fn leader(&self) -> Option<(&'a Node, &Says)> {
+        let mut leaders = self.members().filter(|(_, leader)| {
+            let mut led = self.members().filter(|(_, says)| leader.members.contains_key(&says.id));
+            led.all(|(_, says)| says.leader == leader.id)
+        });
+        leaders.next().filter(|_| leaders.next().is_none())
+    }
+
+    /// Reports the leader, or what each node says instead.
+    pub(super) fn leader_known(&self) -> Precondition {
+        if let Some((leader, _)) = self.leader() {
+            return condition("leader-known", true, leader.member.clone());
+        }
+        let each = self.nodes.iter().map(|(node, says)| match says {
+            Ok(says) => format!("{} names {}", node.member, says.leader),
+            Err(_) => self.silence(&node.member),
+        });
+        let each = each.collect::<Vec<_>>().join("; ");
+        condition(
+            "leader-known",
+            false,
+            format!("no leader that all members name ({each}); see `quorate status`"),
+        )
+    }
+
+    /// The tip that more    /// The tip that more than half of all configured nodes agree on.
     pub(super) fn agreed(&self, vault: Vault) -> Option<Tip> {
         let mut counts: BTreeMap<&Tip, usize> = BTreeMap::new();
         for tip in self.live().filter_map(|(_, says)| says.tips.get(&vault)) {
@@ -149,19 +261,6 @@ impl<'a> Cluster<'a> {
         }
         let most = counts.into_iter().max_by_key(|(_, count)| *count)?;
         (most.1 * 2 > self.nodes.len()).then(|| most.0.clone())
-    }
-
-    /// Every vault that any live node has.
-    pub(super) fn vaults(&self) -> BTreeSet<Vault> {
-        self.live().flat_map(|(_, says)| says.tips.keys().copied()).collect()
-    }
-
-    /// Whether two live nodes, `without` aside, have different roots at one height of `vault`.
-    pub(super) fn differs(&self, vault: Vault, without: Option<&str>) -> bool {
-        let mut roots: BTreeMap<u64, &str> = BTreeMap::new();
-        let live = self.live().filter(|(node, _)| Some(node.member.as_str()) != without);
-        let mut tips = live.filter_map(|(_, says)| says.tips.get(&vault));
-        tips.any(|tip| *roots.entry(tip.height).or_insert(&tip.root) != tip.root)
     }
 
     /// Everything of it, for a witness.
@@ -180,7 +279,8 @@ impl<'a> Cluster<'a> {
             witness = witness
                 .with(&name("members"), Measure::Value(members))
                 .with(&name("leader"), Measure::Value(says.leader.to_string()))
-                .with(&name("version"), Measure::Value(format!("{:?}", says.version)))
+                .with(&name("version"), Measure::Value(says.version.name().to_owned()))
+                .with(&name("position"), Measure::Value(says.position().to_string()))
                 .with(&name("vaults"), Measure::Value(says.tips.len().to_string()));
             for (vault, tip) in &says.tips {
                 let tip = Measure::Value(format!("{} {}", tip.height, tip.root));

@@ -14,6 +14,7 @@ use super::LedgerAdapter;
 use super::client::Client;
 use super::cluster::{Node, Vault};
 use super::declare::{Declare, Sample};
+use crate::transport::Server;
 
 /// A graceful stop took 15 to 21 s where it was measured.
 const STOP_GRACE_MS_MIN: u64 = 30_000;
@@ -24,8 +25,10 @@ const STOP_GRACE_MS_MIN: u64 = 30_000;
 struct NodeConfig {
     /// Its member id.
     member: String,
-    /// `http://host:port` of its gRPC.
+    /// `http(s)://host:port` of its gRPC.
     url: String,
+    /// The `host:port` at which the other nodes reach it, if it is not that of `url`.
+    address: Option<String>,
 }
 
 /// The ledger: the table `[adapter.inferadb-ledger]`.
@@ -139,21 +142,27 @@ fn declare(
 /// The adapter of a table.
 pub(in super::super) fn build(
     site: &Site<'_>,
-    table: Table,
+    mut table: Table,
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let access = table.take_access(site)?;
     let config: LedgerConfig = table.clone().read()?;
     let node = |node: NodeConfig| {
-        let client =
-            Client::new(&node.url).map_err(|why| table.refuse("nodes.url", &node.url, why))?;
-        Ok(Node { member: node.member, client })
+        let server = Server::new(&node.url, &access)
+            .map_err(|why| table.refuse("nodes.url", &node.url, why))?;
+        let address = node.address.unwrap_or_else(|| server.authority().to_owned());
+        Ok(Node { member: node.member, address, client: Client(server) })
     };
     let declare = config.declare.map(|config| declare(site, &table, config)).transpose()?;
     let nodes = config.nodes.into_iter().map(node).collect::<Result<Vec<_>, _>>()?;
+    let uses_tls = nodes.iter().any(|node| node.client.0.is_secure());
+    access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
+    let directory = declare.as_ref().map(|declare| declare.copies.data_dir.clone());
     Ok(Arc::new(LedgerAdapter {
+        directory: directory.or_else(|| site.gate.directory.clone()),
         member: site.member.to_string(),
         nodes,
         caller: config.caller,
-        declare,
+        declare: declare.map(Arc::new),
         forensic: config.forensic_copy.map(|command| Program { command, directory: None }),
         verify: Duration::from_millis(config.verify_ms),
     }))

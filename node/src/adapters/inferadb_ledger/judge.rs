@@ -2,8 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_attest::agent_statement::Effect;
+
 use super::cluster::{Cluster, heights};
-use super::{Precondition, Wanted, condition};
+use super::replica::{Comparison, Mismatch};
+use super::{LedgerAdapter, Precondition, Prepared, Wanted, condition};
 use crate::witness::Witness;
 
 /// Live voters after the change are a majority of the voters after it.
@@ -33,22 +36,22 @@ pub(super) fn done(wanted: &Wanted, now: &Cluster<'_>) -> bool {
             let mut others = live.filter(|(_, says)| says.id != *id).peekable();
             others.peek().is_some() && others.all(|(_, says)| !says.members.contains_key(id))
         }
-        Wanted::Add { id, .. } => {
-            let vaults = now.vaults();
-            live.all(|(_, says)| {
-                says.members.get(id) == Some(&true) && says.tips.len() == vaults.len()
-            }) && vaults.iter().all(|vault| !now.differs(*vault, None))
-        }
+        Wanted::Add { id, .. } => now.leader().is_some_and(|(_, leader)| {
+            let mut members = live.filter(|(_, says)| leader.members.contains_key(&says.id));
+            members.all(|(_, says)| says.members.get(id) == Some(&true))
+        }),
         // Success on one node marks the vault healthy for all: every node's own root has to agree.
         Wanted::Recover { vault } => now.agreed(*vault).is_some_and(|agreed| {
             live.all(|(_, says)| {
-                says.tips.get(vault) == Some(&agreed) && !says.diverged.contains(vault)
+                says.tips.get(vault).is_some_and(|tip| tip.matches(&agreed))
+                    && says.emptied() != Some(*vault)
+                    && !says.diverged.contains(vault)
             })
         }),
     }
 }
 
-/// A vault that is gone, lower, or newly different: harm, whatever health says.
+/// A vault that is gone or lower: harm, whatever health says.
 pub(super) fn lost(before: &Witness, without: Option<&str>, now: &Cluster<'_>) -> Option<String> {
     for (vault, height) in heights(before, without) {
         let tips = now.live().filter(|(node, _)| Some(node.member.as_str()) != without);
@@ -60,14 +63,57 @@ pub(super) fn lost(before: &Witness, without: Option<&str>, now: &Cluster<'_>) -
             }
             Some(_) => {}
         }
-        let roots: BTreeSet<_> = before
-            .iter()
-            .filter(|(name, _)| name.starts_with(&format!("tip:{vault}:")))
-            .filter_map(|(_, measure)| measure.value())
-            .collect();
-        if roots.len() == 1 && now.differs(vault, without) {
-            return Some(format!("the replicas of vault {vault} agreed and do not now"));
+    }
+    None
+}
+
+/// Finds a vault whose replicas agreed before and now hold different data at one height.
+pub(super) async fn diverged(
+    before: &Witness,
+    without: Option<&str>,
+    now: &Cluster<'_>,
+    comparison: &mut Comparison,
+) -> Option<String> {
+    let source = now.leader().or_else(|| now.members().next())?;
+    for vault in heights(before, without).into_keys() {
+        let prefix = format!("tip:{vault}:");
+        let tips = before.iter().filter(|(name, _)| name.starts_with(&prefix));
+        if tips.filter_map(|(_, tip)| tip.value()).collect::<BTreeSet<_>>().len() != 1 {
+            continue;
+        }
+        let others: Vec<_> =
+            now.members().filter(|(node, _)| Some(node.member.as_str()) != without).collect();
+        for replica in others {
+            if let Err(Mismatch::Differs(why)) = comparison.vault(source, replica, vault).await {
+                return Some(why);
+            }
         }
     }
     None
+}
+
+impl LedgerAdapter {
+    /// Checks that a new member votes, holds the leader's data and, where a scratch vault is
+    /// configured, receives a new write. Only that write shows that it still applies blocks.
+    pub(super) async fn serves(
+        &self,
+        member: &str,
+        prepared: &Prepared,
+        now: &Cluster<'_>,
+        comparison: &mut Comparison,
+    ) -> Result<(), String> {
+        let new = now.of(member).ok_or_else(|| now.silence(member))?;
+        let leader = now.leader().ok_or_else(|| now.leader_known().fact)?;
+        if leader.1.members.get(&new.1.id) != Some(&true) {
+            return Err(format!("{member} is not a voter"));
+        }
+        let source = now.members().find(|(node, _)| node.member != member);
+        let source = source.filter(|_| leader.0.member == member).unwrap_or(leader);
+        comparison.all(source, new).await.map_err(Mismatch::into_text)?;
+        let Some(declare) = &self.declare else { return Ok(()) };
+        match self.takes_a_write(declare, prepared, now, &[&leader.0.member, member]).await {
+            (Effect::Effective, _) => Ok(()),
+            (_, why) => Err(why),
+        }
+    }
 }

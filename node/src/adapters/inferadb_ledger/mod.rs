@@ -5,7 +5,8 @@
 //! | `remove-member` | `member:<id>`, `node-id`, `alive yes` for one that answers | `LeaveCluster` at the leader |
 //! | `add-member` | `member:<id>`, `node-id`, `address` | `JoinCluster` at the leader |
 //! | `recover-vault` | `member:<own>`, `organization`, `vault` | `RecoverVault` at that node |
-//! | `declare-dead` | see [`declare`] | stop, copy, start; `LeaveCluster` of the dead |
+//! | `declare-dead` | see [`declare`] | start a seat; `LeaveCluster` of the dead |
+//! | `readmit` | `method join` | `LeaveCluster` of the old id, start, `JoinCluster` |
 //!
 //! `LeaveCluster` says success for ids that were never members, `RecoverVault` for a cluster of which
 //! one node was rebuilt, and health says HEALTHY with nothing in it. So the witness is what *all*
@@ -17,8 +18,13 @@ mod config;
 mod declare;
 mod judge;
 mod parameters;
+mod preflight;
 mod recover;
+mod replica;
+mod restart;
 
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -30,26 +36,30 @@ use tokio::time::Instant;
 use self::cluster::{Cluster, Node, Vault, ask};
 pub(super) use self::config::build;
 use self::declare::Declare;
-use self::judge::{done, floor, lost};
+use self::judge::{diverged, done, floor, lost};
 pub(super) use self::parameters::PARAMETERS;
 use self::recover::differs;
+use self::replica::{COMPARED_MAX, Comparison};
 use super::child::Program;
 use super::{
     Action, Adapter, Description, Execution, Held, Observation, Order, Parameters, Precondition,
-    PrepareRefused, Prepared, Verdict,
+    Preflight, PrepareRefused, Prepared, RestartJudge, Verdict,
 };
+use crate::gate::GateConfig;
 use crate::plan::Plan;
 use crate::witness::Witness;
 
 const POLL: Duration = Duration::from_millis(200);
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 struct LedgerAdapter {
     member: String,
     nodes: Vec<Node>,
     caller: u64,
     forensic: Option<Program>,
-    declare: Option<Declare>,
+    declare: Option<Arc<Declare>>,
+    /// The own member's data directory, if the configuration names it.
+    directory: Option<PathBuf>,
     verify: Duration,
 }
 
@@ -102,13 +112,7 @@ impl LedgerAdapter {
     fn conditions(&self, action: &Action, wanted: &Wanted, now: &Cluster<'_>) -> Vec<Precondition> {
         let leader = now.leader();
         let members = leader.map(|(_, says)| says.members.clone()).unwrap_or_default();
-        let known = condition(
-            "leader-known",
-            leader.is_some(),
-            leader.map_or("no leader that all name and that answers".into(), |(node, _)| {
-                node.member.clone()
-            }),
-        );
+        let known = now.leader_known();
         let target = now.of(member(action));
         match wanted {
             Wanted::Remove { id, alive } => vec![
@@ -208,7 +212,13 @@ impl LedgerAdapter {
         }
     }
 
-    fn judge(&self, prepared: &Prepared, wanted: &Wanted, now: &Cluster<'_>) -> (Effect, String) {
+    async fn judge(
+        &self,
+        prepared: &Prepared,
+        wanted: &Wanted,
+        now: &Cluster<'_>,
+        comparison: &mut Comparison,
+    ) -> (Effect, String) {
         let removed = match wanted {
             Wanted::Remove { .. } => Some(member(&prepared.action)),
             Wanted::Add { .. } | Wanted::Recover { .. } => None,
@@ -218,6 +228,9 @@ impl LedgerAdapter {
         }
         if let Some(lost) = lost(&prepared.witness, removed, now) {
             return (Effect::Harmful, lost);
+        }
+        if let Some(diverged) = diverged(&prepared.witness, removed, now, comparison).await {
+            return (Effect::Harmful, diverged);
         }
         let silent = now.nodes.iter().filter(|(node, says)| {
             says.is_err()
@@ -233,10 +246,15 @@ impl LedgerAdapter {
                 format!("not so on every node; leader {:?}", now.leader().map(|l| &l.0.member)),
             );
         }
+        if let Wanted::Add { .. } = wanted
+            && let Err(why) = self.serves(member(&prepared.action), prepared, now, comparison).await
+        {
+            return (Effect::Ineffective, why);
+        }
         if !silent.is_empty() {
             return (Effect::Inconclusive, format!("{silent:?} answered before and do not now"));
         }
-        (Effect::Effective, "members, heights and roots are as they should be on every node".into())
+        (Effect::Effective, "members, heights and data are as they should be on every node".into())
     }
 }
 
@@ -262,9 +280,8 @@ impl Adapter for LedgerAdapter {
             "GetVault.status, GetTip.block_hash, CheckIntegrity's chain_break and the quorum metric \
              are no evidence"
                 .to_owned(),
-            "the archived state root is compared, it is not computed anew".to_owned(),
-            "but for declarations no test write is made: that a vault takes writes is not shown"
-                .to_owned(),
+            format!("where state roots differ, the first {COMPARED_MAX} entities and relationships of a vault are compared"),
+            "a test write is made only for a new member, and only with a scratch vault".to_owned(),
             "LeaveCluster and JoinCluster cannot be fenced: between the check and the call another \
              administrator may act"
                 .to_owned(),
@@ -288,10 +305,37 @@ impl Adapter for LedgerAdapter {
         PARAMETERS
     }
 
-    /// A declaration is this agent's own work; everything else a node does when it is asked, and it
+    /// Declarations and joins are this agent's own work; everything else a node does when it is asked, and it
     /// recovers a vault for as long as that takes.
     fn goes_on(&self, kind: Kind) -> bool {
-        kind != Kind::DeclareDead
+        !matches!(kind, Kind::DeclareDead | Kind::Readmit)
+    }
+
+    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn joiner(&self, _gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
+        self.declare.as_ref().map(|_| Arc::new(self.clone()) as Arc<dyn Adapter>)
+    }
+
+    async fn clean_up(&self, prepared: &Prepared) {
+        if let (Kind::Readmit, Some(declare)) = (prepared.action.kind, &self.declare) {
+            self.clean_up_join(declare, prepared).await;
+        }
+    }
+
+    async fn position(&self, deadline: Duration) -> Option<u64> {
+        self.own_position(deadline).await
+    }
+
+    async fn preflight(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        Ok(self.preflight_of(self.prepare(action, plan, deadline).await?))
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
@@ -309,6 +353,9 @@ impl Adapter for LedgerAdapter {
         if let (Kind::DeclareDead, Some(declare)) = (action.kind, &self.declare) {
             return self.before_declaration(declare, action, plan, deadline).await;
         }
+        if let (Kind::Readmit, Some(declare)) = (action.kind, &self.declare) {
+            return self.before_join(declare, action, plan, deadline).await;
+        }
         let wanted = wanted(action)?;
         if !self.nodes.iter().any(|node| node.member == member(action)) {
             let (target, why) = (action.target.to_string(), "no such node is configured".into());
@@ -316,7 +363,7 @@ impl Adapter for LedgerAdapter {
         }
         let now = self.ask(deadline).await;
         if now.live().next().is_none() {
-            return Err(PrepareRefused::NoWitness { why: "no node answers".into() });
+            return Err(PrepareRefused::NoWitness { why: now.leader_known().fact });
         }
         let preconditions = self.conditions(action, &wanted, &now);
         let witness = now.witness();
@@ -327,12 +374,18 @@ impl Adapter for LedgerAdapter {
         if let (Kind::DeclareDead, Some(declare)) = (prepared.action.kind, &self.declare) {
             return self.carry_out(declare, prepared, order).await;
         }
+        if let (Kind::Readmit, Some(declare)) = (prepared.action.kind, &self.declare) {
+            return self.join(declare, prepared, order).await;
+        }
         self.run(prepared, order).await
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
         if let (Kind::DeclareDead, Some(declare)) = (prepared.action.kind, &self.declare) {
             return self.verify_declaration(declare, prepared, deadline).await;
+        }
+        if let (Kind::Readmit, Some(declare)) = (prepared.action.kind, &self.declare) {
+            return self.verify_join(declare, prepared, deadline).await;
         }
         let wanted = match wanted(&prepared.action) {
             Ok(wanted) => wanted,
@@ -342,9 +395,10 @@ impl Adapter for LedgerAdapter {
             }
         };
         let end = Instant::now() + self.verify.min(deadline);
+        let mut comparison = Comparison::new(self.caller);
         loop {
             let now = self.ask(deadline).await;
-            let (effect, difference) = self.judge(prepared, &wanted, &now);
+            let (effect, difference) = self.judge(prepared, &wanted, &now, &mut comparison).await;
             // Replicas that are a block apart agree a moment later; what is lost stays lost.
             if effect == Effect::Effective || Instant::now() >= end {
                 return Verdict { effect, after: now.witness(), difference };

@@ -5,7 +5,8 @@ use quorate_attest::remediation::Kind;
 use super::super::{Parameter, Parameters};
 
 const NODE_ID: &str = "the node's number, as GetNodeInfo says it";
-const EACH_ID: &str = "each dead or fenced member and its node's number";
+const EACH_ID: &str =
+    "each dead or fenced member and its node's number; by default found by address";
 
 pub(in crate::adapters) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::AddMember, Kind::DeclareDead, Kind::RemoveMember, Kind::RecoverVault],
@@ -17,7 +18,13 @@ pub(in crate::adapters) const PARAMETERS: Parameters = Parameters {
             "method",
             "reseat, or exec with a procedure of yours",
         ),
-        Parameter::required(Kind::DeclareDead, "node-id", EACH_ID).only_with("method", "reseat"),
+        Parameter::optional(Kind::DeclareDead, "node-id", EACH_ID).only_with("method", "reseat"),
+        Parameter::optional(
+            Kind::DeclareDead,
+            "allow-restart",
+            "yes: stop a survivor of version A, which loses its state",
+        )
+        .only_with("method", "exec"),
         Parameter::optional(Kind::DeclareDead, "node-id", EACH_ID).only_with("method", "exec"),
         Parameter::required(Kind::RemoveMember, "node-id", NODE_ID),
         Parameter::optional(Kind::RemoveMember, "alive", "yes: it may still answer"),

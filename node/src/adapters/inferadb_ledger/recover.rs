@@ -43,7 +43,10 @@ impl LedgerAdapter {
 /// the majority's tip is not it; one that is lower may only lag, unless it is said to have diverged.
 pub(super) fn differs(own: Option<&Tip>, agreed: Option<&Tip>, says_so: bool) -> bool {
     match (own, agreed) {
-        (Some(own), Some(agreed)) if own.height == agreed.height => own.root != agreed.root,
+        (Some(own), Some(agreed)) if own.height == agreed.height => {
+            // Without the majority's root, only the ledger's own word is left.
+            if agreed.root.is_empty() { says_so } else { own.root != agreed.root }
+        }
         (Some(own), Some(agreed)) => own.height < agreed.height && says_so,
         (None, _) | (_, None) => says_so,
     }

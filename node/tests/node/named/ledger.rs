@@ -1,5 +1,8 @@
 //! STAND-IN ledger: nodes that answer as InferaDB Ledger was measured to answer, versions A and B,
 //! with what its answers hide (T3 to T7).
+//!
+//! Version A also empties its state at every start, reports a stale root after catching up, and
+//! crashes when it catches up on 30 blocks. At version B only the leader answers `GetTip`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -18,6 +21,11 @@ use tonic::{Request, Response, Status};
 /// Organisation and vault.
 pub(crate) type Key = (u64, u64);
 
+/// The root of a vault whose blocks are gone.
+pub(crate) const NO_ROOT: u8 = 0;
+/// The number of blocks at once that crashes version A.
+const CRASH_AT: u64 = 30;
+
 /// What the nodes know.
 #[derive(Debug, Default)]
 pub(crate) struct World {
@@ -27,6 +35,14 @@ pub(crate) struct World {
     pub(crate) leader: u64,
     /// Of each node: vault, height and root.
     pub(crate) tips: BTreeMap<u64, BTreeMap<Key, (u64, u8)>>,
+    /// The address of each node that has served.
+    pub(crate) addresses: BTreeMap<u64, String>,
+    /// The nodes that have been started before.
+    pub(crate) started: BTreeSet<u64>,
+    /// The replicas that report an old root until their next block.
+    pub(crate) stale: BTreeSet<(u64, Key)>,
+    /// The nodes that still answer reads, and apply nothing more.
+    pub(crate) crashed: BTreeSet<u64>,
     pub(crate) diverged: BTreeSet<Key>,
     /// Of each node: entities by vault and key.
     pub(crate) entities: BTreeMap<u64, BTreeMap<(Key, String), Vec<u8>>>,
@@ -56,6 +72,7 @@ pub(crate) async fn serve(
 ) -> (String, tokio::task::JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let url = format!("http://{}", listener.local_addr().expect("address"));
+    world.lock().await.addresses.insert(id, url.replace("http://", ""));
     (url, serve_on(listener, id, world))
 }
 
@@ -94,17 +111,57 @@ impl World {
         self.tips.retain(|id, _| up.contains(id));
     }
 
-    /// Every node that the leader counts as a member holds what the leader holds.
+    /// Sends the leader's members to every node that it counts as one, and its data to those that lag.
     pub(crate) fn replicate(&mut self) {
         let leader = self.leader;
         let Some(members) = self.members.get(&leader).cloned() else { return };
+        let tips = self.tips.get(&leader).cloned().unwrap_or_default();
         for id in members.keys().filter(|id| **id != leader) {
-            let (tips, entities) = (self.tips.get(&leader), self.entities.get(&leader));
-            let (tips, entities) = (tips.cloned().unwrap_or_default(), entities.cloned());
-            self.tips.insert(*id, tips);
-            self.entities.insert(*id, entities.unwrap_or_default());
+            let is_down = !self.up.is_empty() && !self.up.contains(id);
+            if is_down || self.crashed.contains(id) {
+                continue;
+            }
             self.members.insert(*id, members.clone());
+            let mut received = 0;
+            for (key, tip) in &tips {
+                received += self.catch_up(*id, *key, *tip);
+            }
+            if !self.version_b && received >= CRASH_AT {
+                self.crashed.insert(*id);
+            }
         }
+    }
+
+    /// Brings one replica to `tip`, and returns how many blocks that took.
+    fn catch_up(&mut self, id: u64, key: Key, tip: (u64, u8)) -> u64 {
+        let own = self.tips.entry(id).or_default().entry(key).or_default();
+        let blocks = tip.0.saturating_sub(own.0);
+        if blocks == 0 {
+            return 0;
+        }
+        *own = tip;
+        let held = self.entities.get(&self.leader).cloned().unwrap_or_default();
+        let held = held.into_iter().filter(|((vault, _), _)| *vault == key);
+        self.entities.entry(id).or_default().extend(held);
+        if blocks > 1 && !self.version_b {
+            self.stale.insert((id, key));
+        } else {
+            self.stale.remove(&(id, key));
+        }
+        blocks
+    }
+
+    /// Empties a node as a start of version A does: only its heights remain.
+    pub(crate) fn empty(&mut self, id: u64) {
+        self.entities.remove(&id);
+        self.tips.entry(id).or_default().values_mut().for_each(|tip| tip.1 = NO_ROOT);
+    }
+
+    /// Checks whether crashed nodes keep the leader from committing.
+    fn is_stuck(&self) -> bool {
+        let voters = self.members.get(&self.leader).cloned().unwrap_or_default();
+        let works = |id: &&u64| self.up.contains(id) && !self.crashed.contains(id);
+        !self.crashed.is_empty() && voters.keys().filter(works).count() * 2 <= voters.len()
     }
 }
 
@@ -126,7 +183,7 @@ impl Node {
         let hangs = {
             let mut world = self.world.lock().await;
             world.calls += 1;
-            world.hangs
+            world.hangs || world.is_stuck()
         };
         if hangs {
             std::future::pending::<()>().await;
@@ -150,12 +207,13 @@ impl AdminService for Node {
         let members = world.members.get(&self.id).cloned().unwrap_or_default();
         let member = |(node_id, votes): (u64, bool)| ClusterMember {
             node_id,
-            address: String::new(),
+            address: world.addresses.get(&node_id).cloned().unwrap_or_default(),
             role: if votes { 1 } else { 2 },
             is_leader: node_id == world.leader,
         };
         Ok(Response::new(GetClusterInfoResponse {
-            leader_id: world.leader,
+            // A node that waits to join knows no leader.
+            leader_id: if members.is_empty() { 0 } else { world.leader },
             term: 1,
             members: members.into_iter().map(member).collect(),
         }))
@@ -193,14 +251,8 @@ impl AdminService for Node {
             }));
         }
         let votes = !world.only_says;
-        let known: Vec<u64> = world.members.keys().copied().collect();
-        let all = world.members[&self.id].clone();
-        let all: BTreeMap<u64, bool> = all.into_iter().chain([(id, votes)]).collect();
-        for node in known.into_iter().chain([id]) {
-            world.members.insert(node, all.clone());
-        }
-        let tips = world.tips[&self.id].clone();
-        world.tips.insert(id, tips);
+        world.members.entry(leader_id).or_default().insert(id, votes);
+        world.replicate();
         Ok(Response::new(JoinClusterResponse { success: true, leader_id, ..Default::default() }))
     }
 
@@ -309,6 +361,9 @@ impl WriteService for Node {
         if world.leader != self.id {
             return Err(Status::unavailable("no leader here"));
         }
+        if world.is_stuck() {
+            return Err(Status::deadline_exceeded("nothing is committed"));
+        }
         let success = |block_height| WriteSuccess { block_height };
         let answer = |height| {
             let result = Some(write_response::Result::Success(success(height)));
@@ -341,16 +396,54 @@ impl ReadService for Node {
         Ok(Response::new(ReadResponse { value, block_height: 0 }))
     }
 
+    /// One entity on each page.
+    async fn list_entities(
+        &self,
+        request: Request<ListEntitiesRequest>,
+    ) -> Answer<ListEntitiesResponse> {
+        let asked = request.into_inner();
+        let key = key(asked.organization, asked.vault);
+        let world = self.world.lock().await;
+        let mut held = world.entities.get(&self.id).into_iter().flatten();
+        let next = held.find(|((vault, name), _)| *vault == key && *name > asked.page_token);
+        let next =
+            next.map(|((_, name), value)| Entity { key: name.clone(), value: value.clone() });
+        Ok(Response::new(ListEntitiesResponse {
+            next_page_token: next.as_ref().map(|entity| entity.key.clone()).unwrap_or_default(),
+            entities: next.into_iter().collect(),
+            block_height: world.tips[&self.id][&key].0,
+        }))
+    }
+
+    async fn list_relationships(
+        &self,
+        request: Request<ListRelationshipsRequest>,
+    ) -> Answer<ListRelationshipsResponse> {
+        let asked = request.into_inner();
+        let block_height =
+            self.world.lock().await.tips[&self.id][&key(asked.organization, asked.vault)].0;
+        Ok(Response::new(ListRelationshipsResponse { block_height, ..Default::default() }))
+    }
+
     /// T5: the block hash differs between healthy replicas.
     async fn get_tip(&self, request: Request<GetTipRequest>) -> Answer<GetTipResponse> {
         let asked = request.into_inner();
         let key = key(asked.organization, asked.vault);
         let world = self.world.lock().await;
+        if world.version_b && world.leader != self.id {
+            return Err(Status::unavailable("Not the leader for this region"));
+        }
         let tip = world.tips.get(&self.id).and_then(|tips| tips.get(&key));
         let (height, root) = tip.copied().ok_or_else(|| Status::not_found("no such vault"))?;
         let hash = |byte: u8| Some(Hash { value: vec![byte; 32] });
-        let own = u8::try_from(self.id).expect("small");
-        Ok(Response::new(GetTipResponse { height, block_hash: hash(own), state_root: hash(root) }))
+        let state_root = match root {
+            NO_ROOT => None,
+            _ if world.crashed.contains(&self.id) => None,
+            _ if world.stale.contains(&(self.id, key)) => hash(u8::MAX),
+            _ => hash(root),
+        };
+        let block_hash = hash(self.id.to_le_bytes()[0]);
+        Ok(Response::new(GetTipResponse { height, block_hash, state_root }))
     }
 }
 

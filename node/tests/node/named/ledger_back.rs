@@ -19,8 +19,8 @@ async fn a_survivor_that_runs_or_has_no_data_was_not_taken_back() {
     let ruin = Ruin::new(RESTS).await;
     let data = &ruin.survivor.data;
     let disk = fs::read(data.join("state.db")).expect("a state");
-    let (adapter, before, order, effect) = kept(&ruin, "", &ruin.reseat()).await;
-    assert_eq!(effect, Effect::Effective);
+    let (adapter, before, order, effect) = kept(&ruin, &ruin.procedure(""), &ruin.exec()).await;
+    assert_eq!(effect, Effect::Harmful, "version A empties its state at the start");
     assert_eq!(measured(&*adapter, &before, &order).await, Effect::Ineffective, "it runs");
     let running = ruin.survivor.supervisor.find().expect("it runs");
     ruin.survivor.supervisor.stop(running).await.expect("stopped");

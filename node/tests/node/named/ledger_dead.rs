@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{Adapters, PrepareRefused, Prepared, process_marker};
+use quorate_node::adapters::{Adapters, PrepareRefused, Prepared};
 use quorate_node::execute::{Deadlines, Settled};
 use quorate_node::gate::{Permits, Refusal, Start};
 use quorate_node::journal::Phase;
@@ -16,7 +16,7 @@ use quorate_proto::foreign::ledger::HealthCheckRequest;
 use quorate_proto::foreign::ledger::health_service_client::HealthServiceClient;
 
 use super::ledger_disk::lay;
-use super::ledger_ruin::{RESTS, Ruin, SINGLE, armed, built, kept, long, prepared, tips, unmet};
+use super::ledger_ruin::{RESTS, Ruin, armed, built, kept, long, prepared, tips, unmet};
 use crate::common::adapter::{SOON, order, try_prepare};
 use crate::common::booth::{Ask, Booth, decision_at, wait_out};
 use crate::common::eventually;
@@ -28,12 +28,12 @@ use crate::common::world as logged;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reseat_gives_the_survivor_its_majority_with_everything_it_had() {
     let ruin = Ruin::new(RESTS).await;
-    let action = ruin.reseat();
+    let action = ruin.action(|param| (!param.starts_with("node-id")).then(|| param.to_owned()));
     let old = ruin.survivor.supervisor.find();
     let (_, before, order, effect) = kept(&ruin, "", &action).await;
     assert_eq!(effect, Effect::Effective);
     assert!(before.preconditions.iter().any(|one| one.fact.contains("2 of 1/10")), "the loss");
-    assert_ne!(ruin.survivor.supervisor.find(), old);
+    assert_eq!(ruin.survivor.supervisor.find(), old, "a restart would empty it");
     let copy = order.proposal.to_string();
     let copy = ruin.base.path().join("forensic").join(copy.rsplit(':').next().expect("an id"));
     assert!(copy.join("data/raft.db").is_file() && copy.join("data/snapshots").is_dir());
@@ -49,6 +49,7 @@ async fn a_reseat_gives_the_survivor_its_majority_with_everything_it_had() {
     assert_eq!(verdict.after.get("members:n1"), &Measure::Value("1 2".into()), "3 has left");
     assert_eq!(verdict.after.get("members:n2"), &Measure::Value("1 2".into()));
     assert_eq!(fs::read_to_string(ruin.seat.data.join("node_id")).expect("an id"), "2");
+    assert_ne!(verdict.after.get("tip:1/10:n1"), verdict.after.get("tip:1/10:n2"), "a stale root");
     // Measured again, the write is the same one.
     let again = adapter.verify(&before, SOON).await;
     assert_eq!(again.effect, Effect::Effective, "{again:?}");
@@ -56,7 +57,7 @@ async fn a_reseat_gives_the_survivor_its_majority_with_everything_it_had() {
     // A second start on what is no empty directory any more is refused.
     let again = adapter.execute(&before, &long()).await;
     assert_eq!(again.answer, Answer::RefusedPrecondition, "{again:?}");
-    assert_eq!((ruin.survivor.starts(), ruin.seat.starts()), (2, 1));
+    assert_eq!((ruin.survivor.starts(), ruin.seat.starts()), (1, 1));
 }
 
 /// S15: the seat's gate knows the directory that was filled under its re-admission, and no other.
@@ -93,9 +94,10 @@ async fn the_gate_lets_the_seat_in_and_keeps_the_old_disk_out() {
 /// T4, and T5's health page.
 #[tokio::test(flavor = "multi_thread")]
 async fn fewer_vaults_are_harm_whatever_health_says_and_the_copy_goes_back() {
-    let ruin = Ruin::new((SINGLE, RESTS.1)).await;
+    let ruin = Ruin::new(RESTS).await;
     let disk = fs::read(ruin.survivor.data.join("state.db")).expect("a state");
-    let (adapter, before, order, effect) = kept(&ruin, "", &ruin.reseat()).await;
+    let procedure = ruin.procedure("rm data/raft.db");
+    let (adapter, before, order, effect) = kept(&ruin, &procedure, &ruin.exec()).await;
     assert_eq!(effect, Effect::Harmful);
     let url = format!("http://127.0.0.1:{}", ruin.ports[0]);
     let channel = tonic::transport::Endpoint::from_shared(url).expect("a URL").connect().await;
@@ -116,25 +118,11 @@ async fn a_procedure_is_judged_by_the_same_witness_whatever_it_says() {
     for (leads, wanted) in [(false, Effect::Ineffective), (true, Effect::Effective)] {
         let ruin = Ruin::new(RESTS).await;
         let home = ruin.base.path().join("n1");
-        let (key, marker) = process_marker("demo/n1", &ruin.survivor.process.pid_file);
+        // A version that keeps its data at a start; version A is harmed by any procedure.
+        ruin.world.lock().await.started.clear();
         // What it does right: the members' file says one member. T3: the flag alone is ignored.
-        let edit = if leads { "printf '1\\n' > data/raft.db" } else { "true" };
-        let text = format!(
-            "#!/bin/sh\ncat > {0}/asked\ncd {0}\n{edit}\n\
-             setsid env -u QUORATE_ORDER '{key}={marker}' ./ledger --single > out 2>&1 < /dev/null &\n\
-             until grep -q single flags; do sleep 0.05; done\n\
-             echo '{{\"answer\": \"applied\"}}'\n",
-            home.display()
-        );
-        let program = ruin.base.path().join("procedure");
-        executable(&program, &text);
-        let action = ruin.action(|param| {
-            let seat = ["member ", "host ", "directory ", "node-id "];
-            let is_seat = seat.iter().any(|key| param.starts_with(key));
-            (!is_seat).then(|| param.replace("method reseat", "method exec"))
-        });
-        let extra = format!("procedure = [{program:?}]\n");
-        let (adapter, before, order, effect) = kept(&ruin, &extra, &action).await;
+        let extra = ruin.procedure(if leads { "printf '1\\n' > data/raft.db" } else { "true" });
+        let (adapter, before, order, effect) = kept(&ruin, &extra, &ruin.exec()).await;
         assert_eq!(effect, wanted);
         // Whether it was taken back is not asked of the ledger, least of all by a write.
         ruin.world.lock().await.written.clear();
@@ -152,6 +140,8 @@ async fn a_procedure_is_judged_by_the_same_witness_whatever_it_says() {
     let action = ruin.action(|param| Some(param.replace("method reseat", "method exec")));
     let refused = try_prepare(&*adapter, &action).await.expect_err("none is configured");
     assert!(refused.to_string().contains("procedure"), "{refused}");
+    let adapter = ruin.beside("n1", &Permits::default(), &ruin.procedure(""));
+    assert_eq!(unmet(&prepared(&*adapter, &action).await), "stop-keeps-data");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -198,7 +188,7 @@ async fn what_does_not_hold_is_refused_and_nothing_is_stopped() {
     assert_eq!(unmet(&prepared(&*seat, &ruin.reseat()).await), "");
     fs::create_dir_all(&ruin.seat.data).expect("a directory");
     fs::write(ruin.seat.data.join("raft.db"), "1\n2\n3\n").expect("an old disk");
-    assert_eq!(unmet(&prepared(&*seat, &ruin.reseat()).await), "empty-directory");
+    assert_eq!(unmet(&prepared(&*seat, &ruin.reseat()).await), "contents");
     let elsewhere = ruin.action(|param| Some(param.replace("host host-7", "host host-8")));
     assert_eq!(unmet(&prepared(&*seat, &elsewhere).await), "host");
     assert_eq!((ruin.survivor.starts(), ruin.seat.starts()), (1, 0));
@@ -212,8 +202,8 @@ async fn what_does_not_hold_is_refused_and_nothing_is_stopped() {
 async fn a_survivor_that_does_not_stop_in_time_is_unknown_and_nothing_is_started() {
     let ruin = Ruin::new(("trap '' TERM", "while :; do sleep 0.1; done")).await;
     let (permits, _armed) = armed();
-    let adapter = ruin.beside("n1", &permits, "");
-    let before = prepared(&*adapter, &ruin.reseat()).await;
+    let adapter = ruin.beside("n1", &permits, &ruin.procedure(""));
+    let before = prepared(&*adapter, &ruin.exec()).await;
     let done = adapter.execute(&before, &order(Duration::from_secs(2))).await;
     assert_eq!(done.answer, Answer::Unknown, "{done:?}");
     let verdict = adapter.verify(&before, SOON).await;
@@ -229,8 +219,8 @@ async fn cut_off() -> Option<(Ruin, Prepared)> {
     let slow = ("trap 'sleep 0.3; exit 0' TERM", "while :; do sleep 0.05; done");
     let ruin = Ruin::new(slow).await;
     let (permits, _armed) = armed();
-    let adapter = ruin.beside("n1", &permits, "");
-    let before = prepared(&*adapter, &ruin.reseat()).await;
+    let adapter = ruin.beside("n1", &permits, &ruin.procedure(""));
+    let before = prepared(&*adapter, &ruin.exec()).await;
     let order = long();
     let is_cut = {
         let mut acting = std::pin::pin!(adapter.execute(&before, &order));
@@ -258,18 +248,12 @@ async fn a_part_that_was_cut_off_is_measured_as_it_is() {
     let verdict = after.verify(&before, SOON).await;
     assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
     assert_eq!(ruin.survivor.starts(), 1);
-    // Cut off after the start: it is whole.
+    // Cut off after the start, which has emptied it.
     ruin.survivor.supervisor.start().await.expect("started");
     ruin.answers(1).await;
-    ruin.world
-        .lock()
-        .await
-        .entities
-        .entry(1)
-        .or_default()
-        .insert(((1, 10), "order/7".to_owned()), b"paid".to_vec());
     let verdict = after.verify(&before, SOON).await;
-    assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
+    assert_eq!(verdict.effect, Effect::Harmful, "{verdict:?}");
+    assert!(verdict.difference.contains("emptied"), "{verdict:?}");
 }
 
 /// A procedure that is cut off with its agent: the agent that comes after it measures, and runs nothing.
@@ -281,7 +265,8 @@ async fn a_declaration_that_was_cut_off_is_never_begun_again() {
     executable(&program, &format!("#!/bin/sh\necho run >> {}\nexec sleep 600\n", runs.display()));
     let extra = format!("procedure = [{program:?}]\n");
     let mut world = logged::World::new();
-    let params = ["method exec", "survivor n1", "dead n2 attest:x", "dead n3 attest:x"];
+    let params =
+        ["method exec", "allow-restart yes", "survivor n1", "dead n2 attest:x", "dead n3 attest:x"];
     let params = params.into_iter().chain(["dead n4 attest:x"]);
     let params = params.chain(["identity n2 -", "identity n3 -", "identity n4 -"]);
     let index = world.declare_as(&["n1"], &params.collect::<Vec<_>>());

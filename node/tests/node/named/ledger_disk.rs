@@ -2,7 +2,8 @@
 //! answers from whether its process runs, as it was measured at b3a0d71 (T3, T4, reseat).
 //!
 //! `raft.db` has the members, `state.db` the vaults, `node_id` the id. With a `raft.db` every start
-//! resumes it, whatever the flags say; `--single` without one is a new and empty ledger.
+//! resumes it, whatever the flags say; `--single` without one is a new and empty ledger. A second
+//! start of version A keeps the heights and loses the data.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -125,6 +126,7 @@ async fn watch(
             // A script that has not come that far yet is no node yet.
             if flags.starts_with(&format!("{} ", running.pid)) {
                 let id = boot(&data, &flags, &mut *world.lock().await);
+                world.lock().await.addresses.insert(id, format!("127.0.0.1:{port}"));
                 let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await.expect("bind");
                 serving = Some((running, id, serve_on(listener, id, &world)));
             }
@@ -154,7 +156,9 @@ async fn watch(
 fn boot(data: &Path, flags: &str, world: &mut World) -> u64 {
     fs::create_dir_all(data).expect("a data directory");
     let text = |file: &str| fs::read_to_string(data.join(file)).ok();
-    let id = text("node_id").and_then(|id| id.parse().ok()).unwrap_or(9_000);
+    let id = text("node_id")
+        .and_then(|id| id.parse().ok())
+        .unwrap_or(9_000 + world.started.len() as u64);
     fs::write(data.join("node_id"), id.to_string()).expect("node_id");
     let numbers = |line: &str| line.split(' ').filter_map(|n| n.parse().ok()).collect::<Vec<u64>>();
     let (members, tips) = match text("raft.db") {
@@ -178,6 +182,9 @@ fn boot(data: &Path, flags: &str, world: &mut World) -> u64 {
     };
     world.members.insert(id, members);
     world.tips.insert(id, tips);
+    if !world.started.insert(id) && !world.version_b {
+        world.empty(id);
+    }
     world.up.insert(id);
     world.elect();
     id

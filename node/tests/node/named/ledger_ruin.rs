@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{self, Action, Adapter, Order, Prepared, Site};
+use quorate_node::adapters::{self, Action, Adapter, Order, Prepared, Site, process_marker};
 use quorate_node::config::ProbeConfig;
 use quorate_node::gate::{Armed, Carried, GateConfig, Permits};
 use tokio::sync::Mutex;
@@ -20,9 +20,6 @@ use crate::common::{eventually, token};
 /// Two vaults, and the scratch vault.
 const VAULTS: [Key; 3] = [(1, 10), (1, 11), (2, 99)];
 pub(crate) const RESTS: (&str, &str) = ("", "exec sleep 600");
-/// What an operator with a shell might have done (T4).
-pub(crate) const SINGLE: &str = "cd $(dirname $0)\n\
-                      if [ -e starts ]; then rm -f data/raft.db; FLAGS=\"$FLAGS --single\"; fi";
 
 /// A cluster of which n1 survives, with a free place for n2.
 pub(crate) struct Ruin {
@@ -31,6 +28,7 @@ pub(crate) struct Ruin {
     pub(crate) ports: [u16; 4],
     pub(crate) survivor: Machine,
     pub(crate) seat: Machine,
+    pub(crate) third: Machine,
 }
 
 pub(crate) fn tips() -> BTreeMap<Key, (u64, u8)> {
@@ -44,14 +42,21 @@ impl Ruin {
         let ports = [port(), port(), port(), port()];
         let survivor = Machine::new(base.path(), "n1", ports[0], survives, &world);
         let seat = Machine::new(base.path(), "n2", ports[1], RESTS, &world);
+        let third = Machine::new(base.path(), "n3", ports[2], RESTS, &world);
         lay(&survivor.data, 1, &[1, 2, 3], &tips());
         survivor.supervisor.start().await.expect("started");
-        let ruin = Self { base, world, ports, survivor, seat };
+        let ruin = Self { base, world, ports, survivor, seat, third };
         ruin.answers(1).await;
         {
             let mut world = ruin.world.lock().await;
             let held = BTreeMap::from([(((1, 10), "order/7".to_owned()), b"paid".to_vec())]);
             world.entities.insert(1, held);
+            world.addresses.extend(
+                [2, 3]
+                    .into_iter()
+                    .zip(&ports[1..])
+                    .map(|(id, port)| (id, format!("127.0.0.1:{port}"))),
+            );
         }
         ruin
     }
@@ -98,9 +103,37 @@ impl Ruin {
         self.action(|param| Some(param.to_owned()))
     }
 
+    /// Returns a declaration with method `exec` that accepts a restart.
+    pub(crate) fn exec(&self) -> Action {
+        self.action(|param| match param.split(' ').next() {
+            Some("host" | "directory" | "node-id") => None,
+            Some("member") => Some("allow-restart yes".to_owned()),
+            _ => Some(param.replace("method reseat", "method exec")),
+        })
+    }
+
+    /// Returns the setting for a procedure that runs `before`, then starts the survivor with `--single`.
+    pub(crate) fn procedure(&self, before: &str) -> String {
+        let (key, marker) = process_marker("demo/n1", &self.survivor.process.pid_file);
+        let text = format!(
+            "#!/bin/sh\ncd {}\ncat > asked\n{before}\n\
+             setsid env -u QUORATE_ORDER '{key}={marker}' ./ledger --single > out 2>&1 < /dev/null &\n\
+             until grep -q single flags; do sleep 0.05; done\n\
+             echo '{{\"answer\": \"applied\"}}'\n",
+            self.base.path().join("n1").display()
+        );
+        let program = self.base.path().join("procedure");
+        crate::common::executable::executable(&program, &text);
+        format!("procedure = [{program:?}]\n")
+    }
+
     /// The adapter of the agent beside `member`.
     pub(crate) fn beside(&self, member: &str, permits: &Permits, extra: &str) -> Arc<dyn Adapter> {
-        let machine = if member == "n1" { &self.survivor } else { &self.seat };
+        let machine = match member {
+            "n1" => &self.survivor,
+            "n2" => &self.seat,
+            _ => &self.third,
+        };
         let table = self.table(&machine.data, extra);
         built(&table, member, machine, permits).expect("the table is good")
     }

@@ -310,6 +310,28 @@ async fn a_fresh_node_is_a_member_once_it_votes_on_every_node() {
     }
 }
 
+/// A node that waits names no leader, and has a stale root once it has caught up.
+#[tokio::test]
+async fn a_new_node_with_a_stale_root_is_judged_by_its_data() {
+    let site = site(|world| {
+        let held = BTreeMap::from([
+            (((1, 10), "a".to_owned()), vec![1]),
+            (((1, 10), "b".to_owned()), vec![2]),
+        ]);
+        world.entities = (1..=3).map(|id| (id, held.clone())).collect();
+    })
+    .await;
+    let prepared = site.prepare(Kind::AddMember, "member:n4", &["node-id 4", "address n4:1"]).await;
+    assert_eq!(prepared.witness.get("leader:n4"), &Measure::Value("0".into()));
+    assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
+    let verdict = site.adapter.verify(&prepared, SOON).await;
+    assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
+    assert_ne!(verdict.after.get("tip:1/10:n1"), verdict.after.get("tip:1/10:n4"));
+    site.world.lock().await.entities.entry(4).or_default().insert(((1, 10), "b".into()), vec![3]);
+    let verdict = site.adapter.verify(&prepared, SOON).await;
+    assert_eq!(verdict.effect, Effect::Harmful, "the second page differs: {verdict:?}");
+}
+
 /// T7: ids are read back from the nodes; one that the waiting node does not say is not joined.
 #[tokio::test]
 async fn a_node_that_answers_with_another_id_is_not_joined() {

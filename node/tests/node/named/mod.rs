@@ -8,6 +8,7 @@ mod ledger;
 mod ledger_back;
 mod ledger_dead;
 mod ledger_disk;
+mod ledger_grow;
 mod ledger_ruin;
 mod ledger_traps;
 mod neo;

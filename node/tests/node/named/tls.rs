@@ -105,7 +105,8 @@ impl Pki {
         address
     }
 
-    fn load(&self, tables: &str) -> Result<Config, String> {
+    /// Loads the configuration of the agent beside `n1`, with `tables` added.
+    pub(super) fn load(&self, tables: &str) -> Result<Config, String> {
         let head = "name = \"quorate.example/testnet/agent/n1\"\ncluster = \"demo\"\n\
             member = \"n1\"\ndata_dir = \"d\"\ncharter = \"c\"\nvote_key = \"v\"\n\
             endpoints = [{ id = 1, address = \"127.0.0.1:7700\" }]\n\

@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::super::{Action, PrepareRefused};
-use super::super::cluster::{Vault, parse};
+use super::super::super::{Action, PrepareRefused, Prepared};
+use super::super::cluster::{Node, Says, Vault, parse};
+use crate::witness::{Measure, Witness};
 
 /// A declaration, as far as a ledger is concerned.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,6 +15,8 @@ pub(super) struct Declared {
     pub(super) fenced: BTreeSet<String>,
     /// The node ids of the dead and the fenced.
     pub(super) ids: BTreeMap<String, u64>,
+    /// Whether the operators accept that a survivor of version A is stopped.
+    pub(super) allows_restart: bool,
     /// The last heights that were witnessed.
     pub(super) heights: BTreeMap<(String, Vault), u64>,
 }
@@ -31,18 +34,16 @@ pub(super) enum Method {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Seat {
     pub(super) member: String,
-    pub(super) host: String,
-    pub(super) directory: String,
 }
 
 impl Declared {
     pub(super) fn of(action: &Action) -> Result<Self, PrepareRefused> {
         let method = match required(action, "method")?.as_str() {
-            "reseat" => Method::Reseat(Seat {
-                member: required(action, "member")?,
-                host: required(action, "host")?,
-                directory: required(action, "directory")?,
-            }),
+            "reseat" => {
+                required(action, "host")?;
+                required(action, "directory")?;
+                Method::Reseat(Seat { member: required(action, "member")? })
+            }
             "exec" => Method::Exec,
             other => return Err(refused(action, "method", &no_method(other))),
         };
@@ -56,6 +57,7 @@ impl Declared {
             dead: named("dead"),
             fenced: named("fenced"),
             ids: ids(action)?,
+            allows_restart: action.param("allow-restart") == Some("yes"),
             heights: heights(action)?,
         };
         if let Method::Reseat(seat) = &declared.method
@@ -63,6 +65,34 @@ impl Declared {
         {
             return Err(refused(action, "member", "it is none of the dead"));
         }
+        Ok(declared)
+    }
+
+    /// Finds the ids that the proposal does not name, by their addresses in the survivor's list.
+    pub(super) fn find_ids(&mut self, nodes: &[Node], survivor: &Says) {
+        for node in nodes
+            .iter()
+            .filter(|node| self.dead.contains(&node.member) || self.fenced.contains(&node.member))
+        {
+            if let (Method::Reseat(_), Some(id)) = (&self.method, survivor.id_at(&node.address)) {
+                self.ids.entry(node.member.clone()).or_insert(id);
+            }
+        }
+    }
+
+    /// Adds the ids to a witness: once they have left, no node lists them.
+    pub(super) fn record_ids(&self, witness: Witness) -> Witness {
+        self.ids.iter().fold(witness, |witness, (member, id)| {
+            witness.with(&format!("id:{member}"), Measure::Value(id.to_string()))
+        })
+    }
+
+    /// Reads a prepared declaration, with the ids that were found for it.
+    pub(super) fn prepared(prepared: &Prepared) -> Result<Self, PrepareRefused> {
+        let mut declared = Self::of(&prepared.action)?;
+        declared.ids.extend(prepared.witness.iter().filter_map(|(name, id)| {
+            Some((name.strip_prefix("id:")?.to_owned(), id.value()?.parse::<u64>().ok()?))
+        }));
         Ok(declared)
     }
 
@@ -87,8 +117,9 @@ fn no_method(method: &str) -> String {
         "take `--param method=reseat`, or `--param method=exec` with a procedure of yours";
     match method {
         "single" => format!(
-            "`--single` does not do it: on a survivor's data it is ignored (no leader), and without \
-             raft.db it starts an empty ledger that health calls HEALTHY; {instead}"
+            "`--single` would lose the data: it needs a restart, and version A empties its state at \
+             every start. With raft.db the flag is then ignored (no leader); without it the node \
+             starts an empty ledger that health calls HEALTHY. Leave the survivor running and {instead}"
         ),
         "restore" => format!(
             "a restore is a decision of its own (`quorate proposal create restore-backup`), which \

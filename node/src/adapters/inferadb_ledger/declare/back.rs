@@ -1,6 +1,7 @@
 //! The way back of a declaration: each part is taken back, and measured, by itself.
 //!
-//! The member is left stopped: whether it starts is for people to say. What is measured is the
+//! The survivor of a reseat was not touched, and is not touched now. Any other member is left stopped:
+//! whether it starts is for people to say. What is measured is the
 //! process and the disk, never what the action is to bring about: a survivor that runs whole was not
 //! taken back, and nobody is asked for a write.
 
@@ -13,10 +14,12 @@ use tokio::time::Instant;
 use super::super::super::copies::name_of;
 use super::super::super::{Execution, Order, Prepared, Verdict};
 use super::super::LedgerAdapter;
-use super::act::Declared;
+use super::act::{Declared, Method};
 use super::measure::PROCESS;
 use super::{Declare, Part};
 use crate::witness::Witness;
+
+const UNTOUCHED: &str = "the survivor was not changed, so nothing is undone";
 
 impl LedgerAdapter {
     /// The way back of one part.
@@ -32,6 +35,9 @@ impl LedgerAdapter {
             Err(why) => return refused(why.to_string()),
         };
         match self.part(&declared) {
+            Part::Survivor if declared.method != Method::Exec => {
+                Execution::new(Answer::Applied, UNTOUCHED)
+            }
             Part::Survivor => declare.put_back(order).await,
             Part::Seat(_) => declare.clear_seat(order).await,
             Part::Nobody => refused("this agent did nothing".to_owned()),
@@ -47,6 +53,9 @@ impl LedgerAdapter {
     ) -> Verdict {
         let (effect, difference) = match Declared::of(&prepared.action) {
             Err(why) => (Effect::Inconclusive, why.to_string()),
+            Ok(declared) if declared.survivor == self.member && declared.method != Method::Exec => {
+                (Effect::Effective, UNTOUCHED.to_owned())
+            }
             Ok(_) if declare.runs() => (Effect::Ineffective, "the member still runs".to_owned()),
             Ok(declared) => match self.part(&declared) {
                 Part::Survivor => declare.copy_is_back(proposal).await,

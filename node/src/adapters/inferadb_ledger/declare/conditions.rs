@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::super::super::{Held, Precondition};
+use super::super::super::{Action, Held, Precondition};
 use super::super::cluster::{Says, Version};
 use super::super::{LedgerAdapter, condition};
 use super::Declare;
-use super::act::{Declared, Method, Seat};
+use super::act::{Declared, Method};
 use super::measure::Measured;
-use crate::gate::{Contents, Place};
+use crate::gate::place_conditions;
 
 impl LedgerAdapter {
     /// Everything that can be seen from here. `silent` are those who must not answer now: at first
@@ -25,13 +25,28 @@ impl LedgerAdapter {
     ) -> Vec<Precondition> {
         let mut conditions = join_all(silent.map(|member| self.silent(member, each))).await;
         let Some((_, own)) = now.survivor() else {
-            let fact = format!("{} does not answer", declared.survivor);
+            let fact = now.cluster.silence(&declared.survivor);
             conditions.push(condition("survivor-answers", false, fact));
             return conditions;
         };
         conditions.push(no_quorum(own, now));
         conditions.push(longest(declared, own, now));
         conditions.extend(ids(declared, own));
+        if declared.method == Method::Exec {
+            let loses = own.version == Version::A && own.position() > 0 && own.emptied().is_none();
+            let fact = if loses {
+                "method exec stops the survivor, and version A empties its state at every start; \
+                 use --param method=reseat, or add --param allow-restart=yes if your procedure \
+                 rebuilds the state"
+            } else {
+                "a stop loses nothing"
+            };
+            conditions.push(condition(
+                "stop-keeps-data",
+                !loses || declared.allows_restart,
+                fact.into(),
+            ));
+        }
         if let Method::Reseat(_) = declared.method {
             let fact = match own.version {
                 Version::A => "version A".to_owned(),
@@ -40,6 +55,7 @@ impl LedgerAdapter {
                     .to_owned(),
             };
             conditions.push(condition("reseat-measured", own.version == Version::A, fact));
+            conditions.push(has_data(&declared.survivor, own));
             let voters = voters(own).len();
             let fact = format!("survivor and seat are 2 of {voters} voters");
             conditions.push(condition("seat-suffices", 2 * 2 > voters, fact));
@@ -49,7 +65,7 @@ impl LedgerAdapter {
 
     /// Nothing even accepts a connection at its address: a process that is stopped and may go on
     /// does. *Unreachable is not dead*: what else a declaration needs, the coordinators' rules ask for.
-    async fn silent(&self, member: &str, each: Duration) -> Precondition {
+    pub(super) async fn silent(&self, member: &str, each: Duration) -> Precondition {
         let name = format!("silent:{member}");
         let Some(node) = self.nodes.iter().find(|node| node.member == member) else {
             let fact = "its address is not in adapter.inferadb-ledger.nodes".to_owned();
@@ -59,6 +75,19 @@ impl LedgerAdapter {
         let fact = if accepts { "its address accepts connections" } else { "no answer" };
         condition(&name, !accepts, fact.to_owned())
     }
+}
+
+/// Checks that the node from which a new one is filled has not been emptied by a restart.
+pub(super) fn has_data(member: &str, says: &Says) -> Precondition {
+    let fact = match says.emptied() {
+        None => format!("{member} has {} blocks", says.position()),
+        Some(vault) => format!(
+            "{member} was restarted and has lost the data of vault {vault}, as version A does. Only \
+             its raft.db may still hold the writes: copy it, and recover from it or from a backup \
+             with --param method=exec"
+        ),
+    };
+    condition("has-data", says.emptied().is_none(), fact)
 }
 
 fn voters(says: &Says) -> BTreeSet<u64> {
@@ -114,7 +143,10 @@ fn ids(declared: &Declared, own: &Says) -> Option<Precondition> {
     let members: BTreeSet<u64> =
         own.members.keys().copied().filter(|member| *member != own.id).collect();
     let complete = declared.ended().all(|member| declared.ids.contains_key(member));
-    let fact = format!("its fellow members are {members:?}, `node-id` names {named:?}");
+    let mut fact = format!("its fellow members are {members:?}, the dead and fenced are {named:?}");
+    if !complete {
+        fact += &format!("; add --param 'node-id=MEMBER ID' for each, from {:?}", own.addresses);
+    }
     match &declared.method {
         Method::Reseat(_) => Some(condition("ids-known", complete && named == members, fact)),
         Method::Exec if named.is_empty() => None,
@@ -123,34 +155,37 @@ fn ids(declared: &Declared, own: &Says) -> Option<Precondition> {
 }
 
 impl Declare {
-    /// This is the host and the empty directory that the re-admission names, and nothing runs here.
-    pub(super) fn place_is(&self, seat: &Seat) -> Vec<Precondition> {
+    /// Checks that the vault for the test write exists, without which nothing can be verified.
+    pub(super) fn scratch_exists(&self, says: &Says) -> Precondition {
+        let exists = says.tips.contains_key(&self.scratch);
+        let advice =
+            if exists { "" } else { " does not exist; set declare.scratch to one that does" };
+        condition("scratch-vault", exists, format!("vault {}{advice}", self.scratch))
+    }
+
+    /// Checks that the start command cannot create a cluster of its own.
+    fn only_joins(&self) -> Precondition {
+        let bootstraps =
+            |word: &&String| *word == "--single" || word.split('=').next() == Some("--cluster");
+        let flag = self.supervisor.config().command.iter().find(bootstraps);
+        let fact = flag.map_or("it does not bootstrap".to_owned(), |flag| {
+            format!("{flag} would create a second cluster; replace it with --join in [member_process] command")
+        });
+        condition("start-joins", flag.is_none(), fact)
+    }
+
+    /// Checks that `action` names this host and this empty directory, and that nothing runs here.
+    pub(super) fn place_is(&self, action: &Action) -> Vec<Precondition> {
         let idle = self.supervisor.find().is_none();
-        let running = condition("not-running", idle, "the seat's own process".to_owned());
-        let place = match Place::look(&self.place) {
-            Ok(place) => place,
-            Err(failure) => {
-                let (name, fact) = ("empty-directory".to_owned(), failure.to_string());
-                return vec![running, Precondition { name, held: Held::Unknown, fact }];
-            }
-        };
-        let directory = place.directory.as_ref().map(|found| found.display().to_string());
-        let same = directory.as_deref() == Some(seat.directory.as_str())
-            && place.directory.as_ref() == Some(&self.copies.data_dir);
-        let at = directory.unwrap_or_else(|| "not named by [gate] directory".to_owned());
-        vec![
-            running,
-            condition(
-                "host",
-                place.host == seat.host,
-                format!("{}, named is {}", place.host, seat.host),
-            ),
-            condition("directory", same, format!("{at}, named is {}", seat.directory)),
-            condition(
-                "empty-directory",
-                place.contents == Contents::Empty,
-                format!("{:?}", place.contents),
-            ),
-        ]
+        let fact = if idle { "no process" } else { "the member's process runs; stop it" };
+        let mut conditions =
+            vec![condition("not-running", idle, fact.to_owned()), self.only_joins()];
+        conditions
+            .extend(place_conditions(&self.place, action, |place| Ok(place.data()?.is_empty())));
+        if self.place.directory.as_ref() != Some(&self.copies.data_dir) {
+            let fact = "set [gate] directory and declare.data_dir to the same path".to_owned();
+            conditions.push(condition("directory", false, fact));
+        }
+        conditions
     }
 }

@@ -1,12 +1,13 @@
 //! `declare-dead` of a ledger: a minority survives, by `reseat` or by the operator's own procedure.
 //!
 //! ```text
-//! survivor's agent: nobody else answers, no quorum ─► room ─► stop ─► forensic copy
-//!     ─► start as ever, through the gate ─► nothing is lost             its outcome is a leaf
+//! survivor's agent: nobody else answers, no quorum, it has its data ─► copy while it runs
+//!     ─► nothing is lost                                                its outcome is a leaf
 //! seat's agent:     that leaf says effective ─► empty directory, marked, `node_id` in it
 //!     ─► start through the gate ─► the two have a leader ─► LeaveCluster of every other dead id
-//!     ─► nothing is lost, the same roots on both, a new write readable on both
+//!     ─► nothing is lost, the same data on both, a new write readable on both
 //! ```
+//! A reseat never stops the survivor, not even to roll back: version A empties its state at every start.
 //! No ledger starts alone. An empty voter under a dead member's id gives the survivor its majority,
 //! which is safe only because the decision declares that member's disk gone for ever: the voter has
 //! forgotten its votes. So the seat is part of the voted text, a re-admission of that id on that
@@ -14,7 +15,7 @@
 //! host is the second executor of the one decision. The gate could have filled the directory
 //! instead, but a gate has no claim, no `started`, no witness and no verdict. The order of the two
 //! parts is the log's and not a clock's: the seat's agent starts after the leaf that says that the
-//! survivor was copied and is whole (`execute`), so there is nothing between the two to go wrong.
+//! survivor is whole (`execute`), so there is nothing between the two to go wrong.
 //!
 //! Whatever crashes, no part is repeated: an executor that finds `started` measures.
 //!
@@ -23,7 +24,7 @@
 //! | `method` | `reseat`, or `exec`: the configured procedure, after stop and copy |
 //! | `survivor`, `dead`, `fenced` | as everywhere |
 //! | `member`, `host`, `directory` | the seat |
-//! | `node-id <member> <id>` | of everybody who is dead or fenced |
+//! | `node-id <member> <id>` | of a dead or fenced member that is not found by its address |
 //! | `height <member> <organization>/<vault>:<height>` | the last that was witnessed; what a dead one has above the survivor is the declared loss |
 //!
 //! [`act`]: what is asked. [`measure`], [`verdict`]: witness and difference. [`conditions`] before;
@@ -32,6 +33,7 @@
 mod act;
 mod back;
 mod conditions;
+mod join;
 mod measure;
 mod seat;
 mod survivor;
@@ -48,7 +50,7 @@ use super::super::{
     Action, ExecAdapter, Execution, Order, PrepareRefused, Prepared, Supervisor, Verdict,
 };
 use super::LedgerAdapter;
-use super::cluster::Vault;
+use super::cluster::{Vault, heights};
 use crate::gate::{GateConfig, Permits};
 use crate::plan::Plan;
 use crate::witness::Witness;
@@ -87,6 +89,30 @@ enum Part<'a> {
 }
 
 impl Declare {
+    /// Lists the consequences of a prepared declaration, as the agent beside `member` sees them.
+    pub(super) fn warnings(&self, action: &Action, witness: &Witness, member: &str) -> Vec<String> {
+        let Some(declared) = Declared::of(action).ok().filter(|it| it.survivor == member) else {
+            return Vec::new();
+        };
+        let have = heights(witness, None);
+        let lost = declared.heights.iter().filter_map(|((dead, vault), height)| {
+            let missing = height.saturating_sub(have.get(vault).copied().unwrap_or(0));
+            (missing > 0).then(|| {
+                format!("{dead} had {missing} more blocks of vault {vault}; they are lost.")
+            })
+        });
+        let method = match declared.method {
+            Method::Reseat(_) => {
+                format!("Do not stop or restart {member}: the seat gets its data from it.")
+            }
+            Method::Exec => format!(
+                "{member} is stopped and copied to {} before the procedure runs.",
+                self.copies.forensic_dir.display()
+            ),
+        };
+        lost.chain([method]).collect()
+    }
+
     /// What voters should know.
     pub(super) fn gaps(&self) -> Vec<String> {
         let mut gaps = vec![
@@ -127,7 +153,7 @@ impl LedgerAdapter {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
-        let declared = Declared::of(action)?;
+        let mut declared = Declared::of(action)?;
         if declared.method == Method::Exec && declare.procedure.is_none() {
             let why = "no procedure is configured: set [adapter.inferadb-ledger.declare] procedure";
             return Err(act::refused(action, "method", why));
@@ -135,15 +161,21 @@ impl LedgerAdapter {
         // What is asked at once, and what next, stays within the deadline.
         let each = deadline / 3;
         let now = self.measured(declare, &declared, each).await;
-        if now.survivor().is_none() {
-            let why = format!("{} does not answer", declared.survivor);
+        let Some((_, survivor)) = now.survivor() else {
+            let why = format!(
+                "{}. If it is stopped, copy its data directory before you start it: version A \
+                 empties its state at every start",
+                now.cluster.silence(&declared.survivor)
+            );
             return Err(PrepareRefused::NoWitness { why });
-        }
+        };
+        declared.find_ids(&self.nodes, survivor);
         let mut preconditions = self.before(&declared, declared.dead.iter(), &now, each).await;
-        if let Part::Seat(seat) = self.part(&declared) {
-            preconditions.extend(declare.place_is(seat));
+        preconditions.push(declare.scratch_exists(survivor));
+        if let Part::Seat(_) = self.part(&declared) {
+            preconditions.extend(declare.place_is(action));
         }
-        let witness = now.witness(declare);
+        let witness = declared.record_ids(now.witness(declare));
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
     }
 
@@ -154,13 +186,13 @@ impl LedgerAdapter {
         order: &Order,
     ) -> Execution {
         let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
-        let declared = match Declared::of(&prepared.action) {
+        let declared = match Declared::prepared(prepared) {
             Ok(declared) => declared,
             Err(why) => return refused(why.to_string()),
         };
         match self.part(&declared) {
             Part::Survivor => self.keep(declare, &declared, prepared, order).await,
-            Part::Seat(seat) => self.seat(declare, &declared, seat, order).await,
+            Part::Seat(seat) => self.seat(declare, &declared, seat, &prepared.action, order).await,
             Part::Nobody => refused(format!(
                 "{} survives, this agent is beside {}",
                 declared.survivor, self.member
@@ -174,7 +206,7 @@ impl LedgerAdapter {
         prepared: &Prepared,
         deadline: Duration,
     ) -> Verdict {
-        match Declared::of(&prepared.action) {
+        match Declared::prepared(prepared) {
             Ok(declared) => self.judged(declare, &declared, prepared, deadline).await,
             Err(why) => {
                 let (effect, after) = (Effect::Inconclusive, Witness::default());

@@ -3,23 +3,20 @@
 //! The directory is marked under its re-admission before anything else is in it, so that the gate
 //! tells it from the old disk, which is refused for ever (*dead-stays-dead*).
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Write as _};
 
 use quorate_attest::agent_statement::Answer;
-use quorate_attest::declaration::Readmission;
-use quorate_attest::history::Readmitted;
-use quorate_attest::number::FencingToken;
 use tokio::time::Instant;
 
-use super::super::super::{Execution, Held, Order};
+use super::super::super::{Action, Execution, Held, Order};
 use super::super::LedgerAdapter;
 use super::super::cluster::{Cluster, ask};
 use super::super::judge::floor;
 use super::act::{Declared, Seat};
 use super::survivor::{left, unmet};
 use super::{ASK, Declare, POLL};
-use crate::gate::Place;
+use crate::gate::{Place, open_gate};
 
 impl LedgerAdapter {
     /// Carries out the seat's part.
@@ -28,18 +25,22 @@ impl LedgerAdapter {
         declare: &Declare,
         declared: &Declared,
         seat: &Seat,
+        action: &Action,
         order: &Order,
     ) -> Execution {
         let end = Instant::now() + order.deadline;
         let now = self.measured(declare, declared, ASK).await;
         let mut conditions = self.before(declared, declared.ended(), &now, ASK).await;
-        conditions.extend(declare.place_is(seat));
+        conditions.extend(declare.place_is(action));
         if let Some(refused) = unmet(&conditions) {
             return refused;
         }
+        if let Err(error) = open_gate(&declare.place, action, order.token) {
+            return Execution::new(Answer::Failed, format!("cannot mark the directory: {error}"));
+        }
         tokio::select! {
             () = order.stop.cancelled() => declare.abandoned().await,
-            done = self.sit(declare, declared, order.token, seat, end) => match done {
+            done = self.sit(declare, declared, seat, end) => match done {
                 Ok(()) => Execution::new(Answer::Applied, "seated; every other dead id has left"),
                 Err(stuck) => stuck,
             },
@@ -50,14 +51,13 @@ impl LedgerAdapter {
         &self,
         declare: &Declare,
         declared: &Declared,
-        token: FencingToken,
         seat: &Seat,
         end: Instant,
     ) -> Result<(), Execution> {
         let failed = |why: String| Execution::new(Answer::Failed, why);
         let id = declared.ids.get(&seat.member).copied();
         let id = id.ok_or_else(|| failed("no `node-id` of the seat".to_owned()))?;
-        declare.furnish(seat, id, token).map_err(|failure| failed(failure.to_string()))?;
+        declare.furnish(id).map_err(|failure| failed(failure.to_string()))?;
         let started = declare.supervisor.start().await;
         let running = started.map_err(|failure| failed(failure.to_string()))?;
         loop {
@@ -78,12 +78,12 @@ impl LedgerAdapter {
 
     /// `LeaveCluster` at the leader until the id is gone on every node that answers: success is said
     /// of ids that were never members, and of removals that remove nobody.
-    async fn take_out(&self, id: u64, end: Instant) -> Result<(), Execution> {
+    pub(super) async fn take_out(&self, id: u64, end: Instant) -> Result<(), Execution> {
         let mut is_asked = false;
         loop {
             let now = ask(&self.nodes, self.caller, left(end)).await;
             if let Some((leader, says)) = now.leader() {
-                if now.live().all(|(_, says)| !says.members.contains_key(&id)) {
+                if now.live().all(|(_, says)| says.id == id || !says.members.contains_key(&id)) {
                     return Ok(());
                 }
                 let floor = floor(&says.members, Some(id), &now);
@@ -115,16 +115,22 @@ fn led(now: &Cluster<'_>, survivor: &str, seat: &str) -> bool {
 }
 
 impl Declare {
-    /// Marks the empty directory under the re-admission, and puts the id into it.
-    fn furnish(&self, seat: &Seat, id: u64, token: FencingToken) -> io::Result<()> {
-        let word = |failed: &'static str| io::Error::new(io::ErrorKind::InvalidInput, failed);
-        let readmission = Readmission {
-            member: seat.member.parse().map_err(|_| word("member"))?,
-            host: seat.host.parse().map_err(|_| word("host"))?,
-            directory: seat.directory.parse().map_err(|_| word("directory"))?,
-        };
-        let readmitted = Readmitted { place: readmission, token };
-        Place::look(&self.place)?.mark(Some(&readmitted))?;
+    /// Reads the id of the node in the data directory.
+    pub(super) fn id_on_disk(&self) -> Option<u64> {
+        fs::read_to_string(self.copies.data_dir.join("node_id")).ok()?.trim().parse().ok()
+    }
+
+    /// Deletes the files of a node that failed to join. They were all made by that join.
+    pub(super) fn clear(&self) -> io::Result<()> {
+        for name in Place::look(&self.place)?.data()? {
+            let path = self.copies.data_dir.join(name);
+            if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }?;
+        }
+        Ok(())
+    }
+
+    /// Puts the id into the empty directory.
+    fn furnish(&self, id: u64) -> io::Result<()> {
         let mut file = File::create_new(self.copies.data_dir.join("node_id"))?;
         file.write_all(id.to_string().as_bytes())?;
         file.sync_all()?;

@@ -1,8 +1,7 @@
-//! The survivor's part: stop, forensic copy, start as ever. Nothing of it starts the member alone.
+//! The survivor's part. For a reseat it keeps running; for a procedure it is stopped and copied.
 //!
-//! The order of the steps is the crash story. Before the stop nothing has changed; between stop and
-//! start the member is down, its disk untouched, and a crash leaves it so: the executor probes, and
-//! whether a stopped survivor is started is then for people to say.
+//! Before the stop nothing has changed. After it the member is down with its disk untouched, and a
+//! crash leaves it so: the executor probes, and people decide whether it is started.
 
 use std::time::Duration;
 
@@ -30,6 +29,9 @@ impl LedgerAdapter {
         let conditions = self.before(declared, declared.ended(), &now, ASK).await;
         if let Some(refused) = unmet(&conditions) {
             return refused;
+        }
+        if let Method::Reseat(_) = declared.method {
+            return declare.leave_running(order).await;
         }
         if let Err(failure) = declare.copies.room() {
             return Execution::new(Answer::RefusedPrecondition, failure.to_string());
@@ -64,10 +66,9 @@ impl LedgerAdapter {
                 return Execution::new(Answer::Failed, format!("{why}; {}", again.detail));
             }
         };
-        let done = match (&declared.method, &declare.procedure) {
-            (Method::Exec, Some(procedure)) => proceed(procedure, prepared, order, end).await,
-            (Method::Exec, None) => Execution::new(Answer::Failed, "no procedure is configured"),
-            (Method::Reseat(_), _) => self.start_again(declare, declared, end).await,
+        let done = match &declare.procedure {
+            Some(procedure) => proceed(procedure, prepared, order, end).await,
+            None => Execution::new(Answer::Failed, "no procedure is configured"),
         };
         Execution { detail: format!("{}; forensic copy {copy}", done.detail), ..done }
     }
@@ -118,6 +119,22 @@ async fn proceed(
 }
 
 impl Declare {
+    /// Tries to copy the running survivor's disk. A reseat does not depend on the copy, which fails if
+    /// the node writes meanwhile, as it does during elections.
+    async fn leave_running(&self, order: &Order) -> Execution {
+        let copied = tokio::select! {
+            () = order.stop.cancelled() => return Execution::new(Answer::Failed, "abandoned"),
+            copied = self.copies.keep(&order.proposal, order.copy) => copied,
+        };
+        Execution::new(
+            Answer::Applied,
+            match copied {
+                Ok(copy) => format!("left running; forensic copy {copy}"),
+                Err(why) => format!("left running; no forensic copy: {why}"),
+            },
+        )
+    }
+
     /// Whether the member's process runs, as far as this agent's supervisor knows it.
     pub(super) fn runs(&self) -> bool {
         self.supervisor.find().is_some()

@@ -8,7 +8,8 @@ use tokio::time::Instant;
 
 use super::super::super::{Prepared, Verdict};
 use super::super::LedgerAdapter;
-use super::super::cluster::{Cluster, parse};
+use super::super::cluster::{Cluster, Version, parse};
+use super::super::replica::Comparison;
 use super::act::{Declared, Method, Seat};
 use super::measure::{Measured, PROCESS, sample_name};
 use super::{ASK, Declare, POLL, Part};
@@ -25,13 +26,21 @@ impl LedgerAdapter {
         deadline: Duration,
     ) -> Verdict {
         let end = Instant::now() + self.verify.min(deadline);
+        let mut comparison = Comparison::new(self.caller);
         loop {
             let now = self.measured(declare, declared, ASK).await;
             let after = now.witness(declare);
             let (effect, difference) = match self.part(declared) {
                 Part::Survivor => self.kept(declare, declared, prepared, &now, &after).await,
                 Part::Seat(seat) => {
-                    self.seated(declare, declared, seat, prepared, &now, &after).await
+                    self.seated(
+                        declare,
+                        (declared, seat),
+                        prepared,
+                        (&now, &after),
+                        &mut comparison,
+                    )
+                    .await
                 }
                 Part::Nobody => (Effect::Inconclusive, "this agent has no part in it".to_owned()),
             };
@@ -43,7 +52,7 @@ impl LedgerAdapter {
         }
     }
 
-    /// The survivor's part: another process with the same data; after a procedure a leader too.
+    /// The survivor's part: the same data; after a procedure, another process and a leader too.
     async fn kept(
         &self,
         declare: &Declare,
@@ -64,15 +73,17 @@ impl LedgerAdapter {
         if let Some(lost) = lost(declare, before, survivor, after, survivor) {
             return (Effect::Harmful, lost);
         }
-        if before.get(PROCESS).value().is_some() && before.get(PROCESS) == after.get(PROCESS) {
-            return (Effect::Ineffective, "the process from before was not stopped".to_owned());
-        }
+        let was_not_stopped =
+            before.get(PROCESS).value().is_some() && before.get(PROCESS) == after.get(PROCESS);
         match &declared.method {
-            Method::Reseat(_) => (Effect::Effective, "copied, restarted, nothing lost".to_owned()),
+            Method::Reseat(_) => (Effect::Effective, "it runs with all its data".to_owned()),
+            Method::Exec if was_not_stopped => {
+                (Effect::Ineffective, "the process from before was not stopped".to_owned())
+            }
             Method::Exec if still_members(declared, &now.cluster) => {
                 (Effect::Ineffective, "dead ids are members still".to_owned())
             }
-            Method::Exec => self.takes_a_write(declare, prepared, &now.cluster, 1).await,
+            Method::Exec => self.takes_a_write(declare, prepared, &now.cluster, &[survivor]).await,
         }
     }
 
@@ -80,26 +91,25 @@ impl LedgerAdapter {
     async fn seated(
         &self,
         declare: &Declare,
-        declared: &Declared,
-        seat: &Seat,
+        (declared, seat): (&Declared, &Seat),
         prepared: &Prepared,
-        now: &Measured<'_>,
-        after: &Witness,
+        (now, after): (&Measured<'_>, &Witness),
+        comparison: &mut Comparison,
     ) -> (Effect, String) {
         let (before, survivor) = (&prepared.witness, &declared.survivor);
         let cluster = &now.cluster;
-        let Some((_, own)) = now.survivor() else {
-            return (Effect::Inconclusive, format!("{survivor} does not answer"));
+        let Some((source, own)) = now.survivor() else {
+            return (Effect::Inconclusive, cluster.silence(survivor));
         };
         if let Some(lost) = lost(declare, before, survivor, after, survivor) {
-            return (Effect::Harmful, lost);
-        }
-        if let Some(vault) = cluster.vaults().into_iter().find(|one| cluster.differs(*one, None)) {
-            return (Effect::Harmful, format!("the replicas of {vault} differ at one height"));
+            // Harm would roll the seat back, and it may now be the only node with the data.
+            let is_saved = self::lost(declare, before, survivor, after, &seat.member).is_none();
+            let effect = if is_saved { Effect::Ineffective } else { Effect::Harmful };
+            return (effect, format!("on {survivor}, {lost}"));
         }
         let ineffective = |why: String| (Effect::Ineffective, why);
         let id = declared.ids.get(&seat.member);
-        let Some((_, says)) = cluster.of(&seat.member) else {
+        let Some((node, says)) = cluster.of(&seat.member) else {
             return if declare.runs() {
                 (Effect::Inconclusive, "the seat runs and does not answer".to_owned())
             } else {
@@ -112,13 +122,19 @@ impl LedgerAdapter {
         if cluster.leader().is_none() || own.members.get(&says.id) != Some(&true) {
             return ineffective(format!("no leader that both name; members {:?}", own.members));
         }
+        if let Err(mismatch) = comparison.all((source, own), (node, says)).await {
+            let why = mismatch.into_text();
+            return ineffective(format!(
+                "{why}; {survivor} still has its data, so do not restart it"
+            ));
+        }
         if still_members(declared, cluster) {
             return ineffective(format!("dead ids are members still: {:?}", own.members));
         }
         if let Some(behind) = lost(declare, before, survivor, after, &seat.member) {
             return ineffective(format!("the seat is behind: {behind}"));
         }
-        self.takes_a_write(declare, prepared, cluster, 2).await
+        self.takes_a_write(declare, prepared, cluster, &[survivor, &seat.member]).await
     }
 }
 
@@ -137,6 +153,7 @@ fn lost(
 ) -> Option<String> {
     let now = |name: &str| after.get(&format!("{name}:{member}"));
     let was = |name: &str| before.get(&format!("{name}:{survivor}"));
+    let is_a = now("version").value() == Some(Version::A.name());
     let gone = missing(was("organizations"), now("organizations"));
     if let Some(gone) = gone.first() {
         return Some(format!("organisation {gone} is gone"));
@@ -156,7 +173,17 @@ fn lost(
             Some((highest, _)) if highest < height => {
                 return Some(format!("vault {vault} was at {height} and is at {highest}"));
             }
-            Some((same, other)) if same == height && other != root => {
+            Some((same, "")) if member == survivor && is_a && same > 0 && !root.is_empty() => {
+                return Some(format!("vault {vault} was emptied: it has no state root at {same}"));
+            }
+            // Another node's root may be stale; its data is compared instead.
+            Some((same, other))
+                if member == survivor
+                    && same == height
+                    && other != root
+                    && !other.is_empty()
+                    && !root.is_empty() =>
+            {
                 return Some(format!("vault {vault} has another root at {height}"));
             }
             Some(_) => {}
@@ -173,7 +200,14 @@ fn lost(
         let was = before.get(&sample_name(sample, survivor));
         let now = after.get(&sample_name(sample, member));
         let unknown = *was == Measure::Unreachable || *now == Measure::Unreachable;
-        (!unknown && was != now).then(|| format!("{}/{} reads otherwise", sample.vault, sample.key))
+        // Once the cluster takes writes again, clients may change the key.
+        let height = |witness: &Witness, of: &str| {
+            tip(witness.get(&format!("tip:{}:{of}", sample.vault))).map(|(height, _)| height)
+        };
+        let overwritten =
+            *now != Measure::Absent && height(after, member) > height(before, survivor);
+        (!unknown && !overwritten && was != now)
+            .then(|| format!("{}/{} reads otherwise", sample.vault, sample.key))
     })
 }
 

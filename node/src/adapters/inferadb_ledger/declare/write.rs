@@ -17,16 +17,16 @@ use super::{ASK, Declare};
 const KEY: &str = "quorate/verify";
 
 impl LedgerAdapter {
-    /// Writes at the leader and reads on every member that answers, of which there are `wanted`.
+    /// Writes at the leader and reads the value back on each of `readers`.
     ///
     /// The idempotency key is of plan and witness, which the journal keeps: equal for whoever measures
     /// this action again, and of no other action.
-    pub(super) async fn takes_a_write(
+    pub(in super::super) async fn takes_a_write(
         &self,
         declare: &Declare,
         prepared: &Prepared,
         now: &Cluster<'_>,
-        wanted: usize,
+        readers: &[&str],
     ) -> (Effect, String) {
         let Some((leader, says)) = now.leader() else {
             return (Effect::Ineffective, "no leader that all name and that answers".to_owned());
@@ -44,23 +44,32 @@ impl LedgerAdapter {
             operations: vec![Operation { op: Some(Op::SetEntity(set)) }],
             caller,
         };
-        match leader.client.write(request, ASK).await.map(|answer| answer.result) {
+        let mut answer = leader.client.write(request.clone(), ASK).await;
+        // At version B each vault has a leader of its own.
+        for (node, _) in &now.nodes {
+            if answer.is_err() && says.version == Version::B && now.of(&node.member).is_some() {
+                answer = node.client.write(request.clone(), ASK).await;
+            }
+        }
+        match answer.map(|answer| answer.result) {
             Ok(Some(Written::Success(_))) => {}
             Ok(Some(Written::Error(error))) if error.committed_block_height.is_some() => {}
             Ok(Some(Written::Error(error))) => {
                 return (Effect::Ineffective, format!("a write: {}", error.message));
             }
-            Ok(None) => return (Effect::Inconclusive, "a write was answered with nothing".into()),
-            Err(why) => return (Effect::Inconclusive, format!("a write: {why}")),
+            Ok(None) => return (Effect::Ineffective, "a write was answered with nothing".into()),
+            Err(why) => return (Effect::Ineffective, format!("the test write failed: {why}")),
         }
-        let mut readable = 0;
-        for (node, says) in now.live().filter(|(_, one)| says.members.contains_key(&one.id)) {
+        for member in readers {
+            let Some((node, says)) = now.of(member) else {
+                return (Effect::Ineffective, now.silence(member));
+            };
             let request = read_request(says.version, self.caller, declare.scratch, KEY);
             let read = node.client.read(request, ASK).await.ok().and_then(|read| read.value);
-            readable += usize::from(read.is_some_and(|read| read == value.as_bytes()));
+            if read.is_none_or(|read| read != value.as_bytes()) {
+                return (Effect::Ineffective, format!("a new write is not readable on {member}"));
+            }
         }
-        let difference = format!("a new write is readable on {readable} of {wanted}");
-        let effect = if readable >= wanted { Effect::Effective } else { Effect::Ineffective };
-        (effect, difference)
+        (Effect::Effective, format!("a new write is readable on {}", readers.join(" and ")))
     }
 }

@@ -1,0 +1,145 @@
+//! Growing a ledger back and restarting its members, against the stand-in with version A's defects.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::remediation::Kind;
+use quorate_node::adapters::{Action, Adapter, Verdict};
+use quorate_node::gate::{GateConfig, Permits};
+use quorate_node::plan::plan_of;
+use quorate_node::witness::Measure;
+
+use super::ledger_ruin::{RESTS, Ruin, kept, long, prepared, unmet};
+use super::tls::Pki;
+use crate::common::adapter::{SOON, action_with, order};
+use crate::common::eventually;
+
+/// Carries out both parts of a reseat, and returns the seat's verdict.
+async fn reseat(ruin: &Ruin, deadline: Duration) -> Verdict {
+    assert_eq!(kept(ruin, "", &ruin.reseat()).await.3, Effect::Effective);
+    let seat = ruin.beside("n2", &Permits::default(), "");
+    let before = prepared(&*seat, &ruin.reseat()).await;
+    seat.execute(&before, &order(deadline)).await;
+    seat.verify(&before, SOON).await
+}
+
+async fn two_nodes() -> Ruin {
+    let ruin = Ruin::new(RESTS).await;
+    assert_eq!(reseat(&ruin, long().deadline).await.effect, Effect::Effective);
+    ruin
+}
+
+fn rejoin(ruin: &Ruin) -> (Arc<dyn Adapter>, Action) {
+    let directory = format!("directory {}", ruin.third.data.display());
+    let params = [&directory, "host host-7", "member n3", "method join"];
+    let adapter = ruin.beside("n3", &Permits::default(), "");
+    let joiner = adapter.joiner(&GateConfig::default()).expect("it joins");
+    (joiner, action_with(Kind::Readmit, "member:n3", &params))
+}
+
+async fn add_blocks(ruin: &Ruin, blocks: u64) {
+    for tips in ruin.world.lock().await.tips.values_mut() {
+        tips.entry((1, 11)).or_default().0 += blocks;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_survivor_grows_to_three_nodes_and_a_lost_one_is_replaced() {
+    let ruin = two_nodes().await;
+    let (joiner, action) = rejoin(&ruin);
+    let mut ids = Vec::new();
+    for _ in 0..2 {
+        let before = prepared(&*joiner, &action).await;
+        assert_eq!(before.unmet(), None);
+        let done = joiner.execute(&before, &long()).await;
+        assert_eq!(done.answer, Answer::Applied, "{done:?}");
+        let verdict = joiner.verify(&before, SOON).await;
+        assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
+        let id = std::fs::read_to_string(ruin.third.data.join("node_id")).expect("an id");
+        assert_eq!(verdict.after.get("members:n1"), &Measure::Value(format!("1 2 {id}")));
+        let held = ruin.world.lock().await.entities[&id.parse::<u64>().expect("a number")].clone();
+        assert_eq!(held[&((1, 10), "order/7".to_owned())], b"paid");
+        assert_eq!(unmet(&prepared(&*joiner, &action).await), "not-running");
+        ids.push(id);
+        // The host is lost while its id is still a member.
+        let running = ruin.third.supervisor.find().expect("it runs");
+        ruin.third.supervisor.kill(running).await.expect("killed");
+        let address = ("127.0.0.1", ruin.ports[2]);
+        eventually("it is gone", || std::net::TcpStream::connect(address).is_err()).await;
+        std::fs::remove_dir_all(&ruin.third.data).expect("removed");
+    }
+    assert_ne!(ids[0], ids[1]);
+    assert_eq!(ruin.survivor.starts(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_that_crashes_while_it_catches_up_is_taken_out_again() {
+    let ruin = two_nodes().await;
+    add_blocks(&ruin, 30).await;
+    let (joiner, action) = rejoin(&ruin);
+    let before = prepared(&*joiner, &action).await;
+    let done = joiner.execute(&before, &order(Duration::from_secs(12))).await;
+    assert_eq!(done.answer, Answer::Failed, "{done:?}");
+    assert!(done.detail.contains("crashes") && done.detail.contains("undone"), "{done:?}");
+    let verdict = joiner.verify(&before, SOON).await;
+    assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
+    assert_eq!(verdict.after.get("members:n1"), &Measure::Value("1 2".into()));
+    assert!(!ruin.third.data.join("raft.db").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_seat_that_crashes_is_predicted_and_ineffective_and_the_survivor_is_left_alone() {
+    let ruin = Ruin::new(RESTS).await;
+    add_blocks(&ruin, 30).await;
+    let (survivor, action) = (ruin.beside("n1", &Permits::default(), ""), ruin.reseat());
+    let plan = plan_of(&"inferadb-ledger".parse().expect("a name"), &action);
+    let preflight = survivor.preflight(&action, &plan, SOON).await.expect("a preflight");
+    assert_eq!((preflight.position, survivor.position(SOON).await), (Some(45), Some(45)));
+    for words in ["catch up on 45 blocks", "n3 had 2 more blocks of vault 1/10"] {
+        assert!(preflight.warnings.iter().any(|one| one.contains(words)), "{preflight:?}");
+    }
+    let before = prepared(&*survivor, &action).await;
+    let verdict = reseat(&ruin, SOON).await;
+    assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
+    assert!(verdict.difference.contains("crashes"), "{verdict:?}");
+    let running = ruin.survivor.supervisor.find();
+    assert_eq!(survivor.rollback(&before, &long()).await.answer, Answer::Applied);
+    assert!(running.is_some() && running == ruin.survivor.supervisor.find());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_survivor_that_was_restarted_has_no_position_and_is_refused() {
+    let ruin = Ruin::new(RESTS).await;
+    ruin.world.lock().await.empty(1);
+    let survivor = ruin.beside("n1", &Permits::default(), "");
+    assert_eq!(unmet(&prepared(&*survivor, &ruin.reseat()).await), "has-data");
+    assert_eq!(survivor.position(SOON).await, None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_that_would_empty_a_member_is_refused_and_one_that_did_is_harmful() {
+    let (ruin, pki) = (two_nodes().await, Pki::new());
+    // The Ledger has no TLS of its own; a proxy in front of each node provides it.
+    let mut table = ruin.table(&ruin.survivor.data, "").replace("caller = 7\n", &pki.tls());
+    for port in &ruin.ports[..2] {
+        let address = format!("127.0.0.1:{port}");
+        let front = pki.front(&address).await;
+        table = table.replace(&format!("http://{address}"), &format!("https://{front}"));
+    }
+    let process = "[probe]\naddress = \"command:///bin/false\"\n\
+        [member_process]\ncommand = [\"/bin/true\"]\npid_file = \"pid\"\nstop_grace_ms = 30000\n";
+    let config = pki.load(&format!("{process}{table}")).expect("a configuration");
+    let adapters = config.adapters(&Permits::default()).expect("adapters");
+    let restarter = adapters.of(Kind::Restart).expect("it restarts");
+    let before = prepared(&*restarter, &action_with(Kind::Restart, "member:n1", &[])).await;
+    assert_eq!(unmet(&before), "restart-keeps-data");
+    let done = restarter.execute(&before, &long()).await;
+    assert_eq!(done.answer, Answer::RefusedPrecondition);
+    assert!(done.detail.contains("rejoin member:n1"), "{done:?}");
+
+    let judge = adapters.of(Kind::AddMember).expect("a ledger").restart_judge().expect("a judge");
+    assert_eq!(judge.after(&before.witness, SOON).await.effect, Effect::Effective);
+    ruin.world.lock().await.empty(1);
+    assert_eq!(judge.after(&before.witness, SOON).await.effect, Effect::Harmful);
+}
