@@ -28,7 +28,7 @@ pub const FENCED_FACT: &str = "fenced";
 /// The key of the fact `place <host> <directory>`: where this agent's member would be readmitted.
 pub const PLACE_FACT: &str = "place";
 /// Most facts of one observation.
-const FACTS_MAX: usize = 16;
+pub(crate) const FACTS_MAX: usize = 16;
 
 /// Whether anything rests on fresh facts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

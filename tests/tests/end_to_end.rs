@@ -5,6 +5,8 @@ mod preflight;
 #[path = "end_to_end/slot.rs"]
 mod slot;
 
+mod overrides;
+
 use std::time::Duration;
 
 use quorate_attest::certificate::verify_certificate;

@@ -1,5 +1,5 @@
-//! `quorate override`: one named rule, one proposal, at most an hour, in the log before the first
-//! counted vote.
+//! `quorate override`: lifts one named rule for one proposal, for at most an hour. A proposal that has
+//! votes is superseded by one that contains the override.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,20 +7,31 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use quorate_attest::id::RuleName;
 use quorate_attest::operator_statement::{OVERRIDE_MAX, Override};
+use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{ListOverridesRequest, SubmitOverrideRequest};
+use quorate_proto::shell::command;
 
+use super::proposal::successor::{self, Successor};
 use super::{Env, proposal};
 use crate::args::Mutation;
+use crate::connect::Session;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::time::{ms_of, parse_span};
 use crate::signing::{Signer, nonce, sentence};
+use crate::view::{next_votes, short};
 use crate::{Done, clock};
+
+/// The file that suggested commands pass from one operator to the next.
+const NOTE: &str = "override.note";
 
 /// Verbs of `override`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     /// Sign an override, and submit it once enough operators have signed
+    ///
+    /// If the proposal has votes, a new proposal that contains the override supersedes it, and needs
+    /// new votes.
     #[command(after_help = "\
 Examples:
   quorate override sign --rule min-healthy --proposal 9f3c41 --for 30m --reason 'last healthy site'
@@ -38,7 +49,7 @@ Examples:
 /// Arguments of `override sign`.
 #[derive(Debug, Args)]
 pub(crate) struct SignArgs {
-    /// The named rule; one-survivor cannot be overridden
+    /// The rule that a refusal names, or budget; one-survivor cannot be overridden
     #[arg(long, value_name = "RULE", required_unless_present = "note", conflicts_with = "note")]
     rule: Option<RuleName>,
     /// The one proposal it holds for
@@ -104,7 +115,7 @@ async fn sign(args: SignArgs, env: &Env) -> Done {
     let signer = Signer::of(args.key.as_deref(), &session.context)?;
     let signed = match &args.note {
         Some(path) => signer.add_to::<Override>(path)?,
-        None => signer.sign(begin(&args, &session).await?),
+        None => signer.sign(begin(&args, &session, env).await?),
     };
     if quorate_attest::offline_start::is_permit(&signed.statement) {
         // Only `permit sign` consults the key's guard.
@@ -112,9 +123,24 @@ async fn sign(args: SignArgs, env: &Env) -> Done {
             Failure::usage("this note is an emergency permit").help("quorate permit sign --help")
         );
     }
+    let Override { rule, scope, reason, .. } = &signed.statement;
+    let needed = Override::operators_needed(rule).unwrap_or(0) as usize;
     if args.print {
         env.printer.raw(&signed.to_bytes())?;
+        env.printer.say("Next, another operator signs and submits the printed note:");
+        env.printer.say(format!("  {}", command(["quorate", "override", "sign", "--note", NOTE])));
         return Ok(Exit::Ok);
+    }
+    if signed.lines.len() < needed {
+        let scope = scope.to_string();
+        let words =
+            ["--rule", rule.as_str(), "--proposal", short(&scope), "--reason", reason.as_str()];
+        let first = command([&["quorate", "override", "sign"][..], &words, &["--print"]].concat());
+        let why =
+            format!("an override of {rule} needs {needed} operators, and only you have signed");
+        return Err(
+            Failure::known(ErrorCode::RoleNotAllowed, why).help(format!("{first} > {NOTE}"))
+        );
     }
     let response = session
         .client
@@ -125,10 +151,27 @@ async fn sign(args: SignArgs, env: &Env) -> Done {
         })
         .await?;
     env.printer.print(&response)?;
+    if !args.mutation.dry_run {
+        // The override is on record; `proposal show` names a successor if this look-up fails.
+        drop(name_successor(&scope.to_string(), &session, env).await);
+    }
     Ok(Exit::Ok)
 }
 
-async fn begin(args: &SignArgs, session: &crate::connect::Session) -> Result<Override, Failure> {
+/// Prints the proposal that the override has opened, if any, and the votes that it needs.
+async fn name_successor(proposal: &str, session: &Session, env: &Env) -> Result<(), Failure> {
+    let Some(successor) = Successor::of(session, proposal).await? else { return Ok(()) };
+    env.printer.say(successor.describe());
+    let (_, shown) = proposal::statement(session, &successor.id).await?;
+    let votes = next_votes(&shown, &session.context.contexts);
+    if !votes.is_empty() {
+        env.printer.say("Earlier votes do not count for it. Observers vote again; operators with:");
+    }
+    votes.iter().for_each(|line| env.printer.say(format!("  {line}")));
+    Ok(())
+}
+
+async fn begin(args: &SignArgs, session: &Session, env: &Env) -> Result<Override, Failure> {
     let missing = || Failure::usage("--rule, --proposal and --reason, or --note");
     let (Some(rule), Some(typed), Some(reason)) = (&args.rule, &args.proposal, &args.reason) else {
         return Err(missing());
@@ -140,7 +183,29 @@ async fn begin(args: &SignArgs, session: &crate::connect::Session) -> Result<Ove
         return Err(Failure::usage(format!("the rule {rule} cannot be overridden")));
     }
     let id = proposal::resolve(session, typed).await?;
-    let (statement, _) = proposal::statement(session, &id).await?;
+    let statement = successor::newest(session, id, env).await?;
+    if !session.charter().await?.is_v2() {
+        let (_, shown) = proposal::statement(session, &statement.id().to_string()).await?;
+        let refused = |why: &str, otherwise: &str| {
+            let failure = Failure::known(
+                ErrorCode::RuleRefused,
+                format!("{why} under a charter of version 1"),
+            );
+            let amend =
+                "amend the charter to `rule * version 2`, beginning with `quorate charter next`";
+            failure.with("rule", rule).help(format!("{otherwise}; or {amend}"))
+        };
+        if rule.as_str() == "budget" {
+            return Err(refused(
+                "no override lifts a budget",
+                "wait until `quorate budget show` has a unit",
+            ));
+        }
+        if !(shown.approve_note.is_empty() && shown.reject_note.is_empty()) {
+            let again = "open the proposal again, and sign the override before anybody votes";
+            return Err(refused("the proposal has votes, and an override must come first", again));
+        }
+    }
     Ok(Override {
         origin: statement.origin.clone(),
         epoch: statement.epoch,

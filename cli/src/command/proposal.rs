@@ -9,6 +9,7 @@ mod preflight;
 mod rejoin;
 mod rung;
 mod seat;
+pub(super) mod successor;
 mod wait;
 
 use std::path::PathBuf;
@@ -21,8 +22,10 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::Veto;
+use quorate_node::vote::Abstention;
 use quorate_proto::pb::v1::{
-    GetProposalRequest, Proposal, VetoProposalRequest, VetoProposalResponse, View,
+    GetProposalRequest, ListFactsRequest, Proposal, ProposalState, VetoProposalRequest,
+    VetoProposalResponse, View,
 };
 
 use super::Env;
@@ -36,6 +39,7 @@ use crate::signing::{Signer, sentence};
 
 pub(super) use build::check_time_to_live;
 pub(crate) use build::{Draft, open_draft};
+pub(super) use declare::warn_of_attestations;
 pub(super) use list::resolve;
 pub(super) use open::danger_of;
 pub(super) use preflight::show_before_vote;
@@ -93,7 +97,7 @@ pub(crate) struct CreateArgs {
     /// Why, in one sentence
     #[arg(long, value_name = "SENTENCE")]
     pub(super) reason: String,
-    /// What is being recovered from; the steps of one incident share a budget unit [default:
+    /// What is being recovered from; the steps of its playbook share a budget unit [default:
     /// KIND-TIME]
     #[arg(long, value_name = "NAME")]
     pub(super) incident: Option<IncidentId>,
@@ -112,7 +116,7 @@ pub(crate) struct CreateArgs {
     /// Digests of evidence, sha256:…
     #[arg(long, value_name = "DIGEST")]
     pub(super) evidence: Vec<String>,
-    /// How long votes may be collected [default: the deadline of the playbook's step, else 10m]
+    /// How long it may stay undecided [default: the deadline of the playbook's step, else 10m and its waits]
     #[arg(long, value_name = "SPAN", value_parser = parse_span)]
     pub(super) expires: Option<Duration>,
     /// The most revisions or blocks that an irreversible act may lose: N, unknown, N+unknown or any
@@ -205,9 +209,35 @@ async fn show(args: &ShowArgs, env: &Env) -> Done {
             for line in crate::view::next_votes(proposal, &session.context.contexts) {
                 env.printer.say(line);
             }
+            explain(proposal, &session, env).await?;
         }
     }
     Ok(Exit::Ok)
+}
+
+/// Prints why observers have not voted on an open proposal, or which proposal has superseded it.
+async fn explain(proposal: &Proposal, session: &Session, env: &Env) -> Result<(), Failure> {
+    if proposal.state() == ProposalState::Superseded {
+        let successor = successor::Successor::of(session, &proposal.id).await?;
+        successor.iter().for_each(|successor| env.printer.say(successor.describe()));
+    }
+    let missing = proposal.tally.as_ref().map(|tally| tally.missing.as_slice()).unwrap_or_default();
+    if proposal.state() != ProposalState::Open || missing.is_empty() {
+        return Ok(());
+    }
+    let request = ListFactsRequest {
+        cluster: proposal.cluster.clone(),
+        consistency: session.consistency,
+        ..ListFactsRequest::default()
+    };
+    for fact in session.client.list_facts(request).await?.facts {
+        let is_reason =
+            fact.key == Abstention::KEY && missing.iter().any(|it| it.name == fact.agent);
+        if let Some(why) = Abstention::reason(&fact.values, &proposal.id).filter(|_| is_reason) {
+            env.printer.say(format!("{} abstains: {why}", crate::view::last(&fact.agent)));
+        }
+    }
+    Ok(())
 }
 
 /// The parsed statement of a proposal that a coordinator holds; its id is recomputed, not believed.
@@ -241,7 +271,8 @@ async fn end(args: &EndArgs, env: &Env) -> Done {
     let session = env.session()?;
     let signer = Signer::of(args.key.as_deref(), &session.context)?;
     let id = resolve(&session, &args.id).await?;
-    let (proposal, _) = statement(&session, &id).await?;
+    // An objection to a proposal is one to its successor too.
+    let proposal = successor::newest(&session, id, env).await?;
     let veto: Signed<Veto> = signer.sign(Veto {
         origin: proposal.origin.clone(),
         epoch: proposal.epoch,

@@ -166,6 +166,7 @@ async fn cast(args: CastArgs, verdict: Verdict, env: &Env) -> Done {
     let note = if let Some(id) = &args.id {
         let signer = Signer::of(args.key.as_deref(), &session.context)?;
         let id = proposal::resolve(&session, id).await?;
+        let id = proposal::successor::to_vote_on(&session, id, signer.inner().vkey(), env).await?;
         let (statement, shown) = proposal::statement(&session, &id).await?;
         if verdict == Verdict::Approve {
             proposal::show_before_vote(&session, &statement, shown, env).await?;
@@ -201,6 +202,7 @@ fn confirm(
     if verdict == Verdict::Reject || danger < Danger::Irreversible || args.mutation.dry_run {
         return Ok(());
     }
+    proposal::warn_of_attestations(statement, env);
     let question = Question {
         danger,
         cluster: statement.cluster.to_string(),

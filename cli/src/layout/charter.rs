@@ -31,7 +31,8 @@ pub(crate) struct Policy {
     pub skew_ms: u64,
     /// How old a head may be for a start, in milliseconds.
     pub max_age_ms: u64,
-    /// How long after its not-before a decision may be started, in milliseconds.
+    /// How long after its not-before an irreversible decision may be started, in milliseconds. Other
+    /// decisions have at most a minute.
     pub start_window_ms: u64,
     /// How long operators may veto an approved irreversible act, in milliseconds.
     pub veto_ms: u64,
@@ -168,12 +169,14 @@ fn numbers(policy: &Policy) -> Result<super::Numbers, IdError> {
         },
     };
     let start = policy.start_window_ms;
+    // A decision whose executor is lost cannot be abandoned before its start window has ended.
+    let prompt = start.min(60_000);
     let classes = vec![
         class(Class::Charter, 1, 2, 2, 0, 0),
-        class(Class::Cluster, 2, 3, 0, 0, start),
+        class(Class::Cluster, 2, 3, 0, 0, prompt),
         // Two of three operators and any majority of the observers are more than half of the voices.
         class(Class::Irreversible, 1, 2, 2, policy.veto_ms, start),
-        class(Class::Local, 1, 3, 0, 0, start),
+        class(Class::Local, 1, 3, 0, 0, prompt),
     ];
     let budget = |limited, budget: Budget| BudgetLine {
         scope: Scope::All,

@@ -86,6 +86,36 @@ pub(crate) fn refusals(waiting: &[Rejection], now: LogTime) -> Vec<pb::Refusal> 
     waiting.iter().map(|reason| pb::Refusal::from(&error::problem(reason, now))).collect()
 }
 
+/// Replaces each refusal's command by the one that works for this proposal as it stands.
+pub(crate) fn fit_commands(
+    machine: &Machine,
+    proposal: &quorate_attest::id::ProposalId,
+    waiting: &[Rejection],
+    shown: &mut [pb::Refusal],
+) {
+    let Some(ledger) = machine.state().ledger() else { return };
+    let open = machine.state().open().get(proposal);
+    for (reason, shown) in waiting.iter().zip(shown) {
+        let is_override = shown.command.starts_with("quorate override ");
+        match open.map(|open| reason.remedy_for(ledger.charter(), open)) {
+            Some(Some(command)) if matches!(reason, Rejection::BudgetExhausted { .. }) => {
+                shown.command = command;
+            }
+            Some(None) if is_override => {
+                shown.command.clear();
+                shown.message += "; under a charter of version 1 an override must precede the first \
+                                  vote: open the proposal again, or amend to `rule * version 2`";
+            }
+            // A dry run: the proposal that is opened later has another id.
+            None if is_override => {
+                shown.command.clear();
+                shown.message += "; once it is open, `quorate override sign` can lift this";
+            }
+            Some(_) | None => {}
+        }
+    }
+}
+
 /// What is left of a budget key.
 pub(crate) fn budget(left: &BudgetLeft, waiting: &[Rejection]) -> pb::Budget {
     let mut shown = pb::Budget {
@@ -177,6 +207,7 @@ pub(crate) fn open_proposal(
         shown.tally = Some(tally(charter, &standing, &equivocators));
         if open.approved().is_some() {
             shown.waiting_for = refusals(&standing.waiting_for, now);
+            fit_commands(machine, &open.id(), &standing.waiting_for, &mut shown.waiting_for);
         }
     }
     let policy = charter.policy(&open.proposal().cluster, open.proposal().kind.class());
@@ -216,6 +247,7 @@ pub(crate) fn assessment(
     if let Some(age) = stale_facts(machine, cluster, now) {
         blocks.iter_mut().for_each(|block| judge_by_stale_facts(block, age));
     }
+    fit_commands(machine, &id, &waiting_for, &mut blocks);
     pb::Assessment {
         tally: Some(tally(charter, standing, &ledger.history().equivocators(&id))),
         blocks,

@@ -37,8 +37,10 @@ impl Votes for Context {
             return Err(Status::internal("a vote was answered like something else"));
         };
         let now = self.now();
+        let mut waiting_for = show::refusals(&standing.waiting_for, now);
         let (tally, found) = self
             .machine(|machine| {
+                show::fit_commands(machine, &proposal, &standing.waiting_for, &mut waiting_for);
                 let ledger = machine.state().ledger()?;
                 let tally = if view == View::Basic {
                     show::basic_tally(&standing)
@@ -75,7 +77,7 @@ impl Votes for Context {
             state: state.into(),
             tally,
             already_counted: if novelty == Novelty::Repeated { voters } else { Vec::new() },
-            waiting_for: show::refusals(&standing.waiting_for, now),
+            waiting_for,
             decision,
             applied_index,
         }))

@@ -1,9 +1,11 @@
 //! Votes of this agent: from its own evidence only, and never two texts for one question.
 
+mod abstention;
 mod evidence;
 mod guard;
 mod judge;
 
+pub use self::abstention::Abstention;
 pub(crate) use self::evidence::is_evident;
 pub use self::guard::{Guard, GuardError};
 pub use self::judge::{Abstains, Ballot, Bench};

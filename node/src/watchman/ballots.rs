@@ -12,7 +12,7 @@ use super::{Asking, Beliefs, Done, Judged, News, Watchman, WatchmanHalt, beside}
 use crate::adapters::{Action, Adapters};
 use crate::plan::plan_of;
 use crate::quorum::{Asked, Stage};
-use crate::vote::{Ballot, Bench, is_evident};
+use crate::vote::{Abstains, Ballot, Bench, is_evident};
 
 /// How long an adapter may take to judge a proposal.
 const MEASURE: Duration = Duration::from_secs(5);
@@ -21,8 +21,10 @@ const MEASURE: Duration = Duration::from_secs(5);
 enum Evidence {
     /// It is for it.
     For,
-    /// It is not, now.
-    Missing,
+    /// It is not, now, for this reason.
+    Missing(String),
+    /// This observer is not asked.
+    NoVoice,
     /// Only an adapter can tell: that of this charter's name.
     Ask(Box<Action>, AdapterName),
 }
@@ -47,7 +49,8 @@ impl Watchman {
             }
             match self.evidence(beliefs, &proposal).await? {
                 Evidence::For => self.cast(beliefs, &proposal, tell),
-                Evidence::Missing => {}
+                Evidence::Missing(why) => beliefs.abstentions.note(id, why, self.clock.now()),
+                Evidence::NoVoice => {}
                 Evidence::Ask(..) if beliefs.judged.contains(&id) => {}
                 Evidence::Ask(..) if beliefs.judging == Asking::Yes => waiting = true,
                 Evidence::Ask(action, charter) => {
@@ -72,7 +75,7 @@ impl Watchman {
     ) -> Result<Evidence, WatchmanHalt> {
         let view = self.view.borrow().clone();
         let Some(history) = view.history().filter(|_| view.alarm().is_none()) else {
-            return Ok(Evidence::Missing);
+            return Ok(Evidence::Missing("this agent has no verified log to judge by".into()));
         };
         let ballot = {
             let (name, cluster) = (&self.name, &self.cluster);
@@ -90,17 +93,16 @@ impl Watchman {
                     let mut accused = evidence.iter().filter_map(|leaf| journal.evidence(leaf));
                     accused.any(|accused| agents.contains(accused))
                 });
-                Ok(if known.await? { Evidence::For } else { Evidence::Missing })
+                let none = || Abstains::NoEvidence { target: proposal.target.to_string() };
+                Ok(if known.await? { Evidence::For } else { Evidence::Missing(none().to_string()) })
             }
             Ok(Ballot::ByAdapter(action)) => {
                 let line = history.charter().cluster(&self.cluster);
                 let charter = line.map(|line| line.adapter.clone());
-                Ok(charter.map_or(Evidence::Missing, |charter| Evidence::Ask(action, charter)))
+                Ok(charter.map_or(Evidence::NoVoice, |charter| Evidence::Ask(action, charter)))
             }
-            Err(abstains) => {
-                tracing::debug!(proposal = %proposal.id(), %abstains, "no vote");
-                Ok(Evidence::Missing)
-            }
+            Err(Abstains::NoProbe { .. } | Abstains::NoVoice) => Ok(Evidence::NoVoice),
+            Err(abstains) => Ok(Evidence::Missing(abstains.to_string())),
         }
     }
 
@@ -116,15 +118,10 @@ impl Watchman {
         let (adapters, tell) = (self.adapters.clone(), tell.clone());
         let (id, proposal) = (proposal.id(), proposal.clone());
         beside(async move {
-            let approves = async {
-                let prepared = judged(&adapters, &proposal, &action, &charter).await?;
-                let holds = prepared.plan.digest == proposal.plan
-                    && !prepared.preconditions.is_empty()
-                    && prepared.unmet().is_none();
-                Some(holds)
-            };
-            let approves = tokio::time::timeout(MEASURE, approves).await.ok().flatten();
-            let verdict = if approves == Some(true) { Judged::Holds } else { Judged::Fails };
+            let judging = judged(&adapters, &proposal, &action, &charter);
+            let late = |_| Err(format!("the adapter did not answer within {MEASURE:?}"));
+            let judged = tokio::time::timeout(MEASURE, judging).await.unwrap_or_else(late);
+            let verdict = judged.map_or_else(Judged::Fails, |()| Judged::Holds);
             let _stopped = tell.send(News::Judged { proposal: id, verdict }).await;
         });
     }
@@ -142,8 +139,12 @@ impl Watchman {
         let Some(open) = open.find(|open| open.proposal.id() == id) else { return };
         let proposal = open.proposal.clone();
         let new = !beliefs.voted.contains(&id) && !beliefs.voting.contains(&id);
-        if verdict == Judged::Holds && new && self.clock.now() < proposal.expires {
-            self.cast(beliefs, &proposal, tell);
+        if !new || self.clock.now() >= proposal.expires {
+            return;
+        }
+        match verdict {
+            Judged::Holds => self.cast(beliefs, &proposal, tell),
+            Judged::Fails(why) => beliefs.abstentions.note(id, why, self.clock.now()),
         }
     }
 
@@ -175,24 +176,28 @@ impl Watchman {
     }
 }
 
-/// What the adapter that the charter names makes ready, if it is one that judges the kind.
+/// Asks the adapter that the charter names whether plan and preconditions hold, or returns why not.
 async fn judged(
     adapters: &Adapters,
     proposal: &Proposal,
     action: &Action,
     charter: &AdapterName,
-) -> Option<crate::adapters::Prepared> {
-    let adapter = match adapters.named_by(charter, action.kind) {
-        Ok(adapter) => adapter,
-        Err(refused) => {
-            tracing::debug!(%refused, "no vote");
-            return None;
-        }
-    };
-    if !adapter.describe().judges.contains(&action.kind)
-        || !is_evident(&*adapter, proposal, action, MEASURE).await
-    {
-        return None;
+) -> Result<(), String> {
+    let kind = action.kind;
+    let adapter = adapters.named_by(charter, kind).map_err(|refused| refused.to_string())?;
+    if !adapter.describe().judges.contains(&kind) {
+        return Err(format!("its adapter does not judge {kind}"));
     }
-    adapter.prepare(action, &plan_of(charter, action), MEASURE).await.ok()
+    if !is_evident(&*adapter, proposal, action, MEASURE).await {
+        return Err(format!("its adapter verifies no evidence against {}", proposal.target));
+    }
+    let prepared = adapter.prepare(action, &plan_of(charter, action), MEASURE).await;
+    let prepared = prepared.map_err(|refused| refused.to_string())?;
+    if prepared.plan.digest != proposal.plan {
+        return Err("its adapter computes another plan".into());
+    }
+    if prepared.preconditions.is_empty() {
+        return Err(format!("its adapter measures no precondition of {kind}"));
+    }
+    prepared.why_not().map_or(Ok(()), Err)
 }

@@ -4,6 +4,7 @@
 //! It waits neither for the network nor for an adapter: each call runs beside it and comes back as a
 //! `News`. So a dead coordinator or a system that hangs delays one answer, not the next probe.
 
+mod abstain;
 mod automatic;
 mod ballots;
 mod found;
@@ -125,12 +126,12 @@ enum News {
 type Question = (Word, Option<(u32, u32)>);
 
 /// What an adapter says of a proposal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 enum Judged {
     /// Its plan and all its preconditions hold.
     Holds,
-    /// They do not, or it cannot tell.
-    Fails,
+    /// They do not, or it cannot tell, for this reason.
+    Fails(String),
 }
 
 /// Whether a vote is settled.
@@ -154,6 +155,7 @@ struct Beliefs {
     /// What adapters have judged in this round, so that one that hangs does not keep the others out.
     judged: BTreeSet<ProposalId>,
     judging: Asking,
+    abstentions: abstain::Abstentions,
     /// The pinned playbook that was last said not to lie here.
     missing: Option<PlaybookId>,
     asking: Asking,
@@ -193,6 +195,7 @@ impl Watchman {
             opening: BTreeMap::new(),
             judged: BTreeSet::new(),
             judging: Asking::No,
+            abstentions: abstain::Abstentions::default(),
             missing: None,
             asking: Asking::No,
             publishing: Asking::No,
@@ -259,6 +262,8 @@ impl Watchman {
                         let known: BTreeSet<_> =
                             open.iter().map(|open| open.proposal.id()).collect();
                         beliefs.voted.retain(|id| known.contains(id));
+                        let voted = &beliefs.voted;
+                        beliefs.abstentions.retain(|id| known.contains(id) && !voted.contains(id));
                         beliefs.open = open;
                         self.vote_on_all(beliefs, tell).await?;
                         self.open_what_is_agreed(beliefs, tell);
@@ -325,6 +330,9 @@ impl Watchman {
         let attention = if calm { Attention::Idle } else { Attention::Open };
         let (said, mut facts) = self.own_facts(beliefs, own, now);
         report_roster(&self.view.borrow(), &self.cluster, &mut facts);
+        if self.view.borrow().history().is_some_and(|history| history.charter().is_v2()) {
+            beliefs.abstentions.add_to(&mut facts);
+        }
         let due = beliefs.observer.is_due(&facts, attention, now);
         if !due || beliefs.publishing == Asking::Yes {
             return Ok(());

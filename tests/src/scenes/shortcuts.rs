@@ -67,11 +67,13 @@ fn propose(council: &mut Council, kind: Kind, target: &str, params: &[&str]) -> 
     proposal
 }
 
-/// Has `voters` approve, and the executor report success if that decides it.
+/// Has `voters` approve, and the executor report success if that decides it. Otherwise it is withdrawn.
 fn carry_out(council: &mut Council, proposal: &Proposal, voters: &[&str]) {
     if council.put_to_vote(proposal, voters)
         && let Some((_, decision)) = council.decisions.last().cloned()
     {
         council.report(MEMBERS[0], &decision, Answer::Applied, Effect::Effective);
+    } else {
+        council.veto("ana", proposal);
     }
 }

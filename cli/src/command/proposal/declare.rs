@@ -78,6 +78,23 @@ pub(super) fn add_default_method(draft: &mut Draft, charter: &Charter) {
     }
 }
 
+/// Tells whoever opens or approves a declaration what its attestations promise.
+pub(in crate::command) fn warn_of_attestations(
+    proposal: &quorate_attest::proposal::Proposal,
+    env: &crate::command::Env,
+) {
+    use quorate_attest::declaration::{Declaration, How};
+    let attested = Declaration::hows(proposal).filter(|(_, how)| matches!(how, How::Attest(_)));
+    let members: Vec<String> = attested.map(|(member, _)| member.to_string()).collect();
+    if !members.is_empty() {
+        env.printer.say(format!(
+            "You attest that these members are stopped: {}. That must stay true until the survivor \
+             has started.\nA paused member or host is not stopped: it resumes without passing its gate.",
+            members.join(", ")
+        ));
+    }
+}
+
 /// The fact that a bare word asks for.
 fn key_of(how: &str) -> Option<&'static str> {
     match how {

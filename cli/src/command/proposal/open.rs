@@ -1,6 +1,6 @@
 //! `proposal create`: the dry run, the confirmation, the opening and the proposer's own vote.
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{Charter, WORK_MAX, WORK_PARAM};
 use quorate_attest::id::KeyName;
 use quorate_attest::preflight::{self, ACCEPT_LOSS_PARAM, AcceptedLoss};
 use quorate_attest::proposal::Param;
@@ -107,6 +107,7 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> Done {
     let mut asked = question(proposal.kind.class(), proposal.cluster.as_str(), act, &assessment);
     let accepted = proposal.single(ACCEPT_LOSS_PARAM);
     asked.impact.extend(accepted.map(|param| format!("accept loss {}", param.value)));
+    super::warn_of_attestations(&proposal, env);
     let answering = asked.settle(&args.confirmation, args.expect.expect_answering, &env.printer)?;
     let sent = request(&proposal, &args, answering, Some(args.mutation.request_id()));
     let mut response = session.client.open_proposal(sent).await?;
@@ -168,6 +169,13 @@ async fn assess(
     let dry_run = DryRun::ask(session, charter, &proposal, env).await?;
     if is_binding && proposal.params(ACCEPT_LOSS_PARAM).next().is_none() {
         draft.params.extend(dry_run.loss().map(AcceptedLoss::UpTo).map(loss_param).transpose()?);
+    }
+    if is_binding && proposal.params(WORK_PARAM).next().is_none() {
+        // The charter's start window has room for ordinary work; longer work gets twice its estimate.
+        let work = dry_run.estimate().get().saturating_mul(2).min(WORK_MAX.get());
+        if work > charter.start_window(&proposal).get() / 2 {
+            draft.params.extend(format!("{WORK_PARAM} {work}").parse::<Param>().ok());
+        }
     }
     // The dry run took time, which the expiry must not lose.
     proposal = open_draft(draft, charter, proposer)?;

@@ -88,6 +88,13 @@ impl DryRun {
         }
     }
 
+    /// Returns the sum of the executors' estimates of their work, which may run in series.
+    pub(super) fn estimate(&self) -> quorate_attest::log_time::Span {
+        let estimates = self.results.iter().filter_map(|signed| signed.statement.estimate);
+        let sum = estimates.fold(0, |sum: u64, estimate| sum.saturating_add(estimate.get()));
+        quorate_attest::log_time::Span::from_millis(sum)
+    }
+
     /// Returns the loss that the executors found; none if none of them discards data.
     pub(super) fn loss(&self) -> Option<Loss> {
         self.results.iter().filter_map(|signed| signed.statement.loss).reduce(Loss::or)

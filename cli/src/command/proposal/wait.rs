@@ -11,6 +11,7 @@ use quorate_proto::pb::v1::{
 };
 use tokio::time::Instant;
 
+use super::successor::Successor;
 use crate::Done;
 use crate::command::Env;
 use crate::connect::Session;
@@ -34,7 +35,13 @@ pub(in crate::command) async fn wait_for(
     env: &Env,
 ) -> Done {
     let waited = async {
-        let proposal = until_ended(session, id, env).await?;
+        let mut proposal = until_ended(session, id, env).await?;
+        while proposal.state() == ProposalState::Superseded
+            && let Some(successor) = Successor::of(session, &proposal.id).await?
+        {
+            env.printer.say(successor.describe());
+            proposal = until_ended(session, &successor.id, env).await?;
+        }
         match proposal.state() {
             ProposalState::Decided => {
                 let of =

@@ -134,15 +134,15 @@ impl Rejection {
             Self::JournalRolledBack { agent, instance, .. } => {
                 Some(format!("quorate agent enrol {agent} --instance {instance} --reason WHY"))
             }
-            Self::DeclaredDead { cluster, member, .. } => {
-                Some(format!("quorate proposal create readmit member:{member} --cluster {cluster}"))
-            }
+            Self::DeclaredDead { cluster, member, .. } => Some(format!(
+                "quorate proposal create rejoin member:{member} --cluster {cluster} --reason WHY"
+            )),
             // What to do with it depends on whether it is stuck, which this shows.
             Self::SlotBusy { cluster, .. } => {
                 Some(format!("quorate action current --cluster {cluster}"))
             }
             Self::EvidenceRequired { incident, .. } => {
-                Some(format!("quorate incident close {incident} --reason '…'"))
+                Some(format!("quorate incident close {incident} --reason WHY"))
             }
             Self::UnknownProposal { .. } => Some("quorate proposal list".to_owned()),
             Self::UnknownDecision { cluster, .. } | Self::SlotFree { cluster } => {
@@ -206,11 +206,14 @@ impl RuleRefused {
             }
             "partition-not-death" if self.fact("seen_up_by").is_some() => {
                 let who = self.fact("who").unwrap_or("the member");
-                return Some(format!("quorate agent hold --reason '…', on the old host of {who}"));
+                return Some(format!("quorate agent hold --reason WHY, on the old host of {who}"));
             }
             "left-alone" => {
                 let target = self.fact("target").unwrap_or("TARGET");
-                return Some(format!("quorate budget reset {target} --cluster {}", self.cluster));
+                return Some(format!(
+                    "quorate budget reset {target} --cluster {} --reason WHY",
+                    self.cluster
+                ));
             }
             "operators-first" => {
                 return Some(format!("quorate proposal show {}", self.fact("proposal")?));
@@ -246,7 +249,7 @@ impl RuleRefused {
     fn stop_or_attest(&self) -> String {
         let who = self.fact("who").unwrap_or("MEMBER");
         match self.fact("missing") {
-            Some("stop") => format!("quorate agent hold --reason '…', on the host of {who}"),
+            Some("stop") => format!("quorate agent hold --reason WHY, on the host of {who}"),
             _ => format!(
                 "quorate proposal create declare-dead --cluster {} … --dead {who}=attest:HOW",
                 self.cluster
