@@ -51,7 +51,9 @@ impl Joiner {
                 "etcd's data-dir is {data}; set [gate] directory, now {directory}, to it"
             ));
         }
-        if let Some(place) = launch.etcd_forces_new_cluster().map_err(|error| error.to_string())? {
+        if let Some(place) =
+            launch.start_alone_setting(&[], true).map_err(|error| error.to_string())?
+        {
             return Err(format!("the gate refuses {place}; remove it"));
         }
         let urls = match (settings.get(ADVERTISED), action.param("peer-url")) {
