@@ -68,7 +68,7 @@ fn node<'a>(
     }
     while let Some(event) = events.next().transpose()? {
         if let Event::Scalar { value, style, anchor_id, .. } = &event {
-            let is_plain = matches!(style, ScalarStyle::Plain) && !value.contains('\n');
+            let is_plain = matches!(style, ScalarStyle::Plain { .. }) && !value.contains('\n');
             let scalar = Scalar { text: value.to_string(), is_plain };
             anchors.insert(*anchor_id, scalar.clone());
             return Ok(Some(Node::Scalar(scalar)));
