@@ -23,6 +23,10 @@ pub(super) const DETAIL_BYTES_MAX: usize = 1_024;
 /// Most re-issues that are followed in either direction. Each takes an operator's request.
 const CHAIN_MAX: usize = 64;
 
+/// The cause of a void that is no cancellation.
+const REFUSED: &str = "coordinators refused to certify it, because of a veto, a newer fact or their \
+                       clocks; if it is still needed, propose it again";
+
 impl Placed {
     fn reports(&self) -> impl Iterator<Item = &Report> {
         self.story.outcomes.iter().map(|(_, report)| report)
@@ -76,6 +80,12 @@ impl Context {
         {
             let accepted = AcceptedLoss::of(&placed.decision.proposal);
             shown.outcome = format!("effective, accepted data loss: {accepted}");
+        }
+        if let Some(cause) = placed.story.cancelled {
+            shown.outcome = "cancelled".to_owned();
+            causes.insert(0, cause.explain().to_owned());
+        } else if placed.story.voided {
+            causes.insert(0, REFUSED.to_owned());
         }
         shown.cause = causes.join("; ");
         Ok(())
