@@ -74,7 +74,7 @@ impl Launch {
     /// Returns the place where `force-new-cluster` is turned on, if it is.
     ///
     /// Every source counts, even one that another source would override.
-    pub(crate) fn etcd_forces_new_cluster(&self) -> Result<Option<String>, LaunchError> {
+    pub(super) fn etcd_forces_new_cluster(&self) -> Result<Option<String>, LaunchError> {
         if self.flags(FORCE_NEW_CLUSTER).iter().any(|value| !is_false(value)) {
             return Ok(Some(format!("--{FORCE_NEW_CLUSTER} in the command")));
         }

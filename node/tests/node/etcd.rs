@@ -460,6 +460,21 @@ async fn the_copy_of_a_volume_goes_back_without_moving_the_directory() {
     assert_eq!(inodes(), before);
 }
 
+#[tokio::test]
+async fn a_running_member_is_restarted_only_if_it_can_find_a_quorum() {
+    let own = || StandIn { believes: Believes::NoLeader, ..StandIn::default() };
+    for (n2, held) in [(nowhere().await, Held::No), (serve(own()).await, Held::Yes)] {
+        let member = Survivor::start(own(), n2, nowhere().await).await;
+        let (_, conditions) = member.adapter.restart_judge().expect("a judge").before(SOON).await;
+        assert_eq!(conditions[0].held, held, "{conditions:?}");
+    }
+    let stopped = adapter(nowhere().await).restart_judge().expect("a judge");
+    let (before, conditions) = stopped.before(SOON).await;
+    assert_eq!(conditions[0].held, Held::Yes, "{conditions:?}");
+    let verdict = stopped.after(&before, SOON).await;
+    assert_eq!(verdict.effect, Effect::Ineffective, "it has no quorum: {verdict:?}");
+}
+
 /// It would call a re-admission effective on whichever host: that is the gate's to carry out, which looks.
 #[tokio::test]
 async fn a_readmission_is_not_etcds_own() {

@@ -21,6 +21,7 @@ mod join;
 mod measure;
 mod member;
 mod repair;
+mod restart;
 mod roster;
 mod store;
 mod survivor;
@@ -46,7 +47,7 @@ use super::copies::Copies;
 use super::service::Service;
 use super::{
     Action, Adapter, Description, Execution, Observation, Order, Parameter, Parameters, Preflight,
-    PrepareRefused, Prepared, Supervisor, Verdict,
+    PrepareRefused, Prepared, RestartJudge, Supervisor, Verdict,
 };
 use crate::gate::{GateConfig, Permits};
 use crate::plan::Plan;
@@ -331,6 +332,10 @@ impl Adapter for EtcdAdapter {
 
     fn joiner(&self, gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
         Some(Arc::new(join::Joiner { etcd: self.clone(), gate: gate.clone() }))
+    }
+
+    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
+        Some(Arc::new(self.clone()))
     }
 
     fn starts_alone(&self) -> bool {

@@ -1,0 +1,80 @@
+//! Restarts of an etcd member. After a start etcd serves nothing until it has joined a quorum, so a
+//! running member is restarted only if it can find one.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::Effect;
+use tokio::time::Instant;
+
+use super::super::{Held, Precondition, RestartJudge, Verdict};
+use super::client::{CallFailed, Contact};
+use super::measure::{Measured, revision_of};
+use super::{Answering, EtcdAdapter};
+use crate::witness::Witness;
+
+const POLL: Duration = Duration::from_millis(200);
+const ASK: Duration = Duration::from_secs(1);
+
+impl EtcdAdapter {
+    /// Counts the voters that would run after a restart of this member, and checks for a majority.
+    async fn finds_a_quorum(&self, each: Duration) -> Result<String, String> {
+        let stored = self.store.summary().await.map(|it| it.members).unwrap_or_default();
+        let mut voters: Vec<String> =
+            stored.into_iter().filter(|it| !it.is_learner).map(|it| it.name).collect();
+        if voters.is_empty() {
+            voters = self.peers.keys().chain([&self.member]).cloned().collect();
+        }
+        let others: Vec<&String> = voters.iter().filter(|name| **name != self.member).collect();
+        let answering = self.answering(others, each).await;
+        let silent = answering.values().filter(|it| **it == Answering::No).count();
+        let fact = format!("{silent} of {} voters accept no connection", voters.len());
+        if voters.len() - silent > voters.len() / 2 { Ok(fact) } else { Err(fact) }
+    }
+}
+
+#[async_trait]
+impl RestartJudge for EtcdAdapter {
+    async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>) {
+        let each = ASK.min(deadline);
+        let (own, quorum) = tokio::join!(self.own.has_leader(each), self.finds_a_quorum(each));
+        let (held, fact) = match (own, quorum) {
+            (Err(CallFailed::Silent { contact: Contact::None, .. }), _) => {
+                (Held::Yes, "it accepts no connection, so a start takes nothing away".to_owned())
+            }
+            (_, Ok(fact)) => (Held::Yes, fact),
+            (_, Err(fact)) => {
+                let why = "after a restart it would serve nothing; start the other members, or run \
+                           `quorate status` for the declare-dead command";
+                (Held::No, format!("{fact}: {why}"))
+            }
+        };
+        let stored = self.store.summary().await;
+        let witness = stored.map(|stored| Measured::stored(&self.member, &stored).witness());
+        (witness.unwrap_or_default(), vec![Precondition { name: "rejoins".to_owned(), held, fact }])
+    }
+
+    async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {
+        let (end, was) = (Instant::now() + deadline, revision_of(before).unwrap_or(0));
+        loop {
+            let why = match self.membership(ASK).await {
+                Ok(now) => {
+                    let effect =
+                        if now.revision < was { Effect::Harmful } else { Effect::Effective };
+                    let difference = format!("it serves revision {}, before {was}", now.revision);
+                    return Verdict { effect, after: now.witness(), difference };
+                }
+                Err(why) => why,
+            };
+            let difference = match self.finds_a_quorum(ASK).await {
+                Err(fact) => format!("it runs and waits for a quorum: {fact}"),
+                Ok(_) if Instant::now() >= end => format!("it runs and serves no clients: {why}"),
+                Ok(_) => {
+                    tokio::time::sleep(POLL).await;
+                    continue;
+                }
+            };
+            return Verdict { effect: Effect::Ineffective, after: Witness::default(), difference };
+        }
+    }
+}
