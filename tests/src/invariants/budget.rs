@@ -157,6 +157,7 @@ impl Budget {
         // Under version 2 only the attempts of a playbook share a unit.
         let shares = !is_v2 || proposal.params("rung").next().is_some();
         for (key, limit) in self.keys(proposal) {
+            let key = self.account(proposal, key);
             let holds = |of: &String, by: &Payer| *of == key && !(shares && *by == payer);
             let mut others = self.quiet.iter().filter(|((of, by), _)| holds(of, by));
             if let Some((_, until)) = others.find(|(_, until)| **until > time) {
@@ -200,17 +201,27 @@ impl Budget {
             }
         }
         // What its executor declined to start is refunded.
-        if self.charter.is_version_2() && (said("effect"), said("started")) == ("none", "0") {
+        if self.charter.is_version_2() && said("effect") == "none" {
             return self.refund(&number.to_string());
         }
         if self.free.contains(&proposal.digest()) {
             return;
         }
         let begins = self.keys(proposal).into_iter().filter(|(_, limit)| limit.quiet_ms > 0);
+        // The quiet after an operator's action holds automation back too.
+        let begins = begins.flat_map(|(key, limit)| {
+            [self.account(proposal, key.clone()), key].map(|key| (key, limit))
+        });
         let quiet = begins
             .map(|(key, limit)| ((key, payer(proposal)), leaf.number("time") + limit.quiet_ms));
         let quiet: Vec<_> = quiet.collect();
         self.quiet.extend(quiet);
+    }
+
+    /// Returns the key under which a proposal is counted: version 2 counts the operators' apart.
+    fn account(&self, proposal: &Part, key: String) -> String {
+        let by_operator = proposal.word("proposer").contains("/operator/");
+        if by_operator && self.charter.is_version_2() { format!("operators' {key}") } else { key }
     }
 
     /// What a proposal takes a unit of. The `*` line of what cannot be undone counts all clusters together,

@@ -199,7 +199,7 @@ fn warnings_name_whose_loss_blocks_what() {
     assert!(two.warnings().len() > charter().warnings().len());
 }
 
-fn incarnation(world: &World, charter: &Charter) -> IncarnationStatement {
+pub(crate) fn incarnation(world: &World, charter: &Charter) -> IncarnationStatement {
     IncarnationStatement {
         origin: charter.origin.clone(),
         epoch: charter.epoch,
@@ -212,7 +212,7 @@ fn incarnation(world: &World, charter: &Charter) -> IncarnationStatement {
 }
 
 /// The next charter under the next origin.
-fn reborn(world: &World) -> Charter {
+pub(crate) fn reborn(world: &World) -> Charter {
     let mut charter = next(world);
     charter.origin.incarnation = charter.origin.incarnation.next().unwrap();
     charter.origin.salt = [9; 16];

@@ -4,6 +4,7 @@
 
 mod amend;
 mod authority;
+mod cancel;
 mod certificate;
 mod death;
 mod evidence;
