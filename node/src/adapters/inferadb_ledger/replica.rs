@@ -15,6 +15,8 @@ use super::cluster::{Node, Says, Tip, Vault, Version};
 
 /// The most entities, and the most relationships, that are compared in one vault.
 pub(super) const COMPARED_MAX: usize = 20_000;
+/// The prefix of version B's audit records, of which a node that has caught up holds fewer.
+const AUDIT: &str = "_audit:";
 const PAGE: u32 = 1_000;
 /// The time allowed for listing one replica of one vault.
 const LISTING: Duration = Duration::from_secs(10);
@@ -156,8 +158,11 @@ impl Comparison {
                 include_expired: true,
             };
             let page = node.client.entities(request, LISTING).await?;
-            let records =
-                page.entities.into_iter().map(|one| vec![one.key.into_bytes(), one.value]);
+            let records = page
+                .entities
+                .into_iter()
+                .filter(|one| !one.key.starts_with(AUDIT))
+                .map(|one| vec![one.key.into_bytes(), one.value]);
             Ok((records.collect(), page.block_height, page.next_page_token))
         });
         let relationships = list(height, |page_token| async move {
@@ -208,7 +213,8 @@ where
 {
     let (mut hasher, mut count, mut token) = (Sha256::new(), 0, String::new());
     loop {
-        let (records, at, next) = page(token).await?;
+        let (mut records, at, next) = page(token.clone()).await?;
+        records.truncate(COMPARED_MAX - count);
         if at != height {
             return Err("it took a write meanwhile".to_owned());
         }
@@ -217,7 +223,7 @@ where
             hasher.update(field);
         }
         count += records.len();
-        if next.is_empty() || records.is_empty() || count >= COMPARED_MAX {
+        if next.is_empty() || next == token || count >= COMPARED_MAX {
             return Ok(Contents { count, digest: hasher.finalize().into() });
         }
         token = next;
