@@ -46,7 +46,7 @@ pub const MEASURES: &[(&str, &str)] = &[
     ("changed-bytes", "cargo test --workspace --test offline -- --ignored --nocapture"),
 ];
 
-/// All thirteen, as `DESIGN.md` counts them.
+/// The thirteen safety guarantees, in the order of the guarantees page.
 pub const ROWS: &[Row] = &[
     Row {
         guarantee: "single-effect",
