@@ -13,6 +13,9 @@ use crate::program;
 
 const WITHIN: Duration = Duration::from_secs(60);
 
+/// Answers the prompt of an irreversible action. No member runs in these tests.
+const CONFIRM: [&str; 3] = ["--confirm=kv", "--expect-answering", "0"];
+
 /// Names a `quorate` built from the released commit.
 const RELEASED_BINARY: &str = "QUORATE_RELEASED_BINARY";
 
@@ -36,12 +39,13 @@ async fn readmit_n2(copy: &WorkingCopy, agent_program: PathBuf) -> Process {
     let directory = format!("directory={directory}");
     let mut create = vec!["proposal", "create", "readmit", "member:n2", "--reason", "a new volume"];
     create.extend(["--param", "member=n2", "--param", "host=host2", "--param", &directory]);
-    create.extend(["--confirm=kv", "-o", "json"]);
+    create.extend(CONFIRM);
+    create.extend(["-o", "json"]);
     let opened: serde_json::Value =
         serde_json::from_str(&copy.stdout("ana", &create)).expect("JSON");
     let id = opened["proposal"]["id"].as_str().expect("the proposal's id");
     for operator in ["ana", "ben", "chen"] {
-        copy.stdout(operator, &["vote", "approve", id, "--confirm=kv"]);
+        copy.stdout(operator, &[&["vote", "approve", id], &CONFIRM[..]].concat());
     }
     let shown = copy.stdout("ana", &["decision", "show", "2", "--wait"]);
     assert!(shown.contains("effective"), "{shown}\n{}", agent.log_tail());
