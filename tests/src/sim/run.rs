@@ -102,8 +102,7 @@ pub(crate) fn network(seed: u64) -> Sim<'static> {
 
 /// Everybody on a machine of their own. A client connects from the machine on which it is made.
 fn people(sim: &mut Sim<'_>, stage: &Rc<Stage>, chance: &mut Seed) {
-    // In a recovery, operators spend no budget on random proposals.
-    for label in OPERATORS.into_iter().filter(|_| !stage.is_recovery) {
+    for label in OPERATORS {
         let (stage, chance) = (Rc::clone(stage), Seed::fixed(chance.number()));
         sim.client(label, async move {
             operator::work(Party::new(&stage, Role::Operator, label, chance)).await
