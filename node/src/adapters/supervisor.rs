@@ -361,8 +361,10 @@ fn alive(pid: i32) -> Option<Running> {
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace();
     let state = fields.next()?;
-    let start = fields.nth(18)?.parse().ok()?;
-    (!matches!(state, "Z" | "X")).then_some(Running { pid, start })
+    // The first thread becomes a zombie before the others have ended and released ports and locks.
+    let has_threads = fields.nth(16)?.parse::<u64>().ok()? > 1;
+    let start = fields.nth(1)?.parse().ok()?;
+    (has_threads || !matches!(state, "Z" | "X")).then_some(Running { pid, start })
 }
 
 /// The oldest process that carries our marker: the leader of its group, not one of its children.
