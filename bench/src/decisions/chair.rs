@@ -1,15 +1,20 @@
 //! Decisions one after the other: two votes are in before the last one is sent, and afterwards the
 //! executor claims and reports, so that the slot is free for the next.
 
+use std::time::Duration;
+
 use anyhow::{Context as _, Result, ensure};
+use quorate_attest::agent_statement::Observe;
 use quorate_attest::log_time::Span;
-use quorate_attest::number::DecisionNumber;
+use quorate_attest::number::{DecisionNumber, Sequence};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_proto::client::{Client, request_id};
 use quorate_proto::pb::v1::votes_client::VotesClient;
-use quorate_proto::pb::v1::{ClaimRequest, OpenProposalRequest, ReportRequest, SubmitVoteRequest};
+use quorate_proto::pb::v1::{
+    ClaimRequest, ObserveRequest, OpenProposalRequest, ReportRequest, SubmitVoteRequest,
+};
 use tokio::time::Instant;
 use tonic::transport::Channel;
 
@@ -22,6 +27,8 @@ use crate::world::World;
 
 /// How long a proposal may be open.
 const OPEN_FOR: Span = Span::from_secs(600);
+/// The interval of the executor's observations, well within the charter's freshness.
+const OBSERVE_EVERY: Duration = Duration::from_secs(7);
 
 /// Everybody who has to sign something.
 pub(super) struct Chair {
@@ -33,6 +40,8 @@ pub(super) struct Chair {
     /// As the agent that carries it out.
     executor: Client,
     decided: u64,
+    /// When the executor last reported.
+    observed: Option<Instant>,
 }
 
 /// A decision was made.
@@ -53,7 +62,7 @@ impl Chair {
         let votes = last_votes(deployment, &client).await?;
         let folder = deployment.root().join(format!("agent-{}", world.agents[0].member));
         let executor = deployment.client_of(&folder, deployment.ids())?;
-        Ok(Self { world, client, votes, executor, decided: 0 })
+        Ok(Self { world, client, votes, executor, decided: 0, observed: None })
     }
 
     /// Calls whoever leads now, and answers the size of the log.
@@ -71,6 +80,7 @@ impl Chair {
     /// Has the next decision made.
     pub(super) async fn decide(&mut self) -> Result<Decided> {
         self.decided += 1;
+        self.observe().await?;
         let proposal = self.proposal()?;
         let text = proposal.text().into_bytes();
         self.client.open_proposal(OpenProposalRequest { text, ..Default::default() }).await?;
@@ -93,6 +103,34 @@ impl Chair {
             answer.decision.with_context(|| format!("nothing was decided: {waiting}"))?;
         let (number, size) = (DecisionNumber::new(decision.number)?, decision.leaf_index + 1);
         Ok(Decided { sent, acknowledged, size, proposal, number })
+    }
+
+    /// Keeps the executor's observation fresh: nothing is decided for a silent agent.
+    async fn observe(&mut self) -> Result<()> {
+        if self.observed.is_some_and(|at| at.elapsed() < OBSERVE_EVERY) {
+            return Ok(());
+        }
+        let (charter, agent, now) = (&self.world.charter.statement, &self.world.agents[0], now()?);
+        let observe = agent.signer.signed(Observe {
+            origin: charter.origin.clone(),
+            epoch: charter.epoch,
+            cluster: self.world.cluster.clone(),
+            agent: agent.name.clone(),
+            sequence: Sequence::new(now.get())?,
+            observed: now,
+            // Only a fact that has changed is replicated at once.
+            fact: vec![format!("decided {}", self.decided).parse()?],
+        });
+        let (request, sent) = (ObserveRequest { note: observe.to_bytes() }, Instant::now());
+        loop {
+            let answers = self.executor.observe_everywhere(request.clone()).await;
+            if answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|it| it.replicated)) {
+                self.observed = Some(sent);
+                return Ok(());
+            }
+            ensure!(sent.elapsed() < OBSERVE_EVERY, "the executor's observation is not replicated");
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
     }
 
     /// Claims it and reports that it was done.

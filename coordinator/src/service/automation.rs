@@ -353,8 +353,8 @@ fn held(
         let stuck = deadline.is_some_and(|deadline| deadline <= now);
         // R8: an action of an older epoch cannot go on, only be given up.
         let can_go_on = running.head().epoch == ledger.charter().epoch;
-        let command = |verb, helps| match helps {
-            true => format!("quorate action {verb} {cluster}/{}", slot.token.number),
+        let command = |verb, flags, helps| match helps {
+            true => format!("quorate action {verb} {cluster}/{}{flags}", slot.token.number),
             false => String::new(),
         };
         let shown = pb::Action {
@@ -362,8 +362,8 @@ fn held(
             deadline: deadline.map(Into::into),
             stuck,
             awaited: slot.awaited.iter().map(ToString::to_string).collect(),
-            command: command("reissue", stuck && can_go_on),
-            last_resort: command("abandon", stuck),
+            command: command("reissue", "", stuck && can_go_on),
+            last_resort: command("abandon", " --stopped HOW --reason WHY", stuck),
             ..free
         };
         (shown, Some(slot.token.number.get()))

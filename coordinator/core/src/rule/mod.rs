@@ -110,7 +110,6 @@ const RULES: &[Rule] = &[
     ("survivor-known", survivor_known::judge),
     ("partition-not-death", partition_not_death::judge),
     ("stop-proven", stop_proven::judge),
-    ("partition-not-death", replacement::judge),
     ("left-alone", left_alone::judge),
     ("executor-silent", executor_silent::judge),
     ("held", held::judge),

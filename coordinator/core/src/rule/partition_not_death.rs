@@ -24,6 +24,9 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
         }
         return every_other_agent_has_reported(scene);
     }
+    if scene.proposal.kind == Kind::Readmit {
+        return super::replacement::judge(scene);
+    }
     if !matches!(scene.proposal.kind, Kind::RemoveMember | Kind::Failover) {
         return Ok(());
     }
