@@ -5,6 +5,7 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
+use quorate_core::Body;
 use quorate_node::clock::Clock;
 use quorate_node::gate::{Gate, GateConfig, Means, join_only};
 use quorate_node::launch::{EtcdSettings, Launch};
@@ -14,7 +15,7 @@ use super::gates::{declare, learn};
 use crate::invariants::Event;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
-use crate::sim::founding::{MEMBERS, OPERATORS};
+use crate::sim::founding::{MEMBERS, OPERATORS, cluster};
 use crate::sim::gates::configure;
 
 const MEMBER: &str = MEMBERS[1];
@@ -43,12 +44,14 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         executors: &[MEMBER],
         params: &[&named, "host new-host", &member],
     };
-    // The agent claims the first readmission too late: it is cancelled, and the tombstone is back.
+    // The agent never claims the first readmission: it is cancelled, and the tombstone is back.
     let first = council.draft(&draft, Span::from_secs(120));
     assert!(council.put_to_vote(&first, &OPERATORS), "the readmission is decided");
     let runs = start(&council, &gate, "existing").is_some();
     council.dark.insert(MEMBER.to_owned());
-    council.live(Span::from_secs(90));
+    council.live(Span::from_secs(40));
+    let number = council.decisions.last().expect("it was decided").1.number;
+    council.apply(Body::Cancel { cluster: cluster(), number }).expect("its executor is silent");
     if runs {
         // No agent is there to stop it.
         let at_ms = council.now.get();

@@ -96,9 +96,14 @@ async fn a_failed_join_is_undone_and_a_new_host_replaces_the_lost_one() {
     let mut stage = start().await;
     let seat = stage.deployment.seat("n3").clone();
     lose_host(&mut stage, "n3").await;
-    // The host comes back without its disk, and its service manager runs the first start command.
-    // The cluster turns that start away, which leaves an empty database behind.
+    // The host comes back without its disk.
     start_agent(&mut stage, "n3");
+    let agent = &stage.deployment.agents["n3"].process;
+    let declines = || agent.log_text().contains("has-data");
+    wait::until_true("the automatic restart is declined", WITHIN, declines).await;
+    assert!(!seat.data.exists(), "automation has started nothing");
+    // Its service manager runs the first start command. The cluster turns that start away, which
+    // leaves an empty database behind.
     let member = &mut stage.deployment.members.get_mut("n3").expect("n3").process;
     wait::until("etcd has tried to start", WITHIN, async || {
         member.start();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::super::{Held, Precondition, RestartJudge, Verdict};
@@ -31,13 +32,45 @@ impl EtcdAdapter {
         let fact = format!("{silent} of {} voters accept no connection", voters.len());
         if voters.len() - silent > voters.len() / 2 { Ok(fact) } else { Err(fact) }
     }
+
+    /// Returns a failed condition if the member has no data although a peer knows that it has run. A
+    /// start would fail then, or found an empty cluster with another member in the same state.
+    async fn lost_its_data(&self, each: Duration) -> Option<Precondition> {
+        let is_empty = match self.store.summary().await {
+            Ok(stored) => stored.members.is_empty(),
+            Err(_) => matches!(self.store.path.try_exists(), Ok(false)),
+        };
+        if !is_empty {
+            return None;
+        }
+        let mut asked = JoinSet::new();
+        for client in self.peers.values() {
+            let client = client.clone();
+            asked.spawn(async move { client.members(each).await.unwrap_or_default() });
+        }
+        let (lists, member) = (asked.join_all().await, &self.member);
+        let has_run =
+            lists.iter().flatten().any(|it| it.name == *member && !it.client_urls.is_empty());
+        has_run.then(|| Precondition {
+            name: "has-data".to_owned(),
+            held: Held::No,
+            fact: format!(
+                "{member} has lost its data, which no restart brings back: \
+                 quorate proposal create rejoin member:{member} --reason 'data lost'"
+            ),
+        })
+    }
 }
 
 #[async_trait]
 impl RestartJudge for EtcdAdapter {
     async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>) {
         let each = ASK.min(deadline);
-        let (own, quorum) = tokio::join!(self.own.has_leader(each), self.finds_a_quorum(each));
+        let (own, quorum, lost) = tokio::join!(
+            self.own.has_leader(each),
+            self.finds_a_quorum(each),
+            self.lost_its_data(each)
+        );
         let (held, fact) = match (own, quorum) {
             (Err(CallFailed::Silent { contact: Contact::None, .. }), _) => {
                 (Held::Yes, "it accepts no connection, so a start takes nothing away".to_owned())
@@ -51,7 +84,8 @@ impl RestartJudge for EtcdAdapter {
         };
         let stored = self.store.summary().await;
         let witness = stored.map(|stored| Measured::stored(&self.member, &stored).witness());
-        (witness.unwrap_or_default(), vec![Precondition { name: "rejoins".to_owned(), held, fact }])
+        let rejoins = Precondition { name: "rejoins".to_owned(), held, fact };
+        (witness.unwrap_or_default(), [rejoins].into_iter().chain(lost).collect())
     }
 
     async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {
