@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use quorate_attest::charter::{Charter, Gate};
+use quorate_attest::charter::{Charter, Gate, Version};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::signed::Signed;
@@ -76,6 +76,8 @@ pub struct Options {
     pub holds: Holds,
     /// What the members' gates do where nothing is known.
     pub gate: Gate,
+    /// The version of the rules.
+    pub rules: Version,
     /// The machines that etcd members run on, one each; this one if there are none.
     pub machines: Option<Arc<Namespaces>>,
     /// The machines that coordinators run on, one each; this one if there are none.
@@ -99,6 +101,7 @@ impl Options {
             playbooks: Vec::new(),
             holds: Holds::AsInit,
             gate: Gate::Closed,
+            rules: Version::LATEST,
             machines: None,
             coordinators_on: None,
             program: None,
@@ -217,6 +220,9 @@ impl<'a> Builder<'a> {
             })
             .collect();
         let mut first = first.statement;
+        if self.options.rules == Version::V1 {
+            first.rule.retain(|line| line.rule.as_str() != "version");
+        }
         if let Holds::Short { grace_ms } = self.options.holds {
             settings::shorten(&mut first, grace_ms);
             // Or the storm rule would hold automation back for the whole of a short test.

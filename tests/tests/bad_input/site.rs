@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{Charter, Version};
 use quorate_attest::id::KeyName;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
@@ -77,8 +77,15 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) async fn begin() -> Self {
-        let mut deployment =
-            Options { adapter: Adapter::Counted, operators: 4, ..Options::of(3) }.build();
+        // Version 2 decides nothing without agents that report, and reports would change the state that
+        // these tests compare.
+        let mut deployment = Options {
+            adapter: Adapter::Counted,
+            operators: 4,
+            rules: Version::V1,
+            ..Options::of(3)
+        }
+        .build();
         deployment.start_coordinators();
         let leader = deployment.leader().await;
         deployment.certified(1).await;

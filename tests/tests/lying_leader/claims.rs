@@ -18,7 +18,7 @@ use crate::stage::{HONEST, Stage};
 const CALL_WITHIN: Duration = Duration::from_secs(3);
 
 /// The claim of one process of the agent beside n1 on decision 1.
-fn claim(stage: &Stage, process: u8) -> Signed<Claim> {
+pub(crate) fn claim(stage: &Stage, process: u8) -> Signed<Claim> {
     let charter = &stage.deployment.charter.statement;
     let agent = stage.agent("n1");
     agent.signer().signed(Claim {

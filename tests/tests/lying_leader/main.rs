@@ -4,6 +4,7 @@
 //! The honest ones are three real processes. Each test shows first that the lie has arrived: it was
 //! applied, or refused at the door in so many words.
 
+mod cancels;
 mod claims;
 mod clock;
 mod follower;

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Fact, Observe};
 use quorate_attest::certificate::CertificateRefused;
+use quorate_attest::charter::Version;
 use quorate_attest::checkpoint::Checkpoint;
 use quorate_attest::id::{KeyName, Nonce};
 use quorate_attest::log_time::Span;
@@ -45,7 +46,15 @@ pub(crate) struct Stage {
 impl Stage {
     /// The liar leads, and a head of the charter is cosigned by all who are honest.
     pub(crate) async fn begin() -> Self {
-        let stage = Self::unfounded(3).await;
+        Self::found(Self::unfounded(3).await).await
+    }
+
+    /// Begins under rules version 2, where the test has to keep the executors' observations fresh.
+    pub(crate) async fn begin_v2() -> Self {
+        Self::found(Self::elect(3, Version::V2).await).await
+    }
+
+    async fn found(stage: Self) -> Self {
         let honest = stage.deployment.charter.clone();
         let base = Branch::founded(TERM, &honest);
         let stage = Self { base, ..stage };
@@ -56,7 +65,11 @@ impl Stage {
 
     /// The liar leads a log in which nothing stands.
     pub(crate) async fn unfounded(operators: usize) -> Self {
-        let options = Options { adapter: Adapter::Counted, operators, ..Options::of(4) };
+        Self::elect(operators, Version::V1).await
+    }
+
+    async fn elect(operators: usize, rules: Version) -> Self {
+        let options = Options { adapter: Adapter::Counted, operators, rules, ..Options::of(4) };
         let mut deployment = options.build();
         for coordinator in deployment.coordinators.values() {
             be_patient(&coordinator.folder.join("coordinator.toml"));
