@@ -45,7 +45,7 @@ pub(crate) struct GateArgs {
     #[arg(long = "alone-argument", value_name = "ARG", allow_hyphen_values = true)]
     alone_arguments: Vec<OsString>,
     /// Without a fresh head or peer statements, print a request for two operators and wait this long
-    #[arg(long, value_name = "SPAN", value_parser = parse_span, env = "QUORATE_WAIT_FOR_PERMIT")]
+    #[arg(long, value_name = "SPAN", value_parser = parse_span, env = permit::WAIT_VARIABLE)]
     wait_for_permit: Option<Duration>,
     /// The member's start command and its arguments; no shell is involved
     #[arg(last = true, value_name = "CMD")]
@@ -276,7 +276,7 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
         Refusal::Unheard { .. } => closed("boot", &words)
             .help("set this machine's clock and let its agent reach the coordinators"),
         Refusal::NoFreshHead { cause, .. } => {
-            let mut failure = self::failure(cause, config).help(permit::next_step());
+            let mut failure = self::failure(cause, config).help(permit::next_step(config));
             failure.message = words;
             failure
         }

@@ -1,6 +1,8 @@
 //! `quorate permit`: two operators let one member start without a fresh head. Works offline.
 
 use std::ffi::OsString;
+use std::fs::File;
+use std::io::{Read as _, Seek as _, SeekFrom};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -13,6 +15,7 @@ use quorate_attest::number::{DecisionNumber, Epoch};
 use quorate_attest::offline_start::{StartRequest, is_permit, permit_signers};
 use quorate_attest::operator_statement::Override;
 use quorate_attest::signed::Signed;
+use quorate_node::adapters::ProcessConfig;
 use quorate_node::config::Config;
 use quorate_node::gate::{Allowed, Gate, GateState, Means, Refusal};
 use quorate_node::offline::PermitFiles;
@@ -30,6 +33,12 @@ use crate::files::{self, AGENT_CONFIG};
 use crate::output::{Paper, View};
 use crate::signing::Signer;
 
+/// The environment variable that stands for the gate's `--wait-for-permit`.
+pub(super) const WAIT_VARIABLE: &str = "QUORATE_WAIT_FOR_PERMIT";
+/// The last words of a gate's request.
+const NOTES: &str = "FIRST.permit SECOND.permit";
+/// The most of a member's log that is searched for the request.
+const LOG_BYTES_MAX: u64 = 64 << 10;
 /// The interval at which a waiting gate asks its peers again and looks for a permit.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 /// The time a waiting gate has to take a permit: two rounds with peers that do not answer.
@@ -243,12 +252,12 @@ pub(super) fn wait(
 ) -> Result<Allowed, Refusal> {
     let began = Instant::now();
     let request = gate.request_permit()?;
-    let path = std::path::absolute(&config.file).unwrap_or_else(|_| config.file.clone());
-    let apply = ["quorate", "permit", "apply", "--config", &path.to_string_lossy()];
+    let path = absolute_path(config);
+    let apply = ["quorate", "permit", "apply", "--config", &path];
     env.printer.say(format!(
         "gate: {} waits up to {} s for the coordinators, for peer statements or for a permit.\n\
          Two operators each run, with --context NAME or --key FILE, and save the output:\n  {}\n\
-         Then, on this host:\n  {} FIRST.permit SECOND.permit",
+         Then, on this host:\n  {} {NOTES}",
         config.member,
         limit.as_secs(),
         sign_command(&request),
@@ -285,20 +294,78 @@ fn sign_command(request: &StartRequest) -> String {
     shell::command(["quorate", "permit", "sign"].map(str::to_owned).into_iter().chain(flags))
 }
 
+fn absolute_path(config: &Config) -> String {
+    let path = std::path::absolute(&config.file).unwrap_or_else(|_| config.file.clone());
+    path.to_string_lossy().into_owned()
+}
+
 /// Names the next step for a gate that has neither a fresh head nor all statements.
-pub(super) fn next_step() -> String {
-    let lossy = |word: OsString| word.to_string_lossy().into_owned();
-    let mut words: Vec<String> = std::env::args_os().map(lossy).collect();
-    // The member's own arguments may hold secrets.
-    let command = words.iter().position(|word| word == "--");
-    words.truncate(command.unwrap_or(words.len()));
-    if !words.iter().any(|word| word.starts_with("--wait-for-permit")) {
-        words.push("--wait-for-permit=15m".to_owned());
-    }
+pub(super) fn next_step(config: &Config) -> String {
+    const WAIT: &str = "--wait-for-permit=15m";
+    let is_gated = |process: &ProcessConfig| process.command.get(1).is_some_and(|it| it == "gate");
+    let command = if config.member_process.as_ref().is_some_and(is_gated) {
+        let path = absolute_path(config);
+        shell::command(["quorate", "agent", "start-member", "--config", &path, WAIT])
+    } else {
+        let lossy = |word: OsString| word.to_string_lossy().into_owned();
+        // The member's own arguments may hold secrets.
+        let mut words: Vec<_> =
+            std::env::args_os().map(lossy).take_while(|it| it != "--").collect();
+        if !words.iter().any(|word| word.starts_with("--wait-for-permit")) {
+            words.push(WAIT.to_owned());
+        }
+        format!("{} -- COMMAND (in a unit, set {WAIT_VARIABLE}=15m)", shell::command(words))
+    };
     format!(
-        "bring back the coordinators or the missing agents; or get two operators' permit by \
-         starting the member with this gate: {}{}",
-        shell::command(words),
-        if command.is_some() { " -- COMMAND" } else { "" },
+        "bring back the coordinators or the missing agents, or ask two operators for a permit: \
+         {command}"
     )
+}
+
+/// Makes the gate in a member's start command wait for a permit.
+pub(super) fn let_gate_wait(process: &mut ProcessConfig, limit: Duration) -> Result<(), Failure> {
+    if process.log_file.is_none() {
+        return Err(Failure::usage(
+            "--wait-for-permit: the gate has no log to print its request to",
+        )
+        .help("set log_file in [member_process]"));
+    }
+    process.environment.insert(WAIT_VARIABLE.to_owned(), format!("{}ms", limit.as_millis()));
+    Ok(())
+}
+
+/// The part of a member's log that a gate is about to write.
+pub(super) struct GateLog<'a> {
+    path: &'a Path,
+    from: u64,
+}
+
+impl<'a> GateLog<'a> {
+    /// Notes where the log ends now.
+    pub(super) fn from_now(path: &'a Path) -> Self {
+        Self { path, from: std::fs::metadata(path).map_or(0, |found| found.len()) }
+    }
+
+    /// Waits for the gate's request and returns it, or else says where to look.
+    pub(super) async fn request(&self) -> String {
+        let deadline = Instant::now() + TAKEN_WITHIN;
+        while Instant::now() < deadline {
+            let text = self.read().unwrap_or_default();
+            if let Some(at) = text.find(NOTES) {
+                return text[..at + NOTES.len()].to_owned();
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        format!(
+            "the gate has printed no request, and may have opened: read {}",
+            self.path.display()
+        )
+    }
+
+    fn read(&self) -> std::io::Result<String> {
+        let (mut file, mut bytes) = (File::open(self.path)?, Vec::new());
+        file.seek(SeekFrom::Start(self.from))?;
+        file.take(LOG_BYTES_MAX).read_to_end(&mut bytes)?;
+        Ok(String::from_utf8_lossy(&bytes).into_owned())
+    }
 }

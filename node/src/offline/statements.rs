@@ -69,7 +69,7 @@ impl Suspension {
 impl Given {
     /// Returns the milliseconds until it expires: all of its lifetime if it is of another boot.
     fn remaining_ms(&self, now_ms: u64) -> u64 {
-        if self.boot.is_none() || self.boot != Boot::current() {
+        if self.boot != Boot::current() {
             return self.lifetime_ms;
         }
         self.lifetime_ms.saturating_sub(now_ms.saturating_sub(self.signed_ms))
@@ -192,11 +192,14 @@ impl Statements {
         let bytes =
             durable::read(&self.path, BYTES_MAX).map_err(|why| self.failed("read", &why))?;
         let Some(bytes) = bytes else { return Ok(Record::default()) };
-        Ok(decode(&bytes).unwrap_or_else(|| Record {
-            given: Some(Given { boot: None, signed_ms: 0, lifetime_ms: UNKNOWN_LIFETIME_MS }),
-            was_damaged: true,
-            ..Record::default()
-        }))
+        if let Some(record) = decode(&bytes) {
+            return Ok(record);
+        }
+        // Written back at once, so that the unknown statements' lifetime runs from now.
+        let (boot, signed_ms) = (Boot::current(), self.now_ms()?);
+        let given = Some(Given { boot, signed_ms, lifetime_ms: UNKNOWN_LIFETIME_MS });
+        let record = Record { given, was_damaged: true, ..Record::default() };
+        self.write(&record).map(|()| record)
     }
 
     fn write(&self, record: &Record) -> io::Result<()> {

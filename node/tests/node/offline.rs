@@ -304,6 +304,20 @@ fn a_member_starts_on_the_statements_of_all_others_under_version_2_only() {
 }
 
 #[test]
+fn a_host_that_booted_during_the_outage_needs_statements_even_with_a_fresh_head() {
+    let site = Site::new(Version::V2);
+    let path = GateState::path(&site.data("n2"));
+    let state = GateState { heard: None, ..GateState::read_any(&path).expect("a state") };
+    state.write(&path).expect("a file");
+    let decide = |down: &[&str]| {
+        let gate = site.gate_at("n2", site.world.now, site.replies("n2", down), Duration::ZERO);
+        gate.decide(Means::Ordinary)
+    };
+    decide(&[]).expect("it starts");
+    assert!(matches!(decide(&["n1"]), Err(Refusal::NoFreshHead { is_heard: false, .. })));
+}
+
+#[test]
 fn a_wall_clock_that_is_behind_does_not_matter() {
     let site = Site::new(Version::V2);
     let behind = site.world.now.saturating_sub(Span::from_secs(3_600));
@@ -380,10 +394,11 @@ fn a_damaged_or_unwritable_record_gives_no_statement() {
     let mut site = Site::new(Version::V2);
     let path = site.data("n1").join("peer.statements");
     fs::write(&path, b"quorate-peer-statements/v1\n").expect("a file");
-    site.statements("n1").restart().expect("the agent starts");
     assert_missing(site.start("n2", &[]), "was damaged; delete it");
     let declaration = site.declaration();
     assert!(site.statements("n1").suspend(&declaration).expect("a file") >= GIVER_WAITS);
+    advance(&site.uptime_ms, Duration::from_secs(60));
+    assert_eq!(site.statements("n1").remaining().expect("a file"), Duration::ZERO);
     fs::remove_file(&path).expect("a file");
     site.start("n2", &[]).expect("it starts");
     fs::create_dir(site.data("n1").join("peer.statements.new")).expect("a directory");

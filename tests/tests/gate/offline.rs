@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
 use quorate_tests::deployment::{Deployment, Holds, Options};
-use quorate_tests::process::{Process, Spec};
+use quorate_tests::process::Process;
 use quorate_tests::{binary, settings, wait};
 
 use super::Ran;
@@ -105,22 +105,21 @@ async fn two_operators_permit_one_start_and_the_permit_is_logged_afterwards() {
     let timed_out = run(&["gate", "--config", &config, "--wait-for-permit", "1s", "-o", "json"]);
     timed_out.refused(7, "GATE_CLOSED");
 
-    let started = file("started");
-    let words = ["gate", "--config", &config, "--wait-for-permit=15m", "--", "touch", &started];
-    let mut waiting = Process::new(Spec {
-        name: "gate-n2".to_owned(),
-        program: binary::quorate(),
-        arguments: words.map(str::to_owned).into(),
-        environment: Vec::new(),
-        log: root.join("gate-n2.log"),
+    // The member's start command has its gate in front. The refusal names the command to type.
+    let program = binary::quorate().display().to_string();
+    let script = format!("touch {}", file("started"));
+    let command = [program.as_str(), "gate", "--config", &config, "--", "sh", "-c", &script];
+    settings::edit(std::path::Path::new(&config), |table| {
+        table["member_process"]["command"] = command.to_vec().into();
     });
-    waiting.start();
-    let printed = wait::until("the gate prints its request", WITHIN, async || {
-        let log = waiting.log_text();
-        let line = log.lines().find_map(|line| line.trim().strip_prefix("quorate permit sign "));
-        line.filter(|_| log.contains("quorate permit apply")).map(str::to_owned)
-    });
-    let printed = format!("permit sign {}", printed.await);
+    site.members.get_mut("n2").expect("a member").kill();
+    let error = gate(&site, "n2").refused(7, "GATE_CLOSED");
+    let (_, advised) =
+        error["help"].as_str().and_then(|it| it.split_once(": quorate ")).expect("help");
+    let waiting = run(&advised.split(' ').collect::<Vec<_>>());
+    let mut lines = waiting.err.lines().map(str::trim);
+    let printed = lines.find(|line| line.starts_with("quorate permit sign "));
+    let printed = printed.unwrap_or_else(|| panic!("{}", waiting.err)).replacen("quorate ", "", 1);
     let sign: Vec<&str> = printed.split(' ').collect();
 
     // The third operator has approved a declaration that lists n2, and that gate has not seen its end.
@@ -159,5 +158,5 @@ async fn two_operators_permit_one_start_and_the_permit_is_logged_afterwards() {
     .await;
     site.certified(2).await;
     fs::write(file("log"), site.stdout("o1", &["log", "export"])).expect("a file");
-    site.stdout("o1", &["log", "verify", &file("log"), "--charter", &file("charter.leaf")]);
+    run(&["log", "verify", &file("log"), "--charter", &file("charter.leaf")]).good();
 }

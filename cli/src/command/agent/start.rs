@@ -10,10 +10,11 @@ use quorate_node::gate::{Gate, Means, Refusal};
 use serde::Serialize;
 
 use crate::Done;
-use crate::command::{Env, gate, service};
+use crate::command::{Env, gate, permit, service};
 use crate::exit::Exit;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files::AGENT_CONFIG;
+use crate::output::time::parse_span;
 use crate::output::{Paper, View};
 
 /// The longest wait for a newly started agent to hear from the coordinators.
@@ -28,6 +29,9 @@ pub(crate) struct StartArgs {
     /// Configuration of the agent on this host
     #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
     config: PathBuf,
+    /// If the gate needs two operators' permit, print its request and let it wait this long
+    #[arg(long, value_name = "SPAN", value_parser = parse_span)]
+    wait_for_permit: Option<Duration>,
     /// Command to run behind the gate instead of the configured one, for this start only
     #[arg(last = true, value_name = "CMD")]
     command: Vec<String>,
@@ -58,15 +62,16 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> Done {
         let separator = words.iter().position(|word| is_gated && word == "--");
         words.splice(separator.map_or(0, |at| at + 1).., args.command.iter().cloned());
     }
+    if let (Some(process), Some(limit)) = (&mut config.member_process, args.wait_for_permit) {
+        permit::let_gate_wait(process, limit)?;
+    }
     let Some(adapter) = config.process_adapter() else {
         let message = format!("{} has no [member_process]", args.config.display());
         return Err(Failure::local(LocalReason::ConfigInvalid, message)
             .help("start the member with its service manager, such as `systemctl start etcd`"));
     };
     let (supervisor, member) = (adapter.supervisor(), config.member.to_string());
-    if supervisor.find().is_none() {
-        await_open_gate(&config).await?;
-    }
+    let needs_permit = supervisor.find().is_none() && await_gate(&config, args).await?;
     if let Some(running) = supervisor.find() {
         env.printer.print(&Started { member, pid: running.pid, already_running: true })?;
         return Ok(Exit::Ok);
@@ -79,29 +84,41 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> Done {
         let message = format!("cannot start {member}: {cause}");
         Failure::local(LocalReason::ServerFailed, message).help(help)
     };
+    let log = supervisor.config().log_file.as_deref().filter(|_| needs_permit);
+    let log = log.map(permit::GateLog::from_now);
     let running = supervisor.start().await.map_err(|error| failed(error.to_string()))?;
     tokio::time::sleep(WATCHED).await;
     if supervisor.find() != Some(running) {
         return Err(failed("its process ended at once".to_owned()));
+    }
+    if let Some(log) = log {
+        env.printer.say(log.request().await);
     }
     env.printer.print(&Started { member, pid: running.pid, already_running: false })?;
     Ok(Exit::Ok)
 }
 
 /// Asks the gate first, so that a refusal is shown here and not only in the member's log.
-async fn await_open_gate(config: &Config) -> Result<(), Failure> {
+/// Returns whether the gate will wait for a permit.
+async fn await_gate(config: &Config, args: &StartArgs) -> Result<bool, Failure> {
     let gate = Gate::of(config, Clock::system())
         .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
     let end = Instant::now() + AGENT_TIMEOUT;
     loop {
-        let Err(refusal) = gate.decide(Means::Ordinary).map(drop) else { return Ok(()) };
-        let is_catching_up = matches!(
-            refusal,
-            Refusal::NothingKnown { .. } | Refusal::Unheard { .. } | Refusal::Stale { .. }
-        );
+        let Err(refusal) = gate.decide(Means::Ordinary).map(drop) else { return Ok(false) };
+        let is_outdated = matches!(refusal, Refusal::NoFreshHead { .. });
+        if is_outdated && args.wait_for_permit.is_some() {
+            return Ok(true);
+        }
+        let is_catching_up = is_outdated
+            || matches!(
+                refusal,
+                Refusal::NothingKnown { .. } | Refusal::Unheard { .. } | Refusal::Stale { .. }
+            );
         if !is_catching_up || Instant::now() >= end {
             return Err(gate::failure(&refusal, config));
         }
-        tokio::time::sleep(POLL).await;
+        // Each round asks all peers for a statement.
+        tokio::time::sleep(if is_outdated { POLL * 5 } else { POLL }).await;
     }
 }
