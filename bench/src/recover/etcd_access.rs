@@ -25,7 +25,7 @@ use crate::world::NETWORK;
 pub(super) const USER: &str = "quorate";
 /// The password of both users of a throwaway cluster.
 const PASSWORD: &str = "benchmark-only";
-const WRITE_TIMEOUT: Duration = Duration::from_secs(1);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(5);
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The benchmark's own access to etcd: as `root`, by the common name of its certificate.

@@ -16,7 +16,7 @@ use super::etcd_access::{EtcdAccess, put};
 /// The pause between two writes of one client; also the resolution of the time to the first write.
 const INTERVAL: Duration = Duration::from_millis(250);
 /// Keys written without a pause at the start.
-const INITIAL_KEYS: u64 = 1_000;
+const INITIAL_KEYS: u64 = 100;
 
 /// A write that etcd acknowledged.
 #[derive(Debug, Clone)]

@@ -61,6 +61,10 @@ pub(crate) enum Action {
     RunAgent,
     /// Propose that a member joins again.
     Rejoin,
+    /// Re-issue a stuck action to its executor.
+    Reissue,
+    /// Give up a stuck action whose executor is lost.
+    Abandon,
 }
 
 /// One command, and when to run it.

@@ -40,13 +40,15 @@ pub(super) fn is_damaged(cluster: &ClusterStatus) -> bool {
 
 /// Returns the advice, unless no member is missing.
 pub(super) fn advise(situation: &Situation<'_>) -> Option<Recovery> {
-    situation.declaration_under_way().or_else(|| {
+    let mut recovery = situation.declaration_under_way().or_else(|| {
         if situation.has_lost_quorum() {
             Some(situation.lost_quorum())
         } else {
             situation.missing_members()
         }
-    })
+    })?;
+    recovery.next.splice(0..0, situation.free_slot());
+    Some(recovery)
 }
 
 fn is_tombstoned(member: &MemberStatus) -> bool {
@@ -180,6 +182,31 @@ impl<'a> Situation<'a> {
         (!next.is_empty()).then(|| self.recovery(is_lost, &summary, next))
     }
 
+    /// Returns the steps that free the slot, if a stuck action holds it: nothing is decided before.
+    fn free_slot(&self) -> Vec<Step> {
+        let action = self.cluster.action.as_ref().filter(|action| action.stuck);
+        let Some((action, decision)) = action.zip(self.in_slot()) else { return Vec::new() };
+        let kind = Kind::Abandon.to_string();
+        if let Some(open) = self.proposals.iter().find(|proposal| proposal.kind == kind) {
+            return self.votes(open, None);
+        }
+        let number = format!("{}/{}", decision.cluster, decision.number);
+        let held = format!("Decision {number} ({} {}) is stuck", decision.kind, decision.target);
+        let members = self.cluster.members.iter();
+        let lost: Vec<&MemberStatus> =
+            members.filter(|one| action.awaited.contains(&one.agent) && !has_agent(one)).collect();
+        if lost.is_empty() && !action.command.is_empty() {
+            let why = format!("{held} and blocks the recovery. Have its executor report again:");
+            let words = ["quorate", "action", "reissue", &number, "--wait"];
+            return vec![self.as_caller(Action::Reissue, None, &why, &words)];
+        }
+        let why =
+            format!("{held} and blocks the recovery. Make sure that its executor is off, then:");
+        let words = ["quorate", "action", "abandon", &number, "--stopped", "powered-off"];
+        let words = [&words[..], &["--reason", "executor lost"]].concat();
+        vec![self.as_caller(Action::Abandon, lost.first().copied(), &why, &words)]
+    }
+
     fn follow(&self, decision: &Decision, member: Option<&MemberStatus>) -> Step {
         let why = format!("Follow {} {} to its outcome:", decision.kind, decision.target);
         let number = format!("{}/{}", decision.cluster, decision.number);
@@ -227,7 +254,15 @@ impl<'a> Situation<'a> {
     }
 
     fn lost_quorum(&self) -> Recovery {
-        let voters = self.voters();
+        let mut voters = self.voters();
+        // If a declaration never started and its survivor is lost too, another member may survive.
+        let never_started =
+            |one: &Decision| matches!(one.state(), DecisionState::Voided | DecisionState::None);
+        if self.failed_declaration().is_some_and(never_started)
+            && !voters.iter().any(|member| has_agent(member))
+        {
+            voters = self.cluster.members.iter().collect();
+        }
         let is_usable = |one: &&&MemberStatus| has_agent(one) && !self.has_signed_stop(one);
         let usable: Vec<&MemberStatus> = voters.iter().filter(is_usable).copied().collect();
         // Of equals, `max_by_key` returns the last: reversed, that is the first of the roster.

@@ -148,3 +148,24 @@ fn one_lost_host_is_replaced() {
     let lost = cluster(&[(Up, true, 7), (Up, true, 7), (Unreachable, false, 7)]);
     assert_eq!(outline(&situation(&lost)), (false, "Enrol n3, RunAgent n3, Rejoin n3".to_owned()));
 }
+
+#[test]
+fn a_stuck_action_of_a_lost_host_is_abandoned_first() {
+    let mut lost = cluster(&[(Up, true, 7), (Unreachable, false, 7), (Unreachable, false, 7)]);
+    lost.action = Some(pb::Action {
+        decision: decision("restart", "member:n2", DecisionState::Executing),
+        stuck: true,
+        awaited: vec!["q.org/agent/n2".to_owned()],
+        command: "quorate action reissue kv/1".to_owned(),
+        ..Default::default()
+    });
+    assert_eq!(outline(&situation(&lost)), (true, "Abandon n2, Declare n1".to_owned()));
+}
+
+#[test]
+fn after_a_cancelled_declaration_a_tombstoned_member_may_survive() {
+    let lost = cluster(&[(Unreachable, false, 7), (Dead, true, 7), (Dead, false, 7)]);
+    let declaration = decision("declare-dead", "cluster:kv", DecisionState::Voided);
+    let cancelled = Situation { declaration, ..situation(&lost) };
+    assert_eq!(outline(&cancelled), (true, "Declare n2".to_owned()));
+}
