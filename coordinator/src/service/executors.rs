@@ -192,10 +192,9 @@ impl Context {
             let name = line.key.name();
             let held = held.iter().map(|signed| &signed.statement).filter(|it| it.agent == *name);
             let all = held.chain(machine.state().observations().latest(name));
-            all.max_by_key(|seen| seen.sequence).filter(|seen| match liveness(line).0 {
-                AgentState::Live => true,
-                AgentState::Silent => false,
-                AgentState::Unspecified => now.since(seen.observed) <= charter.freshness(cluster),
+            all.max_by_key(|seen| seen.sequence).filter(|seen| match liveness(line) {
+                (state, Some(_)) => state == AgentState::Live,
+                (_, None) => now.since(seen.observed) <= charter.freshness(cluster),
             })
         };
         let observations: Vec<&Observe> = voices.iter().filter_map(current).collect();

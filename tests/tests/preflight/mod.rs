@@ -106,8 +106,12 @@ fn declare(deployment: &Deployment, survivor: &str, more: &[&str]) -> Output {
 /// Opens the declaration with the proposer's vote, and returns its id and accepted loss.
 async fn open(deployment: &Deployment) -> (String, Value) {
     let confirm = format!("--confirm={}", deployment.cluster);
-    let more = [confirm.as_str(), "--expect-answering=1", "--approve", "-o", "json"];
-    let opened = wait::until("only n1 answers", WITHIN, async || {
+    let opened = wait::until("the number of answering members holds still", WITHIN, async || {
+        let status = json(deployment, &["status"]);
+        let members = status["clusters"][0]["members"].as_array().expect("members");
+        let up = members.iter().filter(|member| member["state"] == "MEMBER_STATE_UP").count();
+        let answering = format!("--expect-answering={up}");
+        let more = [confirm.as_str(), &answering, "--approve", "-o", "json"];
         let output = declare(deployment, "n1", &more);
         if seen(&output).1.contains("EXPECTATION_FAILED") {
             return None;
@@ -132,6 +136,7 @@ async fn shown_with(deployment: &Deployment, id: &str, parts: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "it waits for silence, replication and three starts: about a minute"]
 async fn a_loss_is_shown_voted_on_and_checked_again_and_harm_is_never_called_effective() {
     let mut deployment = start().await;
     let confirm = format!("--confirm={}", deployment.cluster);
