@@ -9,7 +9,7 @@
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -388,7 +388,7 @@ fn copy_tree(from: &Path, to: &Path, awaited: &Awaited) -> Result<(), ForensicEr
         if kind.is_dir() {
             copy_tree(&path, &copy, awaited)?;
         } else if kind.is_file() {
-            fs::copy(&path, &copy).map_err(disk(&copy))?;
+            copy_file(&path, &copy, awaited)?;
             keep_owner(&path, &copy)?;
             sync(&copy)?;
         } else {
@@ -396,6 +396,30 @@ fn copy_tree(from: &Path, to: &Path, awaited: &Awaited) -> Result<(), ForensicEr
         }
     }
     sync(to)
+}
+
+/// Clones a file where the file system can. Otherwise copies it, with holes for its zeros: a
+/// preallocated log is mostly zeros.
+fn copy_file(from: &Path, to: &Path, awaited: &Awaited) -> Result<(), ForensicError> {
+    let mut original = File::open(from).map_err(disk(from))?;
+    let copy = File::create(to).map_err(disk(to))?;
+    let permissions = original.metadata().map_err(disk(from))?.permissions();
+    copy.set_permissions(permissions).map_err(disk(to))?;
+    if rustix::fs::ioctl_ficlone(&copy, &original).is_ok() {
+        return Ok(());
+    }
+    let (mut buffer, zeros, mut length) = (vec![0_u8; 1 << 20], vec![0_u8; 1 << 20], 0);
+    loop {
+        awaited.step(|| Ok(()))?;
+        let read = original.read(&mut buffer).map_err(disk(from))?;
+        if read == 0 {
+            return copy.set_len(length).map_err(disk(to));
+        }
+        if buffer[..read] != zeros[..read] {
+            copy.write_all_at(&buffer[..read], length).map_err(disk(to))?;
+        }
+        length += read as u64;
+    }
 }
 
 fn write_synced(path: &Path, bytes: &[u8]) -> Result<(), ForensicError> {

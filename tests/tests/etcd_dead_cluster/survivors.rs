@@ -137,7 +137,17 @@ async fn a_rebooted_survivor_with_a_configuration_file_tls_and_a_login_is_recove
     lose_power(&mut stage).await;
     stage.deployment.start_member("n1");
     stage.deployment.member_answers("n1", WITHIN).await;
-    recover(&stage, &[]).await;
+    let can_bump = ["etcdutl", "etcdctl"].iter().any(|program| {
+        let help = Command::new(program).args(["snapshot", "restore", "--help"]).output();
+        help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--bump-revision"))
+    });
+    if !can_bump {
+        eprintln!("etcd_dead_cluster: the revision bump is LEFT OUT, this etcd has none");
+    }
+    recover(&stage, if can_bump { &["--param", "bump-revision=1000000"] } else { &[] }).await;
+    let found = until_ok(&url, &[&login[..], &["get", "logged", "-w", "json"]].concat()).await;
+    let found: serde_json::Value = serde_json::from_str(&found).expect("JSON");
+    assert_eq!(found["header"]["revision"].as_i64() > Some(1_000_000), can_bump, "{found}");
     assert_eq!(keys(&url, &login).await, KEYS);
     until_ok(&url, &[&login[..], &["put", "after", "x"]].concat()).await;
     assert_eq!(
@@ -151,7 +161,7 @@ async fn a_rebooted_survivor_with_a_configuration_file_tls_and_a_login_is_recove
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs etcd-server and etcd-client; .ci/run installs them and runs this"]
-async fn a_stopped_survivor_at_its_quota_is_recovered_and_bumped_where_etcd_can() {
+async fn a_stopped_survivor_at_its_quota_is_recovered() {
     if !etcd::is_installed("etcd_dead_cluster") {
         return;
     }
@@ -175,20 +185,10 @@ async fn a_stopped_survivor_at_its_quota_is_recovered_and_bumped_where_etcd_can(
         (is_refused && alarms().contains("NOSPACE")).then_some(())
     })
     .await;
-    let before = stage.held("n1", None).await;
 
     lose_power(&mut stage).await;
-    let can_bump = ["etcdutl", "etcdctl"].iter().any(|program| {
-        let help = Command::new(program).args(["snapshot", "restore", "--help"]).output();
-        help.is_ok_and(|help| String::from_utf8_lossy(&help.stdout).contains("--bump-revision"))
-    });
-    if !can_bump {
-        eprintln!("etcd_dead_cluster: the revision bump is LEFT OUT, this etcd has none");
-    }
-    recover(&stage, if can_bump { &["--param", "bump-revision=1000000"] } else { &[] }).await;
+    recover(&stage, &[]).await;
     assert_eq!(keys(&url, &[]).await, KEYS);
     assert!(etcd::put(&url, "filler", &filler).await, "it takes writes");
-    let after = etcd::status(&url).await.and_then(|status| status.header).expect("a status");
-    assert_eq!(after.revision > before.revision + 1_000_000, can_bump);
     assert_eq!(stage.started_alone(), (1, 1));
 }

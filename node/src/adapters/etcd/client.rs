@@ -179,7 +179,17 @@ impl Client {
         let left = end.saturating_duration_since(Instant::now());
         let called =
             self.server.grpc(left, |channel| call(InterceptedService::new(channel, token)));
-        Box::pin(called).await.map_err(|failure| CallFailed::of(failure, end))
+        let result = Box::pin(called).await.map_err(|failure| CallFailed::of(failure, end));
+        if matches!(result, Err(CallFailed::Silent { contact: Contact::Stalled, .. })) {
+            // A token names a Raft index, and etcd waits for that index. After a restore it never comes.
+            self.log_out();
+        }
+        result
+    }
+
+    /// Forgets the token, so that the next call logs in again.
+    pub(super) fn log_out(&self) {
+        self.session.send_modify(|session| session.token = None);
     }
 
     async fn log_in(&self, end: Instant) -> Result<(), CallFailed> {
@@ -194,7 +204,7 @@ impl Client {
         };
         let fingerprint = Fingerprint::of(&name, &password);
         let request = AuthenticateRequest { name, password: password.to_string() };
-        self.session.send_modify(|session| session.token = None);
+        self.log_out();
         let ask =
             |connection| async move { AuthClient::new(connection).authenticate(request).await };
         match self.once(end, ask).await {

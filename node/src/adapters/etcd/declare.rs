@@ -93,7 +93,7 @@ impl EtcdAdapter {
         if order.copy < needed {
             return Err(format!(
                 "the decision's window leaves {} s for a forensic copy that takes about {} s; \
-                 propose the declaration again with a longer --expires",
+                 propose the declaration again with a longer --expires, or lower action.execute_ms",
                 order.copy.as_secs(),
                 needed.as_secs()
             ));
@@ -196,6 +196,7 @@ impl EtcdAdapter {
             // An orderly shutdown commits the store; the restore does not read the write-ahead log.
             service.stop().await?;
             let bumped = self.bump(service, alone, by, end).await;
+            self.own.log_out();
             self.start_and_lead(service, end).await?;
             bumped.map_err(|why| format!("the revision was not bumped: {why}"))?;
             done += &format!("; revision bumped by {by}");

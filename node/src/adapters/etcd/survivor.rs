@@ -144,6 +144,9 @@ impl EtcdAdapter {
         let scan = match (&own.served, &own.stored) {
             // The declaration is refused, and a store that takes writes cannot be scanned.
             (Ok(served), _) if served.leader != 0 => return Ok((served.clone(), None)),
+            (_, Ok(stored)) if own.has_leader == Ok(true) => {
+                return Ok((Measured::stored(&self.member, stored), None));
+            }
             (_, Ok(stored)) => self.store.scan().await.map(|scan| (stored, scan)),
             (_, Err(why)) => Err(why.clone()),
         };
@@ -209,8 +212,10 @@ impl EtcdAdapter {
     /// Checks that this agent can stop the member, and that its gate can start it alone.
     async fn startable(&self, service: &Service, own: &Own) -> Result<String, String> {
         let (running, setting) = (service.running().await?, service.command_setting());
-        let is_absent =
-            matches!(own.has_leader, Err(CallFailed::Silent { contact: Contact::None, .. }));
+        let is_absent = matches!(
+            own.has_leader,
+            Err(CallFailed::Silent { contact: Contact::None | Contact::Untried, .. })
+        );
         if running.is_none() && !is_absent {
             return Err(format!(
                 "something accepts connections at {}, but no process of {setting} runs; stop it",

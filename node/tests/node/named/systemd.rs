@@ -462,4 +462,9 @@ async fn etcd_whose_exec_start_has_no_gate_is_not_stopped() {
     assert_eq!(done.answer, Answer::RefusedPrecondition, "{done:?}");
     assert!(done.detail.contains("ExecStart= of member.service"), "{done:?}");
     assert_eq!(site.unit.jobs.load(SeqCst), 0);
+    // It can still be stopped for a signed stop.
+    let config = quorate_node::Config::load(&booth.directory.path().join("agent.toml"));
+    let adapters = config.expect("it is valid").adapters(&booth.permits).expect("its adapters");
+    let restarter = adapters.of(Kind::Restart).expect("systemd's");
+    assert_eq!(restarter.stop_member(SOON).await, Halted::Stopped);
 }
