@@ -90,7 +90,11 @@ pub(super) fn member_unit(table: &Table) -> Option<MemberUnit> {
 }
 
 /// The adapter of a table.
-pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+pub(super) fn build(
+    site: &Site<'_>,
+    mut table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let access = table.take_access(site)?;
     let config: SystemdConfig = table.clone().read()?;
     if config.unit.is_none() && config.dependency.is_empty() {
         return Err(table.refuse("unit", "", "neither a unit nor a dependency is named"));
@@ -100,13 +104,18 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
         let unit = Unit { name, probe: site.probe.own.clone() };
         units.insert(format!("member:{}", site.member), unit);
     }
+    let mut uses_tls = false;
     for (name, DependencyConfig { unit, probe }) in config.dependency {
         let parse = |probe: String| {
-            probe.parse().map_err(|why| table.refuse("dependency.probe", probe, format!("{why}")))
+            probe
+                .parse::<Probe>()
+                .map_err(|why| table.refuse("dependency.probe", probe, format!("{why}")))
         };
-        let probe = probe.map(parse).transpose()?;
+        let probe = probe.map(parse).transpose()?.map(|probe| probe.with(&access));
+        uses_tls |= probe.as_ref().is_some_and(Probe::uses_tls);
         units.insert(format!("dependency:{name}"), Unit { name: unit, probe });
     }
+    access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
     if let Some(unit) = units.values().find(|unit| !unit.name.ends_with(".service")) {
         return Err(table.refuse("unit", &unit.name, "only a .service has a process to look at"));
     }
@@ -255,6 +264,12 @@ impl SystemdAdapter {
                 return Ok((Effect::Ineffective, now, why));
             }
             if Instant::now() >= end {
+                if let Some(probe) = &unit.probe
+                    && let Some(why) = probe.examine(LOOK).await.warning
+                {
+                    let why = format!("it runs, but its health cannot be checked: {why}");
+                    return Ok((Effect::Ineffective, now, why));
+                }
                 let why = format!("process {} since {}", now.pid, now.started);
                 return Ok((Effect::Effective, now, why));
             }

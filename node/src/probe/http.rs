@@ -21,9 +21,7 @@ pub(super) fn check_admitted(answer: &HttpAnswer) -> Result<(), Failure> {
         400 if String::from_utf8_lossy(&answer.body).contains("SSL certificate") => {
             Err(Failure::Tls("the server rejects the client certificate".into()))
         }
-        300..400 => Err(Failure::Local(format!(
-            "HTTP status {status}: redirects are not followed; configure the final address"
-        ))),
+        300..400 => Err(Failure::Redirected(status)),
         _ => Ok(()),
     }
 }

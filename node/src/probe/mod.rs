@@ -224,7 +224,7 @@ impl Probe {
                     plain(Reading::Down)
                 }
                 Err(Failure::Silent(_) | Failure::Broken(_)) => plain(Reading::Unreachable),
-                Err(failure @ (Failure::Tls(_) | Failure::Denied(_))) => {
+                Err(failure @ (Failure::Tls(_) | Failure::Denied(_) | Failure::Redirected(_))) => {
                     Examination { reading: Reading::Up, warning: Some(failure.to_string()) }
                 }
                 Err(Failure::Local(why)) => {

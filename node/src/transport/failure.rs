@@ -26,6 +26,9 @@ pub enum Failure {
     /// The server rejected the credentials.
     #[error("access was denied: {0}; check the `auth` table")]
     Denied(String),
+    /// The server answered with this redirect status.
+    #[error("HTTP status {0}: redirects are not followed; configure the final address")]
+    Redirected(u16),
     /// Nothing was sent, because a local file or setting is unusable. It says nothing of the server.
     #[error("{0}")]
     Local(String),

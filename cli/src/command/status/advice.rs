@@ -363,8 +363,9 @@ impl<'a> Situation<'a> {
         }
         let mut why = Vec::new();
         if !attested.is_empty() {
+            let until = if self.is_ledger() { "has a quorum again" } else { "has restarted" };
             why.push(format!(
-                "Make sure that {} stay powered off until {name} has restarted. A paused or \
+                "Make sure that {} stay powered off until {name} {until}. A paused or \
                  disconnected host is not off.",
                 names(&attested)
             ));

@@ -82,7 +82,10 @@ impl CallFailed {
             }
             Failure::Refused(_) | Failure::Silent(_) => Contact::None,
             Failure::Broken(_) if Instant::now() >= end => Contact::Stalled,
-            Failure::Broken(_) | Failure::Tls(_) | Failure::Malformed(_) => Contact::Broken,
+            Failure::Broken(_)
+            | Failure::Tls(_)
+            | Failure::Malformed(_)
+            | Failure::Redirected(_) => Contact::Broken,
             Failure::Local(_) => Contact::Untried,
         };
         Self::Silent { why, contact }

@@ -42,9 +42,7 @@ impl LedgerAdapter {
             ));
         }
         if let (Kind::DeclareDead, Some(declare)) = (action.kind, &self.declare) {
-            // The seat keeps the survivor's data as well, so both report the survivor's position.
-            let survivor = action.param("survivor").unwrap_or_default();
-            let position = witness.get(&format!("position:{survivor}"));
+            let position = witness.get(&format!("position:{}", self.member));
             preflight.position = position.value().and_then(|sum| sum.parse().ok());
             preflight.warnings.extend(declare.warnings(&action, &witness, &self.member));
         }

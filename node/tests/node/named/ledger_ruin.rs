@@ -227,6 +227,7 @@ pub(crate) async fn kept(
     let order = long();
     let done = adapter.execute(&before, &order).await;
     assert_eq!(done.answer, Answer::Applied, "{done:?}");
+    ruin.answers(1).await;
     let verdict = adapter.verify(&before, SOON).await;
     (adapter, before, order, verdict.effect)
 }

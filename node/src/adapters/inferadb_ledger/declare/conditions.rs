@@ -50,9 +50,12 @@ impl LedgerAdapter {
         if let Method::Reseat(_) = declared.method {
             let fact = match own.version {
                 Version::A => "version A".to_owned(),
-                Version::B => "version B: its vault groups were never reseated; restore a backup, \
-                               or propose `--param method=exec` with a procedure of yours"
-                    .to_owned(),
+                Version::B => {
+                    "version B does not replicate to a seat, so nothing would commit. Export \
+                               the data from the running survivor or restore a backup into a new \
+                               cluster, or propose `--param method=exec` with a procedure of yours"
+                        .to_owned()
+                }
             };
             conditions.push(condition("reseat-measured", own.version == Version::A, fact));
             conditions.push(has_data(&declared.survivor, own));

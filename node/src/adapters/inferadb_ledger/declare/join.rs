@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use super::super::super::{
     Action, Execution, Order, Precondition, PrepareRefused, Prepared, Verdict,
 };
-use super::super::cluster::{Cluster, Node};
+use super::super::cluster::{Cluster, Node, Says, Vault, Version};
 use super::super::judge::{floor, lost};
 use super::super::replica::Comparison;
 use super::super::{LedgerAdapter, condition};
@@ -66,6 +66,7 @@ impl LedgerAdapter {
         };
         conditions.push(condition("old-id-known", known, fact));
         conditions.push(declare.scratch_exists(says));
+        conditions.extend(vaults_led(says, now));
         conditions.push(floor(&says.members, old, now));
         conditions.push(super::conditions::has_data(&leader.member, says));
         conditions
@@ -208,6 +209,19 @@ impl LedgerAdapter {
             tokio::time::sleep(POLL).await;
         }
     }
+}
+
+/// Checks at version B that every vault has a leader, which alone reports a root. Removing a member
+/// before its successor is elected can leave the vault without one.
+fn vaults_led(leader: &Says, now: &Cluster<'_>) -> Option<Precondition> {
+    let is_led = |vault: &Vault| {
+        now.members().any(|(_, says)| says.tips.get(vault).is_some_and(|tip| !tip.lacks_root()))
+    };
+    let without = leader.tips.keys().find(|vault| !is_led(vault));
+    let fact = without.map_or("each has a leader".to_owned(), |vault| {
+        format!("vault {vault} has no leader; wait for its election")
+    });
+    (leader.version == Version::B).then(|| condition("vaults-led", without.is_none(), fact))
 }
 
 fn kept(before: &Witness, now: &Cluster<'_>) -> Result<(), String> {

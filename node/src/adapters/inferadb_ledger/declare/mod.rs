@@ -116,14 +116,16 @@ impl Declare {
     /// What voters should know.
     pub(super) fn gaps(&self) -> Vec<String> {
         let mut gaps = vec![
-            "reseat was measured at version A only, where survivor and seat are most of the voters"
+            "reseat works at version A only, where survivor and seat are most of the voters"
                 .to_owned(),
             "a survivor that answers nobody leaves no witness, and is not declared".to_owned(),
             "a start past the gate is not seen: the member's unit must start it through the gate"
                 .to_owned(),
         ];
         if self.samples.is_empty() {
-            gaps.push("no sampled reads are configured: contents are judged by roots".to_owned());
+            gaps.push(
+                "no sampled reads are configured: the survivor is judged by its roots".to_owned(),
+            );
         }
         if !self.full_check {
             gaps.push("CheckIntegrity only computes roots: full_check is off".to_owned());
