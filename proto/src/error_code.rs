@@ -90,7 +90,7 @@ error_codes! {
     BudgetExhausted = "BUDGET_EXHAUSTED", ResourceExhausted, RateLimited, Later,
         ["key", "limit", "period", "next_allowed"],
         "The budget for actions of this kind is used up.",
-        "Time heals it; the budget is a number of the charter, which the operators can amend.";
+        "Wait until `next_allowed`, amend the charter's budget, or under version 2 run `quorate override sign --rule budget`.";
     CallerLimited = "CALLER_LIMITED", ResourceExhausted, RateLimited, Later, ["limit"],
         "This caller asks more often than this coordinator admits.",
         "Ask less often; the limit is in the coordinator's configuration.";
@@ -127,7 +127,7 @@ error_codes! {
         "Look again, then repeat the command with what is so now.";
     ExpiryOutOfRange = "EXPIRY_OUT_OF_RANGE", InvalidArgument, Usage, Never, ["field", "min", "max"],
         "The expiry is too early or too late.",
-        "Choose one between `min` and `max`.";
+        "Choose one between `min` and `max`; a proposal must outlast its veto window and grace, as the default of `--expires` does.";
     ForkDetected = "FORK_DETECTED", DataLoss, Negative, Never, ["size", "root_a", "root_b", "evidence"],
         "Two heads of one log contradict each other.",
         "Stop, keep both, and find out which coordinators signed them.";

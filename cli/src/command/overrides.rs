@@ -29,14 +29,14 @@ const NOTE: &str = "override.note";
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     /// Sign an override, and submit it once enough operators have signed
-    ///
-    /// If the proposal has votes, a new proposal that contains the override supersedes it, and needs
-    /// new votes.
     #[command(after_help = "\
 Examples:
   quorate override sign --rule min-healthy --proposal 9f3c41 --for 30m --reason 'last healthy site'
   quorate override sign --rule quorum-floor --proposal 9f3c41 --reason 'one disk' --print > ana.note
-  quorate override sign --note ana.note --key ben.pem")]
+  quorate override sign --note ana.note --key ben.pem
+
+If the proposal has votes, a new proposal that contains the override supersedes it, and needs new
+votes.")]
     Sign(SignArgs),
     /// List the overrides in force
     #[command(after_help = "\

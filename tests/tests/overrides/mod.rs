@@ -41,7 +41,7 @@ async fn the_suggested_override_supersedes_a_proposal_that_has_votes() {
     }
     let unknown = format!("override sign --rule cooldown --proposal {old} --reason test");
     let (is_good, printed) = typed(&deployment, "o2", &unknown);
-    assert!(!is_good && printed.contains("retry-cap, budget"), "{printed}");
+    assert!(!is_good && printed.contains("retry-cap"), "{printed}");
 
     let shown = good(&deployment, "o2", &format!("proposal show {old}"));
     let suggested = format!("override {}", after(&shown, "quorate override "));

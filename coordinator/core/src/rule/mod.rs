@@ -201,9 +201,12 @@ pub(crate) fn lift(name: &'static str) -> Lift {
 }
 
 /// Returns the names that an override can lift: rules, the retry cap, and budgets with their cooldowns.
-pub(crate) fn overridable() -> impl Iterator<Item = &'static str> {
+pub(crate) fn overridable() -> std::collections::BTreeSet<&'static str> {
     let rules = RULES.iter().map(|(name, _)| *name);
-    rules.filter(|name| matches!(lift(name), Lift::Override(_))).chain(["retry-cap", "budget"])
+    rules
+        .filter(|name| matches!(lift(name), Lift::Override(_)))
+        .chain(["retry-cap", "budget"])
+        .collect()
 }
 
 #[cfg(test)]

@@ -46,8 +46,8 @@ impl Step<'_> {
             return Err(no_override(statement, "override", "there is none for this rule"));
         };
         let is_v2 = self.state.is_v2();
-        if is_v2 && !rule::overridable().any(|name| name == statement.rule.as_str()) {
-            let names = rule::overridable().collect::<Vec<_>>().join(", ");
+        if is_v2 && !rule::overridable().contains(statement.rule.as_str()) {
+            let names = Vec::from_iter(rule::overridable()).join(", ");
             let why = format!("there is none for this rule, only for {names}");
             return Err(no_override(statement, "override", &why));
         }
