@@ -59,7 +59,14 @@ impl CallFailed {
 
     /// Returns whether etcd wants a login, or another one. Some versions report this with other codes.
     pub(super) fn is_denied(&self) -> bool {
-        let texts = ["user name is empty", "auth token", "auth store is old", "permission denied"];
+        let texts = [
+            "user name is empty",
+            // Without a token, etcd takes the client certificate's common name for the user.
+            "user name not found",
+            "auth token",
+            "auth store is old",
+            "permission denied",
+        ];
         self.has(Code::PermissionDenied) || texts.iter().any(|text| self.says(text))
     }
 
