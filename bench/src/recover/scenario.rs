@@ -128,6 +128,9 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
     let written = writers.stop().await;
     let members = try_join_all((0..MEMBERS.len()).map(|at| site.etcd.keys(at))).await?;
     let (keys_lost, revisions_reused) = writes::check(&written, &members);
+    if (keys_lost, revisions_reused) == (0, 0) {
+        site.delete_hosts()?;
+    }
     let seconds = |span: Duration| (span.as_secs_f64() * 10.0).ceil() / 10.0;
     Ok(Figures {
         separate_hosts: matches!(site.ground, Ground::Machines(_)),

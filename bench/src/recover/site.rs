@@ -197,6 +197,15 @@ impl Site {
         self.spawn(format!("agent-{}", MEMBERS[at]), at, &words)
     }
 
+    /// Ends the members' hosts and deletes their disks: etcd preallocates 128 MB for each.
+    pub(super) fn delete_hosts(&self) -> Result<()> {
+        (0..MEMBERS.len()).for_each(|at| self.power_off(at));
+        let hosts = (0..MEMBERS.len()).map(|at| self.host(at));
+        let mut folders = hosts.flat_map(|host| [host.with_extension("lost"), host]);
+        Ok(folders
+            .try_for_each(|it| if it.exists() { std::fs::remove_dir_all(it) } else { Ok(()) })?)
+    }
+
     /// Kills the etcd process of member `at`, if it runs.
     pub(super) fn kill_member(&self, at: usize) {
         let named = std::fs::read_to_string(self.host(at).join("agent/data/member.pid"));
