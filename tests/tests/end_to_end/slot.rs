@@ -34,11 +34,12 @@ fn propose(deployment: &Deployment, arguments: &[&str]) -> String {
     opened["proposal"]["id"].as_str().expect("an id").to_owned()
 }
 
-/// Casts every operator's approval. The last one is refused if the others have decided.
+/// Casts every operator's approval. Votes are refused once observers or operators have decided.
 fn approve(deployment: &Deployment, id: &str) {
-    drop(deployment.stdout("o1", &["vote", "approve", id]));
-    for operator in ["o2", "o3"] {
-        drop(deployment.quorate(operator, &["vote", "approve", id]));
+    for operator in ["o1", "o2", "o3"] {
+        let voted = deployment.quorate(operator, &["vote", "approve", id]);
+        let words = String::from_utf8_lossy(&voted.stderr);
+        assert!(voted.status.success() || words.contains("has ended: decided"), "{words}");
     }
 }
 
