@@ -179,6 +179,14 @@ impl Printer {
         drop(writeln!(stderr, "{}", words.as_ref()));
     }
 
+    /// Prints context for a person on standard error. A script that asked for JSON or YAML gets none,
+    /// because it parses standard error for the failure.
+    pub(crate) fn explain(&self, words: impl AsRef<str>) {
+        if self.format == Format::Table || io::stderr().is_terminal() {
+            self.say(words);
+        }
+    }
+
     /// Prints a failure on standard error.
     pub(crate) fn fail(&self, failure: &Failure) {
         match encode::failure(failure, self.format) {

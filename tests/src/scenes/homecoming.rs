@@ -56,6 +56,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         // No agent is there to stop it.
         let at_ms = council.now.get();
         council.court.see(&Event::MemberStarted { member: MEMBER, alone: false, at_ms });
+        return council.court.verdict();
     }
 
     council.dark.clear();

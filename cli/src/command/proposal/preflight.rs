@@ -82,7 +82,7 @@ impl DryRun {
             }
             if !is_announced && heard.duration_since(began) >= ANNOUNCE_AFTER {
                 is_announced = true;
-                env.printer.say("waiting for the executor's preflight (at most 2m15s)");
+                env.printer.explain("waiting for the executor's preflight (at most 2m15s)");
             }
             tokio::time::sleep(LOOK).await;
         }
@@ -206,7 +206,7 @@ pub(in crate::command) async fn show_before_vote(
     let age = Duration::from_millis(crate::output::time::now_ms().saturating_sub(opened));
     let end = Instant::now() + BEFORE_VOTE_MAX.saturating_sub(age);
     if is_pending(&shown) && Instant::now() < end {
-        env.printer.say("waiting for the executor's preflight (at most 15s)");
+        env.printer.explain("waiting for the executor's preflight (at most 15s)");
     }
     while is_pending(&shown) && Instant::now() < end {
         tokio::time::sleep(LOOK).await;
@@ -237,6 +237,6 @@ pub(super) fn show(preflights: &[pb::Preflight], env: &Env) {
     for preflight in preflights {
         let mut paper = env.printer.aside();
         view::draw_preflight(&mut paper, preflight);
-        env.printer.say(paper.into_text());
+        env.printer.explain(paper.into_text());
     }
 }
