@@ -235,7 +235,8 @@ fn state(placed: &Placed, live: &Live, is_certified: bool) -> DecisionState {
     if live.reports.iter().any(is_open) {
         return DecisionState::Inconclusive;
     }
-    if !live.claims.is_empty() || !story.outcomes.is_empty() {
+    // The live state is read after the leaves: it may already have a report that they lack.
+    if !live.claims.is_empty() || !live.reports.is_empty() || !story.outcomes.is_empty() {
         return DecisionState::Executing;
     }
     if is_certified { DecisionState::Certified } else { DecisionState::Decided }
