@@ -87,9 +87,15 @@ impl Says {
         self.members.contains_key(&self.id)
     }
 
-    /// Finds the id of the member at `address`.
+    /// Finds the id of the member at `address`, preferring a voter.
     pub(super) fn id_at(&self, address: &str) -> Option<u64> {
-        self.addresses.iter().find(|(_, at)| *at == address).map(|(id, _)| *id)
+        let ids = self.addresses.iter().filter(|(_, at)| *at == address).map(|(id, _)| *id);
+        ids.max_by_key(|id| self.members.get(id))
+    }
+
+    /// Checks whether `LeaveCluster` has yet to remove `id`. Version A never removes a learner.
+    pub(super) fn retains(&self, id: u64) -> bool {
+        self.members.get(&id).is_some_and(|votes| *votes || self.version == Version::B)
     }
 
     /// Sums the heights of all vaults.
@@ -226,12 +232,12 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Finds the one node that all of its own members, as far as they answer, name as their leader.
-    /// A node that waits to join, or was removed, is not asked.
+    /// Finds the one node that names itself as leader and that none of its members contradicts. A node
+    /// that waits to join, or was removed, is not asked; a restarted one of version B may name nobody.
     pub(super) fn leader(&self) -> Option<(&'a Node, &Says)> {
         let mut leaders = self.members().filter(|(_, leader)| {
             let mut led = self.members().filter(|(_, says)| leader.members.contains_key(&says.id));
-            led.all(|(_, says)| says.leader == leader.id)
+            leader.leader == leader.id && led.all(|(_, says)| [0, leader.id].contains(&says.leader))
         });
         leaders.next().filter(|_| leaders.next().is_none())
     }

@@ -19,8 +19,8 @@ use super::super::cluster::{Cluster, Node, Says, Vault, Version};
 use super::super::judge::{floor, lost};
 use super::super::replica::Comparison;
 use super::super::{LedgerAdapter, condition};
-use super::survivor::{left, unmet};
-use super::{ASK, Declare, POLL};
+use super::survivor::{unmet, until};
+use super::{ASK, CHANGE, Declare, POLL};
 use crate::gate::open_gate;
 use crate::plan::Plan;
 use crate::witness::{Measure, Witness};
@@ -128,10 +128,13 @@ impl LedgerAdapter {
         let (mut comparison, mut said) = (Comparison::new(self.caller), String::new());
         loop {
             let now = self.ask(ASK).await;
+            // Version B asks to join by itself.
             if let (Some((own, says)), Some((leader, led))) = (now.of(&self.member), now.leader())
+                && says.version == Version::A
+                && Instant::now() < end
                 && led.members.get(&says.id) != Some(&true)
             {
-                said = match leader.client.join(says.id, &own.address, left(end)).await {
+                said = match leader.client.join(says.id, &own.address, until(end, CHANGE)).await {
                     Ok(answer) if answer.success => String::new(),
                     Ok(answer) => format!("; JoinCluster: {}", answer.message),
                     Err(why) => format!("; JoinCluster: {why}"),
@@ -167,6 +170,12 @@ impl LedgerAdapter {
         let now = self.ask(ASK).await;
         let old = prepared.witness.get(OLD_ID).value().and_then(|id| id.parse().ok());
         let new = declare.id_on_disk().or(self.listed_id(&now)).filter(|id| Some(*id) != old);
+        let is_learner =
+            |id| now.leader().is_some_and(|(_, says)| says.members.get(&id) == Some(&false));
+        if new.is_some_and(is_learner) {
+            // Nobody needs its vote, and it must not ask to join again.
+            declare.kill().await?;
+        }
         if let Some(id) = new {
             // A node that is still a voter keeps running: the others may need it for their quorum.
             self.take_out(id, Instant::now() + CLEAN_UP / 2).await.map_err(|stuck| {
@@ -174,9 +183,7 @@ impl LedgerAdapter {
                 format!("{}; run `quorate proposal create remove-member member:{member} --param node-id={id} --param alive=yes --reason REASON`", stuck.detail)
             })?;
         }
-        if let Some(running) = declare.supervisor.find() {
-            declare.supervisor.kill(running).await.map_err(|error| error.to_string())?;
-        }
+        declare.kill().await?;
         declare.clear().map_err(|error| format!("its data directory was not emptied: {error}"))
     }
 
@@ -208,6 +215,13 @@ impl LedgerAdapter {
             }
             tokio::time::sleep(POLL).await;
         }
+    }
+}
+
+impl Declare {
+    async fn kill(&self) -> Result<(), String> {
+        let Some(running) = self.supervisor.find() else { return Ok(()) };
+        self.supervisor.kill(running).await.map_err(|error| error.to_string())
     }
 }
 

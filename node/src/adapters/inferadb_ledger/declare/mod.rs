@@ -56,9 +56,11 @@ use crate::plan::Plan;
 use crate::witness::Witness;
 
 /// How often a state that is waited for is looked at.
-const POLL: Duration = Duration::from_millis(100);
+const POLL: Duration = Duration::from_millis(250);
 /// How long one call may take while something is waited for.
-const ASK: Duration = Duration::from_secs(2);
+const ASK: Duration = Duration::from_secs(4);
+/// The time allowed for a membership change. The node abandons one whose caller hangs up.
+const CHANGE: Duration = Duration::from_secs(20);
 
 /// A key whose value must be the same afterwards.
 #[derive(Debug, Clone, PartialEq, Eq)]

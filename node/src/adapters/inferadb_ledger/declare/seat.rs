@@ -14,8 +14,8 @@ use super::super::LedgerAdapter;
 use super::super::cluster::{Cluster, ask};
 use super::super::judge::floor;
 use super::act::{Declared, Seat};
-use super::survivor::{left, unmet};
-use super::{ASK, Declare, POLL};
+use super::survivor::{left, unmet, until};
+use super::{ASK, CHANGE, Declare, POLL};
 use crate::gate::{Place, open_gate};
 
 impl LedgerAdapter {
@@ -79,24 +79,23 @@ impl LedgerAdapter {
     /// `LeaveCluster` at the leader until the id is gone on every node that answers: success is said
     /// of ids that were never members, and of removals that remove nobody.
     pub(super) async fn take_out(&self, id: u64, end: Instant) -> Result<(), Execution> {
-        let mut is_asked = false;
+        let (mut is_asked, mut why) = (false, format!("{id} is a member still"));
         loop {
             let now = ask(&self.nodes, self.caller, left(end)).await;
             if let Some((leader, says)) = now.leader() {
-                if now.live().all(|(_, says)| says.id == id || !says.members.contains_key(&id)) {
+                if now.live().all(|(_, says)| says.id == id || !says.retains(id)) {
                     return Ok(());
                 }
                 let floor = floor(&says.members, Some(id), &now);
                 if floor.held != Held::Yes {
-                    let why = format!("{id} stays: quorum-floor: {}", floor.fact);
-                    return Err(Execution::new(Answer::Failed, why));
+                    why = format!("{id} stays: quorum-floor: {}", floor.fact);
                 }
-                if !is_asked && says.members.contains_key(&id) {
-                    let said = leader.client.leave(id, left(end)).await;
+                if floor.held == Held::Yes && !is_asked && says.retains(id) {
+                    let said = leader.client.leave(id, until(end, CHANGE)).await;
                     is_asked = said.is_ok_and(|said| said.success);
                 }
             }
-            self.wait(end, &format!("{id} is a member still")).await?;
+            self.wait(end, &why).await?;
         }
     }
 

@@ -167,5 +167,10 @@ impl Declare {
 
 /// What is left of the time until `end`, at most [`ASK`].
 pub(super) fn left(end: Instant) -> Duration {
-    end.saturating_duration_since(Instant::now()).min(ASK)
+    until(end, ASK)
+}
+
+/// Returns the time until `end`, but no more than `limit`.
+pub(super) fn until(end: Instant, limit: Duration) -> Duration {
+    end.saturating_duration_since(Instant::now()).min(limit)
 }
