@@ -50,11 +50,19 @@ async fn start(mut deployment: Deployment) -> (Stage, String) {
         wait::until("a write", WITHIN, async || etcd::put(&url, &key, "x").await.then_some(()))
             .await;
     }
-    (Stage::of(deployment), url)
+    // No load: it would retry without a pause once its writes are refused.
+    let idle = etcd::Load::start(vec![deployment.seat("n4").client_url()]);
+    let mut stage = Stage::of(deployment);
+    std::mem::replace(&mut stage.load, idle).end().await;
+    (stage, url)
 }
 
 fn etcdctl(url: &str, words: &[&str]) -> Output {
-    Command::new("etcdctl").args(["--endpoints", url]).args(words).output().expect("etcdctl")
+    Command::new("etcdctl")
+        .args(["--dial-timeout=10s", "--endpoints", url])
+        .args(words)
+        .output()
+        .expect("etcdctl")
 }
 
 async fn until_ok(url: &str, words: &[&str]) -> String {
@@ -106,7 +114,7 @@ async fn a_rebooted_survivor_with_a_configuration_file_tls_and_a_login_is_recove
     let key = write("etcd.key", &issued.signing_key.serialize_pem());
     let secure = deployment.seat("n5").client_url().replace("http", "https");
     let mut text = format!(
-        "snapshot-count: 10\nforce-new-cluster: false\nclient-transport-security:\n  \
+        "snapshot-count: 10\nbcrypt-cost: 4\nforce-new-cluster: false\nclient-transport-security:\n  \
          cert-file: {certificate}\n  key-file: '{key}'\n"
     );
     for (name, value) in flags(&deployment) {
@@ -127,7 +135,11 @@ async fn a_rebooted_survivor_with_a_configuration_file_tls_and_a_login_is_recove
     fs::create_dir(stage.deployment.seat("n1").data.join("lost+found")).expect("a directory");
     let learner = stage.deployment.seat("n4").peer_url();
     until_ok(&url, &["member", "add", "n4", "--learner", "--peer-urls", &learner]).await;
-    stage.load.goes_on(25, WITHIN).await;
+    // Enough writes for a snapshot that contains the learner.
+    for _ in 0..15 {
+        wait::until("a write", WITHIN, async || etcd::put(&url, "k", "x").await.then_some(()))
+            .await;
+    }
     until_ok(&url, &["compact", "20"]).await;
     until_ok(&url, &["user", "add", "root:secret"]).await;
     until_ok(&url, &["auth", "enable"]).await;

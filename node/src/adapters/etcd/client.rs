@@ -27,6 +27,11 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::transport::{Access, Credentials, Failure, Server};
 
+/// The timeout of a login.
+const LOGIN: Duration = Duration::from_secs(20);
+/// The time without an answer after which a token is suspected.
+const STALE_TOKEN: Duration = Duration::from_secs(2);
+
 /// The reason why a call has no result.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(super) enum CallFailed {
@@ -106,6 +111,8 @@ struct Session {
     token: Option<AsciiMetadataValue>,
     /// The digest of the credentials that etcd last judged, and whether it accepted them.
     judged: Option<(Fingerprint, bool)>,
+    is_logging_in: bool,
+    failed: Option<CallFailed>,
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -190,7 +197,9 @@ impl Client {
         let called =
             self.server.grpc(left, |channel| call(InterceptedService::new(channel, token)));
         let result = Box::pin(called).await.map_err(|failure| CallFailed::of(failure, end));
-        if matches!(result, Err(CallFailed::Silent { contact: Contact::Stalled, .. })) {
+        if left >= STALE_TOKEN
+            && matches!(result, Err(CallFailed::Silent { contact: Contact::Stalled, .. }))
+        {
             // A token names a Raft index, and etcd waits for that index. After a restore it never comes.
             self.log_out();
         }
@@ -202,7 +211,32 @@ impl Client {
         self.session.send_modify(|session| session.token = None);
     }
 
+    /// Waits for a login. One runs at a time and outlives its callers: etcd hashes the password slowly
+    /// on purpose, and abandoned attempts would only add to its load.
     async fn log_in(&self, end: Instant) -> Result<(), CallFailed> {
+        let begin = |session: &mut Session| !std::mem::replace(&mut session.is_logging_in, true);
+        if self.session.send_if_modified(begin) {
+            let client = self.clone();
+            drop(tokio::spawn(async move {
+                let failed = client.authenticate(Instant::now() + LOGIN).await.err();
+                client.session.send_modify(|session| {
+                    session.is_logging_in = false;
+                    session.failed = failed;
+                });
+            }));
+        }
+        let mut session = self.session.subscribe();
+        while session.borrow_and_update().is_logging_in {
+            if !matches!(tokio::time::timeout_at(end, session.changed()).await, Ok(Ok(()))) {
+                let why = "the login has not ended yet".to_owned();
+                return Err(CallFailed::Silent { why, contact: Contact::Stalled });
+            }
+        }
+        let failed = session.borrow().failed.clone();
+        failed.map_or(Ok(()), Err)
+    }
+
+    async fn authenticate(&self, end: Instant) -> Result<(), CallFailed> {
         let credentials = self.server.access().credentials();
         let (name, password) = match credentials.map_err(|it| CallFailed::of(it, end))? {
             Some(Credentials::Password { user, password }) => (user, password),
@@ -219,8 +253,10 @@ impl Client {
             |connection| async move { AuthClient::new(connection).authenticate(request).await };
         match self.once(end, ask).await {
             Ok(answer) => {
-                let (token, judged) = (Token::of(&answer.token).0, Some((fingerprint, true)));
-                self.session.send_replace(Session { token, judged });
+                self.session.send_modify(|session| {
+                    session.token = Token::of(&answer.token).0;
+                    session.judged = Some((fingerprint, true));
+                });
                 Ok(())
             }
             Err(failed) if failed.says("authentication is not enabled") => Ok(()),
