@@ -95,7 +95,14 @@ impl Launch {
     pub(crate) fn behind_gate(&self) -> Option<Self> {
         let gate = self.command.iter().position(|word| word == "gate")?;
         let end = gate + self.command[gate..].iter().position(|word| word == "--")?;
-        Some(Self { command: self.command[end + 1..].to_vec(), ..self.clone() })
+        let mut behind = Self { command: self.command[end + 1..].to_vec(), ..self.clone() };
+        // `env NAME=value quorate gate …` passes its variables through the gate.
+        for word in self.command[..gate].iter().filter_map(|word| word.to_str()) {
+            if let Some((name, value)) = word.split_once('=').filter(|_| !word.starts_with('-')) {
+                behind.environment.insert(name.into(), value.into());
+            }
+        }
+        Some(behind)
     }
 
     /// Returns the same start with further arguments.
