@@ -83,15 +83,29 @@ impl EtcdAccess {
 
     /// Creates the users, turns authentication on, and checks that it is enforced.
     pub(super) async fn enable_authentication(&self) -> Result<()> {
-        self.etcdctl("root", &["role", "add", "root"]).await?;
+        self.administer(&["role", "add", "root"]).await?;
         for user in ["root", USER] {
-            self.etcdctl("root", &["user", "add", &format!("{user}:{PASSWORD}")]).await?;
-            self.etcdctl("root", &["user", "grant-role", user, "root"]).await?;
+            self.administer(&["user", "add", &format!("{user}:{PASSWORD}")]).await?;
+            self.administer(&["user", "grant-role", user, "root"]).await?;
         }
-        self.etcdctl("root", &["auth", "enable"]).await?;
+        self.administer(&["auth", "enable"]).await?;
         let anonymous = self.etcdctl("agent", &["get", "key"]).await;
         ensure!(anonymous.is_err(), "etcd serves the agents' certificate without a login");
         Ok(())
+    }
+
+    /// Runs a command as root. Hashing a password can outlast etcd's own timeout on a busy machine.
+    async fn administer(&self, words: &[&str]) -> Result<()> {
+        loop {
+            let Err(error) = self.etcdctl("root", words).await else { return Ok(()) };
+            let said = error.to_string();
+            if said.contains("already exists") {
+                return Ok(());
+            }
+            if !said.contains("etcdserver: request timed out") {
+                return Err(error);
+            }
+        }
     }
 
     async fn etcdctl(&self, certificate: &str, words: &[&str]) -> Result<()> {
