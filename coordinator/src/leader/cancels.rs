@@ -6,7 +6,7 @@ use quorate_attest::leaf::CancelCause;
 use quorate_core::{Body, Cancellable};
 use tokio::time::Instant;
 
-/// The time for which this leader must see a cause before it cancels. After an election every agent
+/// The time for which a leader must have known a cause before it cancels. After an outage every agent
 /// looks silent until it has reconnected, and an executor that is running declines an expired decision
 /// itself, with its reason.
 const CONFIRM: Duration = Duration::from_secs(5);

@@ -80,7 +80,6 @@ pub async fn lead(parts: Parts, stop: CancellationToken) {
         }
         if !parts.handle.leads() {
             memory.rejected.clear();
-            memory.cancels = Cancels::default();
             // Whoever begins to lead while it is behind lets the others' elections settle.
             memory.rest_at_least(HAND_OVER_EVERY);
         } else if let Some(next) = parts.tend(&guard, &mut memory).await {
@@ -107,6 +106,7 @@ struct Memory {
     /// The observation of each agent that the machine has rejected: it would again, and a rejection
     /// is an entry too.
     rejected: BTreeMap<KeyName, Sequence>,
+    /// Kept across elections, or frequent ones would postpone every cancellation for ever.
     cancels: Cancels,
     /// To whom leadership was last handed over.
     handed_over: Option<u64>,
