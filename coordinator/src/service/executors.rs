@@ -173,6 +173,28 @@ impl Context {
         })
     }
 
+    /// Counts the members that are up by the newest observations of live agents; `None` under
+    /// version 1. The replicated facts cannot tell: they go stale while no proposal is open.
+    pub(super) async fn answering(&self, cluster: &ClusterId) -> Result<Option<u32>, Status> {
+        let held = self.signer.held().await.observations;
+        self.machine(|machine| {
+            let charter = machine.state().ledger()?.charter();
+            if !charter.is_v2() {
+                return None;
+            }
+            let mut members: Vec<pb::MemberStatus> = charter
+                .members(cluster)
+                .map(|line| pb::MemberStatus {
+                    member: line.member.to_string(),
+                    ..Default::default()
+                })
+                .collect();
+            self.add_members(machine, &held, cluster, &mut members);
+            let up = members.iter().filter(|member| member.health() == MemberState::Up);
+            u32::try_from(up.count()).ok()
+        })
+    }
+
     fn add_members(
         &self,
         machine: &Machine,

@@ -302,6 +302,10 @@ impl Context {
         if let (Some(want), Some(have)) = (&expect.cluster, &cluster) {
             compare("cluster", Some(want.clone()), have.to_string())?;
         }
+        let current = match (&cluster, expect.answering) {
+            (Some(cluster), Some(_)) => self.answering(cluster).await?,
+            _ => None,
+        };
         let now = self.handle.clock().now();
         let found = self.machine(move |machine| {
             let ledger = machine.state().ledger()?;
@@ -315,7 +319,7 @@ impl Context {
         let Some((epoch, token, answering)) = found? else { return Ok(()) };
         compare("epoch", expect.epoch, epoch)?;
         compare("token", expect.token, token)?;
-        compare("answering", expect.answering, answering)
+        compare("answering", expect.answering, current.unwrap_or(answering))
     }
 
     /// The present time, for reading.

@@ -66,8 +66,10 @@ impl Proposals for Context {
         let now = self.now();
         let validate_only = request.validate_only;
         let asked = proposal.clone();
+        let answering = self.answering(&asked.cluster).await?;
         let (shown, assessment) = self.machine(move |machine| {
-            let assessment = show::assessment(machine, &asked, &standing, now);
+            let mut assessment = show::assessment(machine, &asked, &standing, now);
+            assessment.answering = answering.unwrap_or(assessment.answering);
             let shown = match machine.state().open().get(&id) {
                 Some(open) => Some(show::open_proposal(machine, open, now, true)),
                 None if validate_only => Some(show::proposal_text(&asked, true)),

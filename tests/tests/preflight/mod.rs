@@ -109,7 +109,7 @@ async fn open(deployment: &Deployment) -> (String, Value) {
     let opened = wait::until("the number of answering members holds still", WITHIN, async || {
         let status = json(deployment, &["status"]);
         let members = status["clusters"][0]["members"].as_array().expect("members");
-        let up = members.iter().filter(|member| member["state"] == "MEMBER_STATE_UP").count();
+        let up = members.iter().filter(|member| member["health"] == "MEMBER_STATE_UP").count();
         let answering = format!("--expect-answering={up}");
         let more = [confirm.as_str(), &answering, "--approve", "-o", "json"];
         let output = declare(deployment, "n1", &more);
