@@ -216,18 +216,41 @@ async fn members_and_leadership_change_only_where_a_quorum_stays_and_it_is_seen_
     let param = format!("peer-url {}", stage.seats[3].peer_url());
     let fresh = stage.prepare(&action(Kind::AddMember, "member:n4", &[&param])).await;
     assert_eq!(fresh.unmet(), None);
-    // Nobody starts it: it stays a learner, without a vote, and that is not called success.
+    // Nobody starts it: that is not called success, and its learner is removed again.
     let waited = stage.adapter.execute(&fresh, &order(Duration::from_secs(12))).await;
     assert_eq!(waited.answer, Answer::Failed, "{waited:?}");
     let verdict = stage.adapter.verify(&fresh, Duration::ZERO).await;
     assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
     let seats = [&stage.seats[0], &stage.seats[1], &stage.seats[3]];
     let mut joining = process_of(&stage.seats[3], &stage.seats[3].command(&seats, "existing"));
-    joining.start();
-    let done = stage.adapter.execute(&fresh, &order(WITHIN)).await;
+    let url = stage.seats[0].client_url();
+    assert_eq!(etcd::members(&url).await.expect("the members").len(), 2);
+    // An execution that is cut off leaves a learner without a name, which `remove-member` finds.
+    let long = order(WITHIN);
+    tokio::select! {
+        done = stage.adapter.execute(&fresh, &long) => panic!("nobody has started it: {done:?}"),
+        () = learner_is_listed(&url) => {}
+    }
+    let orphan = stage.prepare(&action(Kind::RemoveMember, "member:n4", &[])).await;
+    assert_eq!(orphan.unmet(), None);
+    let done = stage.adapter.execute(&orphan, &long).await;
+    assert_eq!(done.answer, Answer::Applied, "{done:?}");
+    assert_eq!(stage.adapter.verify(&orphan, WITHIN).await.effect, Effect::Effective);
+    let start = async {
+        learner_is_listed(&url).await;
+        joining.start();
+    };
+    let (done, ()) = tokio::join!(stage.adapter.execute(&fresh, &long), start);
     assert_eq!(done.answer, Answer::Applied, "{done:?}");
     let verdict = stage.adapter.verify(&fresh, WITHIN).await;
     assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
+}
+
+async fn learner_is_listed(url: &str) {
+    wait::until("etcd lists a learner", WITHIN, async || {
+        etcd::members(url).await?.iter().any(|member| member.is_learner).then_some(())
+    })
+    .await;
 }
 
 /// T13: two survivors, each forced into a cluster of its own, show one cluster id. A check by it would

@@ -17,6 +17,11 @@ pub(super) fn is_at(member: &Member, peer_urls: &[String]) -> bool {
     member.peer_urls.iter().any(|url| peer_urls.contains(url))
 }
 
+/// etcd derives a new member's id from its URLs and the current second, and refuses a removed id.
+fn is_temporary(failure: &CallFailed) -> bool {
+    failure.may_pass() || failure.says("member not found") || failure.says("ID removed")
+}
+
 fn silent(why: &str) -> CallFailed {
     CallFailed::Silent { why: why.to_owned(), contact: Contact::None }
 }
@@ -53,7 +58,7 @@ impl Roster<'_> {
     ) -> Result<u64, CallFailed> {
         loop {
             match self.ask_to_add(peer_urls).await {
-                Err(failure) if failure.may_pass() && Instant::now() < end => {}
+                Err(failure) if is_temporary(&failure) && Instant::now() < end => {}
                 done => return done,
             }
             tokio::time::sleep(POLL).await;
