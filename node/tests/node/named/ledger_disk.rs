@@ -120,9 +120,12 @@ async fn watch(
 ) {
     let mut serving: Option<(Running, u64, JoinHandle<()>)> = None;
     loop {
-        let found = supervisor.find();
+        // Looking for a process that is not there reads all of /proc, which would starve the nodes.
+        let flags = fs::read_to_string(home.join("flags")).unwrap_or_default();
+        let pid = flags.split(' ').next().filter(|pid| !pid.is_empty());
+        let exists = pid.is_some_and(|pid| Path::new("/proc").join(pid).exists());
+        let found = if exists { supervisor.find() } else { None };
         if let (Some(running), None) = (found, &serving) {
-            let flags = fs::read_to_string(home.join("flags")).unwrap_or_default();
             // A script that has not come that far yet is no node yet.
             if flags.starts_with(&format!("{} ", running.pid)) {
                 let id = boot(&data, &flags, &mut *world.lock().await);
