@@ -122,6 +122,9 @@ impl Deployment {
     /// Decides a drill by two notes that were signed without a connection.
     fn decide(&self) -> String {
         let id = self.propose("to see whether we can");
+        // No agent runs here, and without an override nothing is decided for a silent executor.
+        let lift = ["override", "sign", "--rule", "executor-silent", "--reason", "no agents"];
+        self.json(&[&lift[..], &["--proposal", &id]].concat());
         let proposal = self.file("p.txt");
         fs::write(&proposal, self.quorate(&["proposal", "show", &id, "--text"]).good())
             .expect("written");

@@ -365,7 +365,7 @@ fn what_a_small_charter_cannot_lose_is_said_once_for_each_class_with_the_remedy(
     let directory = tempfile::tempdir().expect("a directory");
     let prod = directory.path().join("prod");
     let arguments = ["init", text(&prod), "--network", "example.org/prod", "--cluster", "shop"];
-    let more = ["--members", "n1,n2,n3", "-o", "json"];
+    let more = ["--members", "n1,n2,n3", "--operators", "ana,ben", "-o", "json"];
     let out = quorate(&[&arguments[..], &more].concat()).good();
     let view: serde_json::Value = serde_json::from_str(&out).expect("JSON");
     let warnings = view["warnings"].as_array().expect("a list");

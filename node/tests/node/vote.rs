@@ -337,7 +337,7 @@ async fn a_reading_that_was_long_on_its_way_is_old() {
             Some(facts.collect::<Vec<_>>())
         })
         .await;
-    assert_eq!(facts, ["member n3 up"]);
+    assert_eq!(facts, ["member n3 up", "version 2"]);
     watch.end().await;
 }
 
