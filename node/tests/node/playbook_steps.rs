@@ -128,7 +128,8 @@ fn decided(
     if kind == Kind::Readmit {
         tombstoned(&mut world);
     }
-    let executors = if kind == Kind::DeclareDead { &["n1", "n2"][..] } else { &["n1"] };
+    let has_seat = kind == Kind::DeclareDead && params.contains(&"member n2");
+    let executors = if has_seat { &["n1", "n2"][..] } else { &["n1"] };
     let proposal = world.proposal(kind, target, executors, params);
     check(&proposal.param);
     assert!(!proposal.lacks_ttl(), "{kind}");
