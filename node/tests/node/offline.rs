@@ -59,7 +59,9 @@ struct Peers {
     takes: Duration,
 }
 
-struct Replies(Box<dyn Fn(&KeyName, &StatementRequest) -> Option<StatementReply> + Send + Sync>);
+type Reply = dyn Fn(&KeyName, &StatementRequest) -> Option<StatementReply> + Send + Sync;
+
+struct Replies(Box<Reply>);
 
 impl std::fmt::Debug for Replies {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
