@@ -279,16 +279,19 @@ impl Cluster {
 }
 
 /// The numbers of the demo: quick, and with a global budget of one act in ten minutes, which the
-/// restart takes, so that the ban has to wait.
+/// restart takes, so that the ban has to wait. That needs the rules of version 1: under version 2 an
+/// automatic restart spends nothing of the operators' budget.
 fn policy() -> Policy {
     const MINUTE: u64 = 60_000;
     let budget = |burst, period_ms, cooldown_ms| Budget { burst, period_ms, cooldown_ms };
+    let mut real = Policy::real(usize::from(super::ports::MEMBERS));
+    real.rules.retain(|(rule, _)| *rule != quorate_attest::charter::VERSION_RULE);
     Policy {
         global: budget(1, 10 * MINUTE, 0),
         local: budget(3, MINUTE, 1_000),
         cluster: budget(2, MINUTE, 1_000),
         target: budget(2, MINUTE, 1_000),
-        ..Policy::real(usize::from(super::ports::MEMBERS))
+        ..real
     }
 }
 
