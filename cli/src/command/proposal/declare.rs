@@ -87,7 +87,7 @@ pub(in crate::command) fn warn_of_attestations(
     let attested = Declaration::hows(proposal).filter(|(_, how)| matches!(how, How::Attest(_)));
     let members: Vec<String> = attested.map(|(member, _)| member.to_string()).collect();
     if !members.is_empty() {
-        env.printer.say(format!(
+        env.printer.explain(format!(
             "You attest that these members are stopped: {}. That must stay true until the survivor \
              has started.\nA paused member or host is not stopped: it resumes without passing its gate.",
             members.join(", ")
