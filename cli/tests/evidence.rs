@@ -226,10 +226,12 @@ fn what_may_still_act_is_not_closed_and_a_veto_is_an_end() {
     };
     // Nobody carries it out: it holds the slot.
     let decided = drill("i-1");
+    let lift = ["override", "sign", "--rule", "executor-silent", "--reason", "no agents"];
+    site.json(&[&lift[..], &["--proposal", &decided]].concat());
     for context in ["ana", "ben"] {
         site.json(&["vote", "approve", &decided, "--context", context]);
     }
-    site.certified("1");
+    site.certified("2");
     let error = site.close("i-1", &[]).refused(7, "SLOT_BUSY");
     assert_eq!(error["metadata"]["token"], "1.1", "{error}");
     assert_eq!(error["help"], "quorate action current --cluster shop");
@@ -237,7 +239,7 @@ fn what_may_still_act_is_not_closed_and_a_veto_is_an_end() {
     let vetoed = drill("i-2");
     site.close("i-2", &[]).refused(2, "BAD_ARGUMENT");
     site.json(&["proposal", "veto", &vetoed, "--reason", "not today", "--context", "ben"]);
-    site.certified("2");
+    site.certified("3");
     let file = site.file("evidence.json");
     let dry = site.close("i-2", &["--out", text(&file), "--dry-run"]);
     assert!(dry.code == Some(0) && !file.exists(), "{}{}", dry.out, dry.err);

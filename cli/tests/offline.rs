@@ -1,6 +1,5 @@
 //! Commands that ask nobody: keys, charters, votes, verification. Exit codes and reasons are exact.
 
-#[path = "offline/init.rs"]
 mod init;
 mod support;
 

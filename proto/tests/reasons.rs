@@ -152,8 +152,9 @@ fn a_refusal_in_time_says_when_and_for_how_long() {
         .command("quorate charter amend");
     assert_eq!(
         problem.to_string(),
-        "the global budget is 1 per 60 s. Next allowed at 2026-01-31T01:21:21.5Z. Time heals it; \
-         the budget is a number of the charter, which the operators can amend. \
+        "the global budget is 1 per 60 s. Next allowed at 2026-01-31T01:21:21.5Z. Wait until \
+         `next_allowed`, amend the charter's budget, or under version 2 run \
+         `quorate override sign --rule budget`. \
          Command: quorate charter amend"
     );
     let read = Problem::from_status(&Status::from(problem)).unwrap();

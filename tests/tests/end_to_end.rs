@@ -2,7 +2,6 @@
 //! says two things, a person votes on a machine without a network, an executor is lost for a while.
 
 mod preflight;
-#[path = "end_to_end/slot.rs"]
 mod slot;
 
 mod overrides;

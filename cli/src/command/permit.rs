@@ -51,8 +51,8 @@ pub(crate) enum Verb {
     /// Sign the request of a waiting gate; the note goes to standard output
     #[command(after_help = "\
 Examples:
-  quorate permit sign --origin ORIGIN --epoch 1 --cluster shop --member n2 --decision 0 \\
-      --log-time 1790000000000 --nonce NONCE --key ana.pem > ana.permit
+  quorate permit sign --origin example.org/prod/1-0f0e0d0c0b0a09080706050403020100 --epoch 1 --cluster shop --member n2 --decision 0 --log-time 1790000000000 --nonce 000102030405060708090a0b0c0d0e0f --key ana.pem > ana.permit
+  quorate permit sign --origin example.org/prod/1-0f0e0d0c0b0a09080706050403020100 --epoch 1 --cluster shop --member n2 --decision 0 --log-time 1790000000000 --nonce 000102030405060708090a0b0c0d0e0f --context ben > ben.permit
 
 `quorate gate --wait-for-permit 15m` prints this command with its values. Sign only if no other
 member has been recovered alone. The guard file beside the key refuses a member that is listed in a
@@ -61,6 +61,7 @@ declaration which this key approved, unless the gate knows how that declaration 
     /// Hand the operators' notes to the gate that waits on this host
     #[command(after_help = "\
 Examples:
+  quorate permit apply ana.permit ben.permit
   quorate permit apply --config /etc/quorate/agent/agent.toml ana.permit ben.permit
 
 The member's agent submits the permit to the decision log when the coordinators return.")]

@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn a_newer_entry_stops_the_replica_before_anything_else_is_read() {
         let mut bytes = tick().encode();
-        bytes[1] = 2;
+        bytes[1..5].copy_from_slice(&(MachineVersion::SUPPORTED.0 + 1).to_le_bytes());
         bytes.truncate(6);
         let refused = Command::decode(&bytes);
         assert!(matches!(refused, Err(CommandError::TooNew { .. })), "{refused:?}");

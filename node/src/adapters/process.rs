@@ -340,8 +340,9 @@ mod tests {
         // A STAND-IN of its health page: one answer, and from then on none.
         let listener = TcpListener::bind(address).await.unwrap();
         let page = tokio::spawn(async move {
-            use tokio::io::AsyncWriteExt as _;
+            use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
             let (mut first, _) = listener.accept().await.unwrap();
+            assert!(first.read(&mut [0; 1_024]).await.unwrap() > 0, "a request");
             first.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.unwrap();
             std::future::pending::<()>().await;
         });

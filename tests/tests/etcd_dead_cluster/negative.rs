@@ -98,6 +98,7 @@ async fn a_member_declared_dead_stays_dead_until_it_is_readmitted_with_nothing()
     readmit(&stage, "n2").await;
     under_another_name(&stage, &old, &identity);
     // Its old disk is refused all the same.
+    std::fs::remove_dir_all(&data).expect("the new disk, which the agent marked, is taken out");
     std::fs::rename(&old, &data).expect("the old disk is back");
     refused(&mut stage, "n2").await;
     std::fs::remove_dir_all(&data).expect("the old disk is wiped");

@@ -3,6 +3,6 @@
 mod api;
 mod copy;
 mod files;
-#[path = "../../fixtures/released/program.rs"]
+// A symbolic link to the frozen file in `fixtures/released`.
 mod program;
 mod upgrade;

@@ -51,7 +51,7 @@ pub(super) async fn choose(
     for line in chosen.iter().filter_map(|name| charter.agent(name)) {
         if roster.is_silent(line) {
             let (member, kind) = (&line.member, draft.kind);
-            printer.say(format!(
+            printer.explain(format!(
                 "warning: the agent of {member} is silent, and only it can carry out {kind}: \
                  start it with `quorate agent run` on its host"
             ));

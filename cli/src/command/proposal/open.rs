@@ -90,7 +90,7 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> Done {
         }
         response.assessment.iter_mut().for_each(|it| it.blocks.extend(blocks.iter().cloned()));
     };
-    dry_run.missing.iter().for_each(|missing| env.printer.say(missing));
+    dry_run.missing.iter().for_each(|missing| env.printer.explain(missing));
     if args.mutation.dry_run {
         add_dry_run(&mut assessed);
         env.printer.print(&assessed)?;

@@ -224,10 +224,10 @@ pub(in crate::command) async fn show_before_vote(
     show(&results, env);
     if is_pending(&shown) {
         env.printer
-            .say("an executor has not reported its preflight; nothing is decided until it has");
+            .explain("an executor has not reported its preflight; nothing is decided until it has");
     }
     if results.is_empty() || results.iter().any(|result| !result.loss.is_empty()) {
-        env.printer.say(format!("this vote accepts a loss of: {accepted}"));
+        env.printer.explain(format!("this vote accepts a loss of: {accepted}"));
     }
     Ok(())
 }

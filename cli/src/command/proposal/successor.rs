@@ -68,7 +68,7 @@ pub(in crate::command) async fn newest(
     env: &Env,
 ) -> Result<Proposal, Failure> {
     while let Some(successor) = Successor::of(session, &proposal).await? {
-        env.printer.say(successor.describe());
+        env.printer.explain(successor.describe());
         proposal = successor.id;
     }
     Ok(super::statement(session, &proposal).await?.0)
@@ -88,7 +88,7 @@ pub(in crate::command) async fn to_vote_on(
             let closed = Failure::known(ErrorCode::ProposalClosed, successor.describe());
             return Err(closed.with("successor", &successor.id).help(help));
         }
-        env.printer.say(successor.describe());
+        env.printer.explain(successor.describe());
         proposal = successor.id;
     }
     Ok(proposal)

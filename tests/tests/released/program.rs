@@ -1,0 +1,1 @@
+../../fixtures/released/program.rs
