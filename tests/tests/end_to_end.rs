@@ -177,16 +177,14 @@ async fn a_vote_signed_offline_counts_when_somebody_else_hands_it_in() {
         assert_ne!(code_of(refused.status), 0, "{id} signed two verdicts");
         assert!(refused.stdout.is_empty(), "a refused vote leaves no note");
     }
-    // o1 hands both in, with an own vote besides.
+    // o1 hands both in. They are enough, and o1 has not voted by doing so.
     drop(deployment.stdout("o1", &["vote", "approve", "--note", &notes[0], "--note", &notes[1]]));
-    drop(deployment.stdout("o1", &["vote", "approve", &proposal.id]));
     let id = proposal.id.parse().expect("an id");
     let number = first.decided(&id, WITHIN).await;
     let effective = DecisionState::Effective;
     let decision = first.ends(&deployment.cluster, number, effective, WITHIN).await;
-    for voter in ["operator/o1", "operator/o2", "operator/o3"] {
-        assert!(decision.approved_by.iter().any(|name| name.ends_with(voter)), "{decision:?}");
-    }
+    let voters = ["o2", "o3"].map(|id| format!("{}/operator/{id}", deployment.network));
+    assert_eq!(decision.approved_by, voters);
     let done = effects::all(&deployment.root);
     assert_eq!(done.len(), 1, "{done:?}");
     assert_eq!(done[0].proposal, proposal.id);
