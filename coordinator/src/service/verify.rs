@@ -100,7 +100,8 @@ pub(crate) fn may_submit_override(caller: &Identity, note: &[u8]) -> Result<(), 
         return Ok(());
     }
     let problem = Problem::new(ErrorCode::RoleNotAllowed, "an agent submits only used permits");
-    Err(problem.with("role", caller.role()).with("admits", "operator").into())
+    let problem = problem.with("role", caller.role()).with("admits", "operator");
+    Err(problem.with("method", "quorate.v1.Automation/SubmitOverride").into())
 }
 
 /// Parses a note, checks where it belongs, then its signatures: every line must be good and of a

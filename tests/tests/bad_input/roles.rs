@@ -37,8 +37,7 @@ const TABLE: &[(&str, &[Role])] = &[
     ("quorate.v1.Agents/Report", &[A]),
     ("quorate.v1.Automation/List", &[A, C, O, R]),
     ("quorate.v1.Automation/ReissueAction", &[O]),
-    // An agent submits the emergency permit that started its member.
-    ("quorate.v1.Automation/SubmitOverride", &[A, O]),
+    // SubmitOverride also takes an emergency permit from an agent, and refuses it any other message.
     ("quorate.v1.Automation/Submit", &[O]),
     ("quorate.v1.Charters/AmendCharter", &[O]),
     ("quorate.v1.Charters/GetCharter", &[A, C, O, R]),
