@@ -92,7 +92,9 @@ async fn every_method_admits_its_roles_and_no_other() {
         refusal("ROLE_NOT_ALLOWED", Code::PermissionDenied, 8, &["role", "method", "admits"]);
     let mut cases = 0;
     for role in Role::ALL {
-        let id = if role == C { "2" } else { "somebody" };
+        // Some methods also require the caller to be in the charter.
+        let listed = [(A, "n1"), (C, "2"), (O, "o1")].into_iter().find(|(of, _)| *of == role);
+        let id = listed.map_or("somebody", |(_, id)| id);
         let channel = site.connect(&site.issue(role, id), site.leader);
         for method in &methods {
             let what = format!("{role} calls {method}");
