@@ -216,7 +216,7 @@ async fn members_and_leadership_change_only_where_a_quorum_stays_and_it_is_seen_
     let param = format!("peer-url {}", stage.seats[3].peer_url());
     let fresh = stage.prepare(&action(Kind::AddMember, "member:n4", &[&param])).await;
     assert_eq!(fresh.unmet(), None);
-    // Nobody starts it: that is not called success, and its learner is removed again.
+    // The member never starts: that is no success, and its learner is removed.
     let waited = stage.adapter.execute(&fresh, &order(Duration::from_secs(12))).await;
     assert_eq!(waited.answer, Answer::Failed, "{waited:?}");
     let verdict = stage.adapter.verify(&fresh, Duration::ZERO).await;

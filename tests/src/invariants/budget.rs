@@ -64,7 +64,7 @@ impl Guarantee for Budget {
                 self.skew_ms = leaf.number("skew");
                 let before = std::mem::replace(&mut self.limits, limits(&leaf.parts[0]));
                 self.charter = leaf.parts[0].clone();
-                // What was used is rescaled to new limits: windows are counted from here.
+                // Used budget is rescaled to the new limits, so windows count from here.
                 if self.charter.is_version_2() && before != self.limits {
                     self.spent.clear();
                     self.quiet.clear();
@@ -200,7 +200,7 @@ impl Budget {
                 self.exempt.remove(&format!("declare {cluster} {target}"));
             }
         }
-        // What its executor declined to start is refunded.
+        // An action that its executor declined is refunded.
         if self.charter.is_version_2() && said("effect") == "none" {
             return self.refund(&number.to_string());
         }

@@ -79,7 +79,7 @@ pub(crate) fn open_draft(
     };
     check_time_to_live(&proposal)?;
     if !charter.keeps_start_window(&proposal) {
-        // What a declaration waits before it starts comes on top of the time for its votes.
+        // A declaration's wait before its start is added to the voting time.
         proposal.expires = charter.earliest_start(&proposal, proposal.expires);
     } else if draft.expires.is_none() {
         // The default leaves the whole voting time, however long the grace and the veto window are.

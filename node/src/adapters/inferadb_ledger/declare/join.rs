@@ -173,7 +173,7 @@ impl LedgerAdapter {
         let is_learner =
             |id| now.leader().is_some_and(|(_, says)| says.members.get(&id) == Some(&false));
         if new.is_some_and(is_learner) {
-            // Nobody needs its vote, and it must not ask to join again.
+            // Its vote is not needed, and it must not ask to join again.
             declare.kill().await?;
         }
         if let Some(id) = new {
