@@ -5,6 +5,7 @@
 //! that could not work or would weaken a guarantee; [`Charter::warnings`] says where the loss of
 //! one person or member would make a class unreachable.
 
+mod capacity;
 mod line;
 mod reach;
 mod roster;
@@ -14,6 +15,7 @@ mod version;
 
 use std::collections::BTreeMap;
 
+pub use capacity::ClusterLimits;
 pub use line::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, ClassLine, ClassPolicy, ClusterLine, Gate,
     Limited, MemberLine, OperatorLine, PlaybookLine, RuleLine,
