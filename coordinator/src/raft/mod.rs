@@ -20,6 +20,7 @@ mod piggyback;
 pub mod rollback;
 pub mod server;
 mod snapshot;
+mod stale_stream;
 pub mod timer;
 pub mod view;
 

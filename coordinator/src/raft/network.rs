@@ -32,7 +32,10 @@ use quorate_store::{
     PeerNode, TypeConfig,
     codec::{Record, StreamAppendAnswer, TransferLeaderAnswer},
 };
-use tokio::{sync::watch, time::timeout};
+use tokio::{
+    sync::{oneshot, watch},
+    time::timeout,
+};
 use tonic::{Code, Response, Status, transport::Channel};
 
 use super::{
@@ -40,6 +43,7 @@ use super::{
     heartbeat::Line,
     peers::{Lane, Peers},
     piggyback,
+    stale_stream::until_stale,
 };
 
 pub(super) type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
@@ -204,8 +208,12 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
             let sent = Arc::new(AtomicU64::new(0));
             let (desk, to) = (self.network.peers.desk().clone(), self.to);
             let count = sent.clone();
+            // tonic polls the requests in a task of its own, which can outlive this call. An abandoned stream
+            // would hold openraft's lock and take requests from the next one, so it ends with `open`.
+            let (open, closed) = oneshot::channel::<()>();
+            let input = Box::pin(until_stale(stream::iter([first]).chain(input)));
             let input = piggyback::commits(input, self.network.leaves.clone());
-            let requests = stream::once(async move { first }).chain(input).map(move |request| {
+            let requests = input.take_until(closed).map(move |request| {
                 count.fetch_add(1, Ordering::Relaxed);
                 if !request.entries.is_empty() {
                     Failpoint::EntriesToSend.reach();
@@ -223,6 +231,7 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
                 within: within_time,
                 peer: self.to,
                 network: self.network.clone(),
+                _open: open,
             };
             let answers: Answers = Box::pin(stream::unfold(Some(answers), Awaited::next));
             Ok(answers)
@@ -244,6 +253,8 @@ struct Awaited {
     within: Duration,
     peer: u64,
     network: Network,
+    /// Ends the request stream when dropped.
+    _open: oneshot::Sender<()>,
 }
 
 impl Awaited {
