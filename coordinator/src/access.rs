@@ -1,7 +1,8 @@
 //! Who calls, and what they may: identity → role → method. Deny by default.
 //!
 //! A certificate only *admits*; authority is the signed text. A test walks the descriptor set and
-//! fails for a method without a row.
+//! fails for a method without a row. Whether the charter still lists the caller is checked next, by
+//! `service::authority` and `raft::roster`.
 
 use quorate_attest::id::NetworkName;
 use quorate_proto::{
@@ -79,6 +80,7 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/grpc.health.v1.Health/Watch", Admits::Anyone, Lane::Free),
     ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Admits::Roles(READERS), Lane::Free),
     ("/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", Admits::Roles(READERS), Lane::Free),
+    ("/quorate.raft.v1.Amendments/Present", Admits::Roles(COORDINATORS), Lane::Free),
     ("/quorate.raft.v1.Exchange/Fetch", Admits::Roles(COORDINATORS), Lane::Free),
     ("/quorate.raft.v1.Exchange/Offer", Admits::Roles(COORDINATORS), Lane::Free),
     ("/quorate.raft.v1.Exchange/OwnHead", Admits::Roles(COORDINATORS), Lane::Free),
@@ -154,6 +156,14 @@ pub fn known_path(path: &str) -> Option<&'static str> {
 /// Whose places a call of this path takes.
 pub fn lane(path: &str) -> Lane {
     row(path).map_or(Lane::Free, |(_, _, lane)| *lane)
+}
+
+/// Returns whether a `reader` may use this path, which then changes nothing.
+pub(crate) fn is_read(path: &str) -> bool {
+    row(path).is_some_and(|(_, admits, _)| match admits {
+        Admits::Anyone => true,
+        Admits::Roles(roles) => roles.contains(&Reader),
+    })
 }
 
 /// What [`admit`] lets in.

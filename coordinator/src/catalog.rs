@@ -10,6 +10,7 @@ use metrics::counter;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::charter::Charter;
 use quorate_attest::leaf::{Leaf, LeafKind};
+use quorate_attest::signed::Signed;
 use quorate_proto::blocking;
 use quorate_store::{LeavesError, LeavesView};
 use tokio::sync::watch;
@@ -91,22 +92,29 @@ impl Catalog {
 }
 
 /// The last charter among the leaves from `from` on; `None` if there is none.
-pub(crate) fn newest_charter(
+pub(crate) fn newest_charter(view: &LeavesView, from: u64) -> Result<Option<Charter>, LeavesError> {
+    let mut newest = None;
+    each_charter(view, from, |signed| newest = Some(signed.statement))?;
+    Ok(newest)
+}
+
+/// Visits every charter among the leaves from `from` on, oldest first.
+pub(crate) fn each_charter(
     view: &LeavesView,
     mut from: u64,
-) -> Result<Option<Charter>, LeavesError> {
-    let mut newest = None;
+    mut visit: impl FnMut(Signed<Charter>),
+) -> Result<(), LeavesError> {
     while from < view.size().get() {
         for (index, bytes) in view.range(from..from + LEAVES_PER_STEP, BYTES_PER_STEP)? {
             from = index + 1;
             let is_charter = std::str::from_utf8(&bytes)
                 .is_ok_and(|text| kind_of(text) == Some(LeafKind::Charter));
             if is_charter && let Ok(Leaf::Charter(charter)) = Leaf::parse(&bytes) {
-                newest = Some(charter.statement);
+                visit(charter);
             }
         }
     }
-    Ok(newest)
+    Ok(())
 }
 
 /// Reads the next leaves into the index; answers whether there may be more.

@@ -5,7 +5,10 @@ use std::{io, sync::Arc, time::Duration};
 use metrics::{gauge, histogram};
 use quorate_proto::{
     identity::{Identity, Role},
-    pb::raft::v1::{exchange_server::ExchangeServer as ExchangeService, raft_server},
+    pb::raft::v1::{
+        amendments_server::AmendmentsServer, exchange_server::ExchangeServer as ExchangeService,
+        raft_server,
+    },
     tls::{ClientAuth, TlsMaterial},
 };
 use quorate_store::{CommitObserver, codec::MESSAGE_BYTES_MAX};
@@ -170,7 +173,9 @@ impl Plan<'_> {
             self.context.verifiers.clone(),
         ))
         .max_decoding_message_size(exchange::MESSAGE_BYTES_MAX);
-        let routes = Routes::new(raft).add_service(exchange);
+        let amendments = AmendmentsServer::new(self.context.clone())
+            .max_decoding_message_size(service::amendments::MESSAGE_BYTES_MAX);
+        let routes = Routes::new(raft).add_service(exchange).add_service(amendments);
         Server::builder()
             .max_concurrent_streams(PEER_STREAMS_MAX)
             // Who dials finds a dead peer itself; this end only tidies up.

@@ -28,6 +28,7 @@ use crate::probe::Reading;
 use crate::quorum::{
     Asked, ClaimRefused, Claimed, Declined, Offered, OpenProposal, Quorum, Stage, Taken, Unanswered,
 };
+use crate::trust::View;
 
 /// Most proposals of one cluster that may be open, so that one page holds them all.
 const PROPOSALS_MAX: i32 = 64;
@@ -60,6 +61,19 @@ impl Link {
     pub fn new(client: Client) -> Self {
         let quick = client.clone().with_deadline(QUICK);
         Self { client, quick, progress: Arc::default() }
+    }
+
+    /// Keeps every call away from coordinators that the verified charter does not list. A removed
+    /// one could otherwise answer a claim or request a preflight. Runs until `view` closes.
+    pub(crate) async fn follow_charter(self, mut view: watch::Receiver<View>) {
+        loop {
+            let listed: Option<Vec<u64>> =
+                view.borrow_and_update().history().map(|log| log.charter().node_ids().collect());
+            self.client.restrict(|id| listed.as_ref().is_none_or(|listed| listed.contains(&id)));
+            if view.changed().await.is_err() {
+                return;
+            }
+        }
     }
 
     /// Checks in with one coordinator, and returns the preflights that it asks for; none if it does
@@ -221,7 +235,7 @@ impl Quorum for Link {
     }
 
     fn coordinators(&self) -> Vec<u64> {
-        self.client.endpoints().map(|endpoint| endpoint.id).collect()
+        self.client.listed().collect()
     }
 
     async fn put_record(&self, coordinator: u64, record: &[u8]) -> Result<(), Asked> {

@@ -59,6 +59,20 @@ const LONG: Duration = Duration::from_secs(10);
 const SHORT: Duration = Duration::from_millis(300);
 
 #[tokio::test]
+async fn a_coordinator_outside_the_charter_is_not_asked_even_if_it_is_named_as_the_leader() {
+    let cluster = Cluster::start(3).await;
+    cluster.node(2).votes_always(not_leader(1));
+    let client = client(&cluster, LONG);
+    client.clone().restrict(|id| id == 2);
+    assert!(client.clone().with_deadline(SHORT).submit_vote(vote()).await.is_err());
+    let refused = client.status_of(1, false).await.unwrap_err().to_string();
+    assert!(refused.contains("not in the charter"), "{refused}");
+    assert!(cluster.node(1).request_ids().is_empty() && !cluster.node(2).request_ids().is_empty());
+    client.restrict(|_| true);
+    client.submit_vote(vote()).await.unwrap();
+}
+
+#[tokio::test]
 async fn the_named_leader_is_asked_next_and_remembered() {
     let cluster = Cluster::start(3).await;
     cluster.node(1).votes_always(not_leader(3));

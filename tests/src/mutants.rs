@@ -119,6 +119,18 @@ pub const ALL: &[Planted] = &[
         "an agent believes a head that one coordinator stands behind",
     ),
     planted(
+        "removed-coordinator-accepted",
+        "authority",
+        "removed",
+        "a peer is accepted by its TLS certificate, whatever the charter says",
+    ),
+    planted(
+        "agent-speaks-for-any-cluster",
+        "authority",
+        "removed",
+        "cosigners hold an agent's observation of another cluster",
+    ),
+    planted(
         "fence-takes-equal-token",
         "token-monotone",
         "fence",

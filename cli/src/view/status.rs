@@ -58,9 +58,10 @@ fn draw_cluster(paper: &mut Paper, cluster: &ClusterStatus) {
                 Ok(MemberState::Unreachable | MemberState::Fenced | MemberState::Unspecified)
                 | Err(_) => ("●", Tone::Warn),
             };
+            let shown = paper.tone(tone, format!("{sign} {state}"));
             vec![
                 member.member.clone(),
-                paper.tone(tone, format!("{sign} {state}")),
+                if member.removed { "- removed".to_owned() } else { shown },
                 last(&member.agent).to_owned(),
                 member.tombstoned_by.clone(),
                 super::at(paper, member.seen.as_ref()),

@@ -54,7 +54,11 @@ type Limiter = RateLimiter<Identity, HashMapStateStore<Identity>, DefaultClock>;
 #[derive(Clone)]
 pub struct Door {
     inner: Arc<Inner>,
+    authorize: Option<Arc<Authorize>>,
 }
+
+/// A check of a caller and a path, after the caller's role was accepted.
+type Authorize = dyn Fn(&Identity, &str) -> Result<(), Box<Problem>> + Send + Sync;
 
 struct Inner {
     network: NetworkName,
@@ -71,7 +75,15 @@ impl Door {
             .allow_burst(at_least_one(limits.caller_burst));
         let limiter = RateLimiter::hashmap(quota);
         let per_second = limits.caller_per_second;
-        Self { inner: Arc::new(Inner { network, limiter, per_second, places }) }
+        Self { inner: Arc::new(Inner { network, limiter, per_second, places }), authorize: None }
+    }
+
+    /// Adds a check that every call with a client certificate must pass.
+    pub(crate) fn authorizing(
+        self,
+        authorize: impl Fn(&Identity, &str) -> Result<(), Box<Problem>> + Send + Sync + 'static,
+    ) -> Self {
+        Self { authorize: Some(Arc::new(authorize)), ..self }
     }
 
     fn admit(
@@ -83,6 +95,7 @@ impl Door {
         let admitted = access::admit(caller, path, &self.inner.network)?;
         if let Admitted::Identity(identity) = &admitted {
             self.limit(identity)?;
+            self.authorize.as_ref().map_or(Ok(()), |authorize| authorize(identity, path))?;
         }
         Ok((admitted, self.inner.places.enter(access::lane(path))?))
     }

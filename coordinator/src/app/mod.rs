@@ -32,7 +32,7 @@ use crate::{
     raft::{self, Raft, clock_door::ClockDoor, membership, rollback, server::RaftServer},
     records::Records,
     serve::{self, Listening},
-    service::{Context, feed::Feed},
+    service::{Context, amendments, authority, feed::Feed},
     signer::{self, SignerHandle, exchange},
     store_watch::StoreWatch,
     telemetry,
@@ -92,6 +92,9 @@ struct Served {
 
 async fn assemble(config: Config, ground: Ground, files: Files) -> Result<Assembled, StartError> {
     let replica = Replica::build(&config, &ground, &files).await?;
+    // Before any listener: no peer is accepted by a charter older than the one on this disk.
+    let charter = newest_charter(&replica.handle, &files.charter.statement).await?;
+    replica.handle.roster().learn(&charter);
     let stop = CancellationToken::new();
     let raft_gate = watch::Sender::new(false);
     let door = ClockDoor::new(ground.clock.clone());
@@ -128,6 +131,8 @@ async fn assemble(config: Config, ground: Ground, files: Files) -> Result<Assemb
             stop.clone(),
         );
         tasks.spawn(offers);
+        let presenting = amendments::present_to(peer, replica.handle.clone());
+        tasks.spawn(stop.clone().run_until_cancelled_owned(presenting));
     }
     Ok(Assembled { config, files, replica, signer, served, raft_gate, stop, tasks })
 }
@@ -172,6 +177,7 @@ impl Serving<'_> {
             stop: clients.drain.clone(),
             peers: config.peers.clone(),
         };
+        let handle = replica.handle.clone();
         let plan = serve::Plan {
             config,
             ground,
@@ -182,7 +188,8 @@ impl Serving<'_> {
                 files.identity.network().clone(),
                 &config.limits,
                 replica.handle.places().clone(),
-            ),
+            )
+            .authorizing(move |caller, path| authority::check_call(&handle, caller, path)),
             clients: clients.clone(),
             peers: peers.clone(),
         };
@@ -199,8 +206,7 @@ impl Assembled {
     /// From the question about rolled-back disks to a running Raft.
     async fn begin(self) -> Result<Running, StartError> {
         let Replica { handle, own, sign_once, .. } = &self.replica;
-        let charter = newest_charter(handle, &self.files.charter.statement).await?;
-        let asked = rollback::ask(handle.peers(), &charter, sign_once.key(), *own).await;
+        let asked = rollback::ask_newest(handle, sign_once.key(), *own).await;
         if let Err(rolled_back) = asked {
             self.stop.cancel();
             self.served.clients.drain.cancel();
@@ -287,15 +293,7 @@ async fn newest_charter(handle: &Handle, file: &Charter) -> Result<Charter, Star
 async fn follow_charter(handle: Handle, stop: CancellationToken) {
     let mut sizes = handle.leaves().watch();
     loop {
-        let known = handle.in_force();
-        let read = handle.machine(move |machine| {
-            let charter = machine.state().ledger()?.charter();
-            // Not by its epoch: another snapshot may have another charter of the same.
-            known.is_none_or(|known| known.charter != *charter).then(|| charter.clone())
-        });
-        if let Ok(Some(charter)) = read {
-            handle.set_in_force(charter);
-        }
+        handle.refresh_in_force();
         tokio::select! {
             () = stop.cancelled() => return,
             changed = sizes.changed() => if changed.is_err() { return },

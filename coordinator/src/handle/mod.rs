@@ -18,7 +18,7 @@ use std::{
 };
 
 use openraft::async_runtime::WatchReceiver;
-use quorate_attest::{charter::Charter, id::NetworkName, log_time::LogTime};
+use quorate_attest::{id::NetworkName, log_time::LogTime};
 use quorate_core::Machine;
 use quorate_store::{FaultWatch, Leaves, LogId, MachineHandle, Raised, Vote};
 use tokio::{
@@ -33,7 +33,7 @@ pub use self::{
 use crate::{
     admission::Places,
     clock::Clock,
-    raft::{Raft, peers::Peers},
+    raft::{Raft, peers::Peers, roster::Roster},
     service::verify::InForce,
 };
 
@@ -46,6 +46,9 @@ pub struct Handle {
 struct Inner {
     parts: Parts,
     in_force: watch::Sender<Option<Arc<InForce>>>,
+    /// Held while `in_force` is refreshed.
+    refreshing: watch::Sender<()>,
+    roster: Roster,
     /// Who led when this replica last took a message of a leader, and when that was.
     heard: watch::Sender<Option<(u64, Instant)>>,
     /// Whether this leader keeps from renewing the leases of its followers.
@@ -82,6 +85,8 @@ impl Handle {
     pub fn new(parts: Parts) -> Self {
         let inner = Inner {
             in_force: watch::Sender::new(None),
+            refreshing: watch::Sender::new(()),
+            roster: Roster::default(),
             heard: watch::Sender::new(None),
             is_quiet: AtomicBool::new(false),
             batches: batch::Batches::start(parts.raft.clone()),
@@ -135,12 +140,31 @@ impl Handle {
         self.inner.in_force.borrow().clone()
     }
 
-    /// A charter has come into force.
-    pub(crate) fn set_in_force(&self, charter: Charter) {
-        let known = self.in_force().is_some_and(|known| known.charter == charter);
-        if !known {
-            self.inner.in_force.send_replace(Some(Arc::new(InForce::new(charter))));
-        }
+    /// Reads the charter in force from the state machine. Concurrent calls are serialized, so an
+    /// older charter never replaces a newer one.
+    pub(crate) fn refresh_in_force(&self) {
+        self.inner.refreshing.send_modify(|()| {
+            let known = self.in_force();
+            let read = self.machine(move |machine| {
+                let charter = machine.state().ledger()?.charter();
+                // Not by its epoch: another snapshot may have another charter of the same.
+                known.is_none_or(|known| known.charter != *charter).then(|| charter.clone())
+            });
+            if let Ok(Some(charter)) = read {
+                self.roster().learn(&charter);
+                self.inner.in_force.send_replace(Some(Arc::new(InForce::new(charter))));
+            }
+        });
+    }
+
+    /// Returns the state by which peers are authorized.
+    pub(crate) fn roster(&self) -> &Roster {
+        &self.inner.roster
+    }
+
+    /// Returns how long a silent peer counts as present.
+    pub(crate) fn patience(&self) -> Duration {
+        self.inner.parts.patience
     }
 
     /// How long ago this replica last knew itself to be current: on the leader since a quorum

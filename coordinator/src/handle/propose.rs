@@ -18,7 +18,7 @@ use tonic::{Code, Status};
 use super::Handle;
 use crate::{
     admission::{self, Verifiers},
-    raft::{envelope::CODEC, peers::Lane},
+    raft::{envelope::CODEC, peers::Lane, roster},
     service::{error, forwarded},
 };
 
@@ -115,11 +115,17 @@ impl Handle {
     /// Has the machine answer `asked`, through the Raft log.
     pub async fn propose(&self, asked: Asked) -> Result<Written, ProposeError> {
         let deadline = Instant::now() + WRITE_TIMEOUT;
-        match self.write_here(&asked, deadline).await {
+        let is_amendment = matches!(asked.body, Body::Amend(_));
+        let written = match self.write_here(&asked, deadline).await {
             Err(WriteError::ForwardTo(leader)) => self.forward(leader, asked, deadline).await,
             Err(WriteError::Refused(error)) => Err(error),
             Ok(written) => Ok(written),
+        };
+        // A removal takes effect before it is acknowledged.
+        if is_amendment {
+            self.refresh_in_force();
         }
+        written
     }
 
     /// Appends on this replica, which has to lead.
@@ -221,7 +227,12 @@ impl Handle {
         let response = timeout_at(deadline, client.propose(request))
             .await
             .map_err(|_| ProposeError::OutcomeUnknown { why: "no answer in time".to_owned() })?
-            .map_err(forward_failed)?
+            .map_err(|status| {
+                if roster::is_refusal(&status) {
+                    return not_leader(status.message().to_owned());
+                }
+                forward_failed(status)
+            })?
             .into_inner();
         Failpoint::CommandAnswered.reach();
         let (outcome, start, end): (Result<Outcome, Rejection>, u64, u64) =
@@ -268,6 +279,9 @@ impl Handle {
         let asked = Asked { body, caller, request_id };
         let written = self.write_here(&asked, Instant::now() + WRITE_TIMEOUT).await;
         place.leave(written.is_ok());
+        if matches!(asked.body, Body::Amend(_)) {
+            self.refresh_in_force();
+        }
         let written = written.map_err(|error| match error {
             WriteError::ForwardTo(leader) => {
                 let why = "it was forwarded to a coordinator that does not lead".to_owned();

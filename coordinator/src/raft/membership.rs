@@ -157,6 +157,12 @@ async fn step(handle: &Handle, sight: &Sight) -> Progress {
     // Read after the sight: the machine has applied at least what the sight says.
     let charter = handle.machine(|machine| Some(roster(machine.state().ledger()?.charter())));
     let Ok(Some(wanted)) = charter else { return Progress::Again };
+    if !wanted.contains_key(&handle.own())
+        && let Some(to) = successor(handle, &wanted)
+    {
+        tracing::info!(to, "this leader was removed from the charter and hands over");
+        return handle.transfer_leader(to).await.map_or(Progress::Again, |()| Progress::Done);
+    }
     let Some(change) = next_change(sight.membership.membership(), &wanted, &sight.caught_up) else {
         return Progress::Done;
     };
@@ -177,6 +183,18 @@ async fn step(handle: &Handle, sight: &Sight) -> Progress {
             Progress::Again
         }
     }
+}
+
+/// Returns the most current voter of the charter that answers. Followers accept a removed leader
+/// only as a last resort, so it goes on with the change only if there is none.
+fn successor(handle: &Handle, wanted: &Roster) -> Option<u64> {
+    let view = handle.raft_view();
+    let candidates = view.matched.iter().filter(|(id, (_, heard))| {
+        wanted.contains_key(id)
+            && view.voters.iter().any(|voters| voters.contains(id))
+            && heard.is_some_and(|heard| heard < handle.patience())
+    });
+    candidates.max_by_key(|(_, (matched, _))| *matched).map(|(id, _)| *id)
 }
 
 /// One step towards the charter.

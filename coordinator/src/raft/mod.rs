@@ -4,7 +4,8 @@
 //! type. Reading order: [`peers`] (who is where, one channel per lane), [`envelope`] (who speaks to
 //! whom, in which log), [`network`] (what we send), `heartbeat` (on one open stream), `confirmed`
 //! (whose answer lets a leader serve a read), `piggyback` (commits travel with entries), [`timer`]
-//! (when to beat, when to stand for election), [`server`] (what we accept), [`clock_door`] (entries
+//! (when to beat, when to stand for election), [`server`] (what we accept), `roster` (from which peers),
+//! [`clock_door`] (entries
 //! from the future are lost messages), [`peer_clocks`] (so none is written), [`membership`] (the
 //! charter is the only source), [`rollback`] (what is asked before the first message).
 
@@ -18,6 +19,7 @@ pub mod peer_clocks;
 pub mod peers;
 mod piggyback;
 pub mod rollback;
+pub(crate) mod roster;
 pub mod server;
 mod snapshot;
 mod stale_stream;

@@ -18,7 +18,10 @@ use hyper_util::rt::TokioIo;
 use metrics::counter;
 use quorate_proto::{
     client::{Dial, Dialing, Io, REMEMBER_GIVEN_UP},
-    pb::raft::v1::{exchange_client::ExchangeClient, raft_client::RaftClient},
+    pb::raft::v1::{
+        amendments_client::AmendmentsClient, exchange_client::ExchangeClient,
+        raft_client::RaftClient,
+    },
 };
 use quorate_store::codec::MESSAGE_BYTES_MAX;
 use rustls::pki_types::ServerName;
@@ -146,6 +149,11 @@ impl Peers {
     /// A client of the exchange of `peer`.
     pub fn exchange(&self, peer: u64) -> Result<ExchangeClient<Channel>, UnknownPeer> {
         Ok(ExchangeClient::new(self.channel(peer, Lane::Exchange)?))
+    }
+
+    /// Returns a client that presents charters to `peer`.
+    pub(crate) fn amendments(&self, peer: u64) -> Result<AmendmentsClient<Channel>, UnknownPeer> {
+        Ok(AmendmentsClient::new(self.channel(peer, Lane::Exchange)?))
     }
 
     fn channel(&self, peer: u64, lane: Lane) -> Result<Channel, UnknownPeer> {

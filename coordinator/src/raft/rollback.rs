@@ -15,7 +15,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use futures::{StreamExt, stream::FuturesUnordered};
+use futures::{StreamExt, future::OptionFuture, stream::FuturesUnordered};
 use quorate_attest::{
     charter::Charter, cosignature::Cosignature, head::CosignedHead, key::VerifierKey,
 };
@@ -25,7 +25,8 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use quorate_store::Store;
 
-use super::{membership, peers::Peers};
+use super::{membership, peers::Peers, roster::Charters};
+use crate::handle::Handle;
 
 /// A peer has to answer within this time, or is asked again later.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
@@ -84,6 +85,26 @@ pub fn answers_needed(charter: &Charter) -> usize {
     }
 }
 
+/// Calls [`ask`] with the newest charter, and again whenever a peer presents a later one: the
+/// coordinators of the charter on this disk may all be gone.
+pub(crate) async fn ask_newest(
+    handle: &Handle,
+    own: &VerifierKey,
+    record: OwnRecord,
+) -> Result<(), RolledBack> {
+    let mut changes = handle.roster().watch();
+    loop {
+        let Charters { known, presented } = changes.borrow_and_update().clone();
+        let newest = presented.or(known);
+        let asked = newest.as_ref().map(|newest| ask(handle.peers(), &newest.charter, own, record));
+        tokio::select! {
+            biased;
+            Some(asked) = OptionFuture::from(asked) => return asked,
+            _ = changes.changed() => {}
+        }
+    }
+}
+
 /// Asks until enough coordinators of `charter` have answered; fails if one of them proves a
 /// rollback.
 pub async fn ask(
@@ -114,12 +135,14 @@ pub async fn ask(
                 Some(until) => timeout_at(until, asked.next()).await.ok().flatten(),
             };
             let Some((peer, answer)) = next else { break };
-            let Some(answer) = answer else { continue };
-            judge(peer, &answer, charter, own, record)?;
-            // Who left the charter may still prove a rollback, but vouches for nothing.
+            let Some(mut answer) = answer else { continue };
             if listed.contains(&peer) {
                 answered.insert(peer);
+            } else {
+                // A removed coordinator may prove a rollback by our own signature, not assert one.
+                answer = OwnHeadResponse { head: answer.head, ..OwnHeadResponse::default() };
             }
+            judge(peer, &answer, charter, own, record)?;
             if answered.len() >= need && grace.is_none() {
                 grace = Some(Instant::now() + GRACE);
             }
@@ -129,7 +152,12 @@ pub async fn ask(
         }
         if told.is_none_or(|told| told.elapsed() > TELL_EVERY) {
             let have = answered.len();
-            tracing::info!(have, need, "waiting for peers to confirm that this disk is current");
+            tracing::info!(
+                have,
+                need,
+                "waiting for peers to confirm that this disk is current; they do not answer a \
+                 coordinator that was removed from the charter"
+            );
             told = Some(Instant::now());
         }
         sleep(ROUND_EVERY).await;

@@ -1,6 +1,6 @@
 //! What Raft accepts: each message is checked before openraft sees it.
 //!
-//! `to` is me, `from` is the certificate's coordinator, `origin` is mine (this fences a recovered
+//! The charter authorizes the sender (`roster`), `to` is me, `from` is the certificate's coordinator, `origin` is mine (this fences a recovered
 //! quorum from its old peers), numbers are bounded by the codec, and no entry comes from the
 //! future. A stream stops at its first bad message: skipping one would shift every answer after it.
 
@@ -62,6 +62,16 @@ impl RaftServer {
         Self { handle, door, receiver, gate, transfer: watch::Sender::new((0, 0)), verifiers }
     }
 
+    /// Returns the calling coordinator if it may campaign and lead.
+    fn leading_peer<T>(&self, request: &Request<T>) -> Result<u64, Status> {
+        let peer = self.peer(request)?;
+        self.authorize_leader(peer).map(|()| peer)
+    }
+
+    pub(super) fn authorize_leader(&self, peer: u64) -> Result<(), Status> {
+        self.handle.authorize_leader(peer)
+    }
+
     /// The coordinator at the other end, from its certificate; nobody else may speak here.
     fn peer<T>(&self, request: &Request<T>) -> Result<u64, Status> {
         if !*self.gate.borrow() {
@@ -116,8 +126,14 @@ impl RaftServer {
     }
 }
 
-/// The coordinator that sent `request`, or `PERMISSION_DENIED`.
+/// Returns the coordinator that sent `request`, if it is in the charter or is leaving it.
 pub(crate) fn peer_of<T>(request: &Request<T>, handle: &Handle) -> Result<u64, Status> {
+    let peer = certified_peer(request, handle)?;
+    handle.authorize_peer(peer).map(|()| peer)
+}
+
+/// Returns the coordinator that the TLS certificate names. It may have been removed since.
+pub(crate) fn certified_peer<T>(request: &Request<T>, handle: &Handle) -> Result<u64, Status> {
     request
         .extensions()
         .get::<Connection>()
@@ -159,7 +175,7 @@ impl raft_server::Raft for RaftServer {
         &self,
         request: Request<Streaming<Message>>,
     ) -> Result<Response<Messages>, Status> {
-        let peer = self.peer(&request)?;
+        let peer = self.leading_peer(&request)?;
         let (bad, first_bad) = oneshot::channel();
         let incoming =
             Incoming { messages: request.into_inner(), peer, server: self.clone(), bad: Some(bad) };
@@ -175,7 +191,7 @@ impl raft_server::Raft for RaftServer {
     }
 
     async fn vote(&self, request: Request<Message>) -> Result<Response<Message>, Status> {
-        let peer = self.peer(&request)?;
+        let peer = self.leading_peer(&request)?;
         let mut vote: VoteRequest<TypeConfig> = self.open(peer, request.get_ref())?;
         if vote.vote.leader_id().voted_for != peer {
             return Err(Status::permission_denied("a coordinator asks for votes for itself only"));
@@ -187,7 +203,7 @@ impl raft_server::Raft for RaftServer {
     }
 
     async fn pre_vote(&self, request: Request<Message>) -> Result<Response<Message>, Status> {
-        let peer = self.peer(&request)?;
+        let peer = self.leading_peer(&request)?;
         let mut vote: VoteRequest<TypeConfig> = self.open(peer, request.get_ref())?;
         vote.leadership_transfer = false;
         self.check_term(peer, vote.vote.leader_id().term)?;
@@ -200,6 +216,10 @@ impl raft_server::Raft for RaftServer {
         request: Request<Message>,
     ) -> Result<Response<Message>, Status> {
         let peer = self.peer(&request)?;
+        // A leader that was just removed hands over.
+        if self.handle.leader() != Some(peer) {
+            self.authorize_leader(peer)?;
+        }
         let transfer: TransferLeaderRequest<TypeConfig> = self.open(peer, request.get_ref())?;
         let leader = transfer.from_leader();
         if !leader.is_committed() || leader.leader_id().voted_for != peer {
@@ -218,7 +238,7 @@ impl raft_server::Raft for RaftServer {
         &self,
         request: Request<Streaming<SnapshotPart>>,
     ) -> Result<Response<super::snapshot::Answers>, Status> {
-        let peer = self.peer(&request)?;
+        let peer = self.leading_peer(&request)?;
         let answers = super::snapshot::receive(self.clone(), peer, request.into_inner()).await?;
         Ok(Response::new(answers))
     }
@@ -239,6 +259,7 @@ impl raft_server::Raft for RaftServer {
         request: Request<ProposeRequest>,
     ) -> Result<Response<ProposeResponse>, Status> {
         let peer = self.peer(&request)?;
+        self.handle.authorize_listed(peer)?;
         let request = request.into_inner();
         let desk = self.handle.peers().desk();
         desk.check_envelope(peer, request.envelope.as_ref())
@@ -273,6 +294,8 @@ impl Incoming {
     }
 
     fn check(&self, message: &Message) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+        // The stream may be older than the amendment that removed its sender.
+        self.server.authorize_leader(self.peer)?;
         let request: AppendEntriesRequest<TypeConfig> = self.server.open(self.peer, message)?;
         if request.vote.leader_id().voted_for != self.peer {
             return Err(Status::permission_denied("a coordinator leads in its own name only"));

@@ -175,7 +175,8 @@ async fn install(
         incoming.accept(chunk).await.map_err(invalid)?;
     }
     let data = incoming.finish().map_err(invalid)?;
-    // The log may have grown while the parts came.
+    // The charter may have changed and the log may have grown while the parts came.
+    server.authorize_leader(peer)?;
     check(&server, &vote, data.header()).await?;
     let installed = server.raft().install_full_snapshot(vote, data.into_snapshot()).await;
     let response = installed.map_err(|stopped| Status::unavailable(stopped.to_string()))?;

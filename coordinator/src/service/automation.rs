@@ -24,7 +24,9 @@ use quorate_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Context, caller, incidents, leaves, malformed, parse, parse_optional, show, verify};
+use super::{
+    Context, authority, caller, incidents, leaves, malformed, parse, parse_optional, show, verify,
+};
 
 #[tonic::async_trait]
 impl Automation for Context {
@@ -167,7 +169,7 @@ impl Automation for Context {
         let cluster: ClusterId = parse("decision.cluster", &name.cluster)?;
         let number = DecisionNumber::new(name.number)
             .map_err(|error| malformed("decision.number", error))?;
-        verify::operator_in_force(&self.handle, Some(&caller.key_name()))?;
+        authority::check_operator(&self.handle, Some(&caller.key_name())).map_err(|no| *no)?;
         self.expect(request.expect, Some(cluster.clone())).await?;
         let body = Body::Continue { cluster, number };
         if request.validate_only {

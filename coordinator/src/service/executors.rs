@@ -13,19 +13,16 @@ use quorate_attest::{
     text::Statement as _,
 };
 use quorate_core::{Body, Health, Machine, Observers, health};
-use quorate_proto::{
-    error_code::ErrorCode,
-    pb::v1::{
-        self as pb, AgentState, CheckInRequest, CheckInResponse, ListPositionsRequest,
-        ListPositionsResponse, MemberState, RunPreflightRequest, RunPreflightResponse,
-        SubmitPreflightRequest, SubmitPreflightResponse, executors_server::Executors,
-    },
-    problem::Problem,
+use quorate_proto::pb::v1::{
+    self as pb, AgentState, CheckInRequest, CheckInResponse, ListPositionsRequest,
+    ListPositionsResponse, MemberState, RunPreflightRequest, RunPreflightResponse,
+    SubmitPreflightRequest, SubmitPreflightResponse, executors_server::Executors,
 };
 use tonic::{Request, Response, Status};
 
 use super::{
-    Context, caller, explain::DETAIL_BYTES_MAX, own_text, parse, proposals::read_text, verify,
+    Context, authority, caller, explain::DETAIL_BYTES_MAX, own_text, parse, proposals::read_text,
+    verify,
 };
 
 /// A coordinator that has been cut off for longer hands out no preflights of open proposals.
@@ -39,13 +36,7 @@ impl Executors for Context {
     ) -> Result<Response<CheckInResponse>, Status> {
         let caller = caller(&request)?;
         let (agent, request) = (caller.key_name(), request.into_inner());
-        let in_force = verify::in_force(&self.handle)?;
-        if in_force.charter.agent(&agent).is_none() {
-            let epoch = in_force.charter.epoch;
-            let what = format!("{agent} is no agent of the charter of epoch {epoch}");
-            let problem = Problem::new(ErrorCode::UnknownValidator, what);
-            return Err(problem.with("name", agent).with("epoch", epoch).into());
-        }
+        authority::check_caller(&self.handle, &agent, None).map_err(|refused| *refused)?;
         let held = self.presence.position(&agent).map(|held| held.to_bytes());
         let mut position = None;
         if !request.position.is_empty() && held.as_ref() != Some(&request.position) {
@@ -99,7 +90,7 @@ impl Executors for Context {
         let caller = caller(&request)?;
         let proposal = read_text(&request.get_ref().proposal)?;
         own_text(&caller, &proposal.proposer)?;
-        verify::operator_in_force(&self.handle, Some(&proposal.proposer))?;
+        authority::check_operator(&self.handle, Some(&proposal.proposer)).map_err(|no| *no)?;
         let is_v2 = verify::in_force(&self.handle)?.charter.is_v2();
         let results = self.presence.dry_run(&proposal);
         let accepted = AcceptedLoss::of(&proposal);
@@ -214,6 +205,7 @@ impl Context {
             let name = line.key.name();
             let held = held.iter().map(|signed| &signed.statement).filter(|it| it.agent == *name);
             let all = held.chain(machine.state().observations().latest(name));
+            let all = all.filter(|seen| seen.cluster == *cluster);
             all.max_by_key(|seen| seen.sequence).filter(|seen| match liveness(line) {
                 (state, Some(_)) => state == AgentState::Live,
                 (_, None) => now.since(seen.observed) <= charter.freshness(cluster),

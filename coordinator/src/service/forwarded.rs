@@ -12,7 +12,7 @@ use quorate_core::Body;
 use quorate_proto::{error_code::ErrorCode, problem::Problem};
 use tonic::Status;
 
-use super::verify;
+use super::{authority, verify};
 use crate::{admission::Verifiers, handle::Handle};
 
 /// Verifies a command that coordinator `peer` forwards for `caller`.
@@ -26,6 +26,10 @@ pub(crate) async fn verify(
     caller: Option<&KeyName>,
     body: Body,
 ) -> Result<Body, Status> {
+    // The peer may not have applied the amendment that removed its caller.
+    if let Some(caller) = caller {
+        authority::check_submitter(handle, caller, &body).map_err(|refused| *refused)?;
+    }
     Ok(match body {
         Body::Open(proposal) => {
             if let Some(in_force) = handle.in_force()
@@ -84,7 +88,7 @@ pub(crate) async fn verify(
             Body::Support { coordinator, version }
         }
         body @ Body::Continue { .. } => {
-            verify::operator_in_force(handle, caller)?;
+            authority::check_operator(handle, caller).map_err(|refused| *refused)?;
             body
         }
         body @ (Body::Found(_) | Body::Tick | Body::Cancel { .. }) => {

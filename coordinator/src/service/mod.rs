@@ -1,10 +1,12 @@
 //! The gRPC services: one file each. Parse, check, call the handle, map.
 //!
-//! Order of checks, cheapest first: role and rate (the door), size and shape, origin and epoch,
+//! Order of checks, cheapest first: role, rate and charter (the door), size and shape, origin and epoch,
 //! signatures in a bounded pool, then the Raft log. What reaches the log was verified; what the
 //! machine answers is mapped in `error`, exhaustively.
 
 mod agents;
+pub(crate) mod amendments;
+pub(crate) mod authority;
 mod automation;
 pub(crate) mod charters;
 mod decisions;
@@ -264,6 +266,12 @@ impl Context {
         self.handle.machine(read).map_err(|error| error::read_status(&error))
     }
 
+    /// Refuses a caller that the charter in force does not allow to submit `body`.
+    pub(crate) fn authorize(&self, caller: &Identity, body: &Body) -> Result<(), Status> {
+        authority::check_submitter(&self.handle, &caller.key_name(), body)
+            .map_err(|no| (*no).into())
+    }
+
     /// Has the machine answer; a rejection becomes a status.
     pub(crate) async fn write(
         &self,
@@ -272,6 +280,8 @@ impl Context {
         request_id: &str,
     ) -> Result<(Outcome, Written), Status> {
         let request_id = self::request_id(request_id)?;
+        // The request may have arrived long after its headers were admitted.
+        self.authorize(caller, &body)?;
         let asked = Asked { body, caller: Some(caller.key_name()), request_id };
         let written = self.handle.propose(asked).await;
         let written = written.map_err(|error| error::propose_status(error, &self.handle))?;

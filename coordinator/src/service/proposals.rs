@@ -175,6 +175,7 @@ impl Proposals for Context {
             verify::verified_veto(&self.handle, &self.verifiers, &request.note).await?;
         let id = veto.statement.proposal;
         let body = Body::Veto(veto.clone());
+        self.authorize(&caller, &body)?;
         if request.validate_only {
             self.consider(body).await?;
             let proposal = self.proposal(&id, false).await?;

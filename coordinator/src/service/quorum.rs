@@ -15,7 +15,7 @@ use quorate_proto::{
 use tokio::time::{sleep, timeout};
 use tonic::{Request, Response, Status};
 
-use super::{Context, duration, error};
+use super::{Context, authority, caller, duration, error};
 use crate::{
     handle::ProposeError,
     raft::view::{RaftRole, RaftView},
@@ -64,8 +64,10 @@ impl Quorum for Context {
         &self,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
+        let caller = caller(&request)?.key_name();
         let request = request.into_inner();
         self.expect(request.expect, None).await?;
+        authority::check_caller(&self.handle, &caller, None).map_err(|refused| *refused)?;
         if !self.handle.leads() {
             return Err(self.not_leader());
         }

@@ -14,7 +14,7 @@ use quorate_proto::{
 };
 use tonic::Status;
 
-use super::{Context, leaves, malformed, own_text};
+use super::{Context, authority, leaves, malformed, own_text};
 use crate::records::{KeepError, RECORDS_MAX};
 
 impl Context {
@@ -26,6 +26,8 @@ impl Context {
     ) -> Result<Digest, Status> {
         let record = Record::from_bytes(&bytes).map_err(|why| malformed("record", why))?;
         own_text(caller, &record.agent)?;
+        authority::check_caller(&self.handle, &record.agent, Some(&record.cluster))
+            .map_err(|refused| *refused)?;
         let decision = self.decision_of(&record).await?;
         let token = decision.token();
         if !decision.proposal.executor.contains(&record.agent) {

@@ -107,6 +107,7 @@ fn of_cluster(machine: &Machine, cluster: &ClusterId, now: LogTime) -> Option<pb
             agent: agent.map(|agent| agent.key.name().to_string()).unwrap_or_default(),
             seen: latest,
             tombstoned_by: tombstone.map(|by| ledger.token(by).to_string()).unwrap_or_default(),
+            removed: ledger.is_removed(cluster, &line.member, now),
             ..pb::MemberStatus::default()
         }
     };

@@ -6,7 +6,7 @@ use metrics::counter;
 use quorate_attest::{
     agent_statement::{Claim, Observe, Report},
     charter::{Charter, CharterError},
-    id::{KeyName, Origin},
+    id::{ClusterId, KeyName, Origin},
     key::{KeyError, VerifierKey},
     note::{KeyRing, NoteError, SignatureLine},
     number::Epoch,
@@ -25,7 +25,7 @@ use quorate_proto::{
 };
 use tonic::Status;
 
-use super::error::unless_behind;
+use super::{authority, error::unless_behind};
 use crate::{admission::Verifiers, handle::Handle};
 
 /// Largest note of a vote, veto, observation, claim, report, override, act or pause.
@@ -58,10 +58,14 @@ pub(crate) trait Bound: Statement + Send + 'static {
     fn origin(&self) -> &Origin;
     /// The epoch it must be of; `None` where the machine judges it.
     fn epoch(&self) -> Option<Epoch>;
+    /// The agent that speaks in it, and the cluster that it speaks for.
+    fn speaker(&self) -> Option<(&KeyName, &ClusterId)> {
+        None
+    }
 }
 
 macro_rules! bound {
-    ($($statement:ty: $epoch:ident),*) => {$(
+    ($($statement:ty: $epoch:ident $(by $agent:ident)?),*) => {$(
         impl Bound for $statement {
             fn origin(&self) -> &Origin {
                 &self.origin
@@ -69,6 +73,9 @@ macro_rules! bound {
             fn epoch(&self) -> Option<Epoch> {
                 bound!(@$epoch self)
             }
+            $(fn speaker(&self) -> Option<(&KeyName, &ClusterId)> {
+                Some((&self.$agent, &self.cluster))
+            })?
         }
     )*};
     (@in_force $self:ident) => { Some($self.epoch) };
@@ -77,9 +84,9 @@ macro_rules! bound {
 }
 
 bound!(
-    Vote: in_force, Veto: in_force, Observe: in_force, Act: in_force,
-    Pause: in_force, Claim: of_decision, Report: of_decision, Preflight: in_force,
-    Position: of_decision
+    Vote: in_force, Veto: in_force, Act: in_force, Pause: in_force,
+    Observe: in_force by agent, Preflight: in_force by agent,
+    Claim: of_decision by agent, Report: of_decision by agent, Position: of_decision by agent
 );
 
 impl Bound for Override {
@@ -125,20 +132,7 @@ pub(crate) fn in_force(handle: &Handle) -> Result<Arc<InForce>, Status> {
     handle.in_force().ok_or_else(none)
 }
 
-/// Whether an operator of the charter in force asks. For what no text is signed for: who a
-/// certificate names may have left since it was made.
-pub(crate) fn operator_in_force(handle: &Handle, caller: Option<&KeyName>) -> Result<(), Status> {
-    let charter = &in_force(handle)?.charter;
-    if caller.is_some_and(|caller| charter.operator(caller).is_some()) {
-        return Ok(());
-    }
-    let caller = caller.map_or("nobody", KeyName::as_str);
-    let what = format!("{caller} is no operator of charter epoch {}", charter.epoch);
-    let problem = Problem::new(ErrorCode::RoleNotAllowed, what);
-    Err(problem.with("role", caller).with("admits", "operators").into())
-}
-
-/// The same for a text that was parsed before: where it belongs, then its signatures.
+/// Verifies a parsed statement: where it belongs, its signatures, and the agent that it names.
 pub(crate) async fn verified_text<S: Bound>(
     handle: &Handle,
     verifiers: &Verifiers,
@@ -148,7 +142,7 @@ pub(crate) async fn verified_text<S: Bound>(
     belongs(&signed.statement, &in_force.charter).map_err(|no| unless_behind(handle, *no))?;
     let is_single = signed.lines.len() == 1;
     let checked = move || {
-        let answer = check(&signed, &in_force);
+        let answer = check(&signed, &in_force).and_then(|()| check_speaker(&signed, &in_force));
         (signed, answer)
     };
     // One signature takes less than its call did, and than the way to another thread and back.
@@ -246,6 +240,19 @@ fn check<S: Statement>(signed: &Signed<S>, in_force: &InForce) -> Result<(), Box
         return Err(Box::new(unknown_validator(line, in_force)));
     }
     signed.verify(&in_force.signers).map(drop).map_err(|error| Box::new(refused(&error, in_force)))
+}
+
+/// Refuses an agent's statement that another key signed, or that is about another cluster. The
+/// state machine checks this too, but cosigners and `status` use statements that never reach it.
+fn check_speaker<S: Bound>(signed: &Signed<S>, in_force: &InForce) -> Result<(), Box<Problem>> {
+    let Some((agent, cluster)) = signed.statement.speaker() else { return Ok(()) };
+    let other = signed.lines.iter().find(|line| line.name != agent.as_str());
+    let what = match other {
+        Some(line) => format!("the statement names {agent}, and {} signed it", line.name),
+        None if in_force.charter.operator(agent).is_some() => format!("{agent} is no agent"),
+        None => return authority::check_name(&in_force.charter, agent, Some(cluster)),
+    };
+    Err(Box::new(Problem::new(ErrorCode::NotYours, what).with("owner", agent)))
 }
 
 fn unknown_validator(line: &SignatureLine, in_force: &InForce) -> Problem {

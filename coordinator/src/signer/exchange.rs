@@ -26,7 +26,7 @@ use crate::{
     handle::Handle,
     raft::{
         peers::Peers,
-        server::{peer_of, refuse},
+        server::{certified_peer, peer_of, refuse},
     },
     service::verify::verified_veto,
 };
@@ -225,7 +225,12 @@ impl exchange_server::Exchange for ExchangeServer {
         &self,
         request: Request<OwnHeadRequest>,
     ) -> Result<Response<OwnHeadResponse>, Status> {
-        let peer = peer_of(&request, &self.handle)?;
+        let peer = certified_peer(&request, &self.handle)?;
+        // A replica without a leader may have missed the caller's admission, and may need the
+        // caller for a majority. The answer changes nothing.
+        if !self.handle.may_be_behind() {
+            self.handle.authorize_peer(peer)?;
+        }
         let desk = self.handle.peers().desk();
         desk.check_envelope(peer, request.get_ref().envelope.as_ref())
             .map_err(|no| refuse(peer, &no))?;

@@ -195,11 +195,16 @@ impl Task {
         if !decision.proposal.kind.takes_slot() {
             return Ok(None);
         }
+        // An agent may have been removed, or moved to another cluster, since it was heard.
+        let charter = super::held::charter_of(history, decision);
         let observations: Vec<_> = self
             .held
             .observations()
             .map(|observe| &observe.statement)
             .filter(|observe| observe.cluster == decision.cluster)
+            .filter(|observe| {
+                charter.agent(&observe.agent).is_some_and(|line| line.cluster == decision.cluster)
+            })
             .cloned()
             .collect();
         let (cluster, number) = (decision.cluster.clone(), decision.number);

@@ -13,14 +13,16 @@ use crate::support::{
 use quorate_attest::{
     certificate::{Trusted, verify_certificate},
     charter::Charter,
+    log_time::Span,
     signed::Signed,
     text::Statement as _,
 };
-use quorate_coordinator::{Running, handle::Asked};
+use quorate_coordinator::{Config, Running, handle::Asked};
 use quorate_core::Body;
 use quorate_proto::{
-    client::Client,
+    client::{ChannelOptions, Client, Endpoint, Transport, channel, tcp},
     identity::Role,
+    pb::raft::v1::{Envelope, PresentRequest, amendments_client::AmendmentsClient},
     pb::v1::{self as pb, OpenProposalRequest, VetoProposalRequest},
 };
 
@@ -236,6 +238,92 @@ async fn a_fourth_coordinator_joins_by_the_charter_and_its_cosignature_counts() 
     let reader = deployment.client_of(Role::Reader, "eve", running.keys().copied());
     until_equal(reader, 4).await;
     stop_all(running).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_is_removed_hands_over_and_sends_its_clients_on() {
+    let mut deployment = Deployment::new(4, 1);
+    let mut running = deployment.start_all().await;
+    let removed = until("a leader", || async { leader(&running) }).await;
+    let first = deployment.charter.statement.clone();
+    let mut rest = Charter { faults: 0, threshold: 2, ..first.clone() };
+    rest.coordinator.retain(|key| first.node_id(key.name()) != Some(removed));
+    deployment.charter = next(&deployment, &first, &rest);
+    amend(&deployment, &deployment.charter).await;
+    let still_running = running.remove(&removed).unwrap();
+    until_members(&running, rest.node_ids(), rest.node_ids()).await;
+    let removed_first = [removed].into_iter().chain(rest.node_ids());
+    open_and_veto(&deployment, &deployment.client_of(Role::Operator, "ana", removed_first), 1)
+        .await;
+    still_running.abort().await;
+    stop_all(running).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_coordinator_that_missed_two_amendments_catches_up_from_those_they_added() {
+    let deployment = Deployment::new(5, 0);
+    let first = three(&deployment);
+    let mut last_three = first.statement.clone();
+    last_three.coordinator = deployment.charter.statement.coordinator[2..].to_vec();
+    let second = next(&deployment, &first.statement, &first.statement);
+    let third = next(&deployment, &second.statement, &last_three);
+    hand_out(&deployment, 1..=3, &first);
+    hand_out(&deployment, 4..=5, &third);
+    let mut running = start(&deployment, 1..=3).await;
+    running.remove(&3).unwrap().shutdown().await;
+    amend(&deployment, &second).await;
+    amend(&deployment, &third).await;
+
+    // Both voters that run are removed, so one of them has to complete the change.
+    let (fourth, fifth) = tokio::join!(deployment.start(4), deployment.start(5));
+    running.extend([(4, fourth), (5, fifth)]);
+    for id in [4, 5] {
+        until("it has the log", || async { running[&id].handle().in_force().map(drop) }).await;
+    }
+    until_members(&running, 3..=5, 3..=5).await;
+    for id in [1, 2] {
+        running.remove(&id).unwrap().abort().await;
+    }
+
+    running.extend(start(&deployment, [3]).await);
+    until_equal(deployment.client_of(Role::Reader, "eve", 3..=5), 3).await;
+    assert_eq!(running[&3].handle().in_force().unwrap().charter, third.statement);
+    stop_all(running).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_presented_amendment_counts_only_with_the_signatures_of_the_known_operators() {
+    let deployment = Deployment::new(4, 1);
+    let first = three(&deployment);
+    let genuine = next(&deployment, &first.statement, &deployment.charter.statement);
+    hand_out(&deployment, [1], &first);
+    let address = Config::load(&deployment.configs[&1]).unwrap().peers[&1].clone();
+    let transport = Transport::tls(&deployment.material(Role::Coordinator, "4")).unwrap();
+    let link = channel(&Endpoint { id: 1, address }, &transport, ChannelOptions::default(), &tcp());
+    let client = AmendmentsClient::new(link.unwrap());
+    let present = |charter: Vec<u8>| {
+        let envelope = Envelope { origin: first.statement.origin.to_string(), from: 4, to: 1 };
+        let request = PresentRequest { envelope: Some(envelope), charter: charter.into() };
+        let mut client = client.clone();
+        async move { client.present(request).await.map(|it| it.into_inner().wants_charters) }
+    };
+    let presenting = async {
+        assert!(until("it listens", || async { present(Vec::new()).await.ok() }).await);
+        let (mut too_few, mut forged) = (genuine.clone(), genuine.clone());
+        too_few.lines.truncate(1);
+        forged.statement.max_age = Span::from_secs(601);
+        for charter in [too_few, forged] {
+            let refused = present(charter.to_bytes()).await.unwrap_err();
+            assert!(refused.message().contains("does not amend"), "{refused}");
+        }
+        let after_a_gap = next(&deployment, &genuine.statement, &genuine.statement);
+        assert!(present(after_a_gap.to_bytes()).await.unwrap(), "it is still not accepted");
+        assert!(!present(genuine.to_bytes()).await.unwrap(), "it is accepted");
+    };
+    tokio::select! {
+        _ = deployment.start(1) => panic!("it started without an answer from a peer"),
+        () = presenting => {}
+    }
 }
 
 /// Everybody says that n1 is down, to those who run.

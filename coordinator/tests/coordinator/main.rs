@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
 mod cluster;
+mod clusters;
 mod config;
 mod http;
 mod joining;

@@ -349,6 +349,12 @@ impl Running {
     }
 
     fn work(&mut self, executor: Executor, stopper: Stopper, link: Link) {
+        let (stop, following) =
+            (self.stop.clone(), link.clone().follow_charter(executor.view.clone()));
+        self.spawn("coordinators", async move {
+            stop.run_until_cancelled(following).await;
+            Ok(())
+        });
         let preflighter = Preflighter::new(&executor, link, &stopper.data_dir);
         let stop = self.stop.clone();
         self.spawn("preflight", async move {

@@ -118,14 +118,15 @@ impl Preflighter {
         let mut tick = tokio::time::interval(INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut calls, mut jobs) = (JoinSet::<Event>::new(), BTreeMap::<Key, Job>::new());
-        let mut idle: BTreeSet<u64> = self.link.coordinators().into_iter().collect();
+        let mut busy = BTreeSet::<u64>::new();
         loop {
             tokio::select! {
                 _ = tick.tick() => {
                     let now = Instant::now();
                     jobs.retain(|_, job| !matches!(job, Job::Done { until, .. } if *until <= now));
                     let note = position.borrow().as_ref().map(Signed::to_bytes).unwrap_or_default();
-                    for coordinator in std::mem::take(&mut idle) {
+                    let listed = self.link.coordinators().into_iter();
+                    for coordinator in listed.filter(|id| busy.insert(*id)) {
                         let (link, note) = (self.link.clone(), note.clone());
                         calls.spawn(async move {
                             let tasks = link.check_in(coordinator, note).await;
@@ -135,7 +136,7 @@ impl Preflighter {
                 }
                 Some(joined) = calls.join_next() => match joined {
                     Ok(Event::CheckedIn { coordinator, tasks }) => {
-                        idle.insert(coordinator);
+                        busy.remove(&coordinator);
                         for task in tasks {
                             self.start(task, coordinator, &mut jobs, &mut calls);
                         }

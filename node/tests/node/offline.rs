@@ -429,6 +429,32 @@ fn nothing_overrides_a_tombstone_a_hold_or_a_fence() {
 }
 
 #[test]
+fn only_a_listed_agent_of_the_same_cluster_gets_a_statement() {
+    let mut site = Site::new(Version::V2);
+    let mut charter = site.world.history.charter().clone();
+    charter.epoch = charter.epoch.next().expect("an epoch");
+    charter.previous = Some(site.world.history.charter_id());
+    let (removed, moved) = (MEMBERS[MEMBERS.len() - 1], MEMBERS[MEMBERS.len() - 2]);
+    charter.agent.retain(|line| line.member.as_str() != removed);
+    charter.member.retain(|line| line.member.as_str() != removed);
+    let mut other = charter.cluster[0].clone();
+    other.name = "zone-b".parse().expect("a cluster");
+    charter.agent.last_mut().expect("an agent").cluster = other.name.clone();
+    charter.member.last_mut().expect("a member").cluster = other.name.clone();
+    charter.cluster.push(other);
+    site.world.append(&Leaf::Charter(by_operators(charter)));
+    let request = serde_json::json!({ "nonce": "07".repeat(16), "decision": 0 });
+    let request: StatementRequest = serde_json::from_value(request).expect("a request");
+    let is_given = |site: &Site, caller| {
+        let reply = (site.replies(caller, &[]).0)(&name("n1"), &request);
+        matches!(reply, Some(StatementReply::Given { .. }))
+    };
+    assert_eq!(["n2", moved, removed].map(|caller| is_given(&site, caller)), [true; 3]);
+    site.learn(&["n1"]);
+    assert_eq!(["n2", moved, removed].map(|caller| is_given(&site, caller)), [true, false, false]);
+}
+
+#[test]
 fn a_gate_accepts_an_older_epoch_and_no_newer_one() {
     let mut site = Site::new(Version::V2);
     site.amend();

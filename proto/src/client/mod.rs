@@ -6,6 +6,7 @@
 
 mod channel;
 mod error;
+mod exclude;
 mod executors;
 mod methods;
 mod watch;
@@ -93,6 +94,8 @@ struct Node {
     channel: Channel,
     /// Whether it was ever connected. Until then nothing can have been sent.
     connected: Arc<AtomicBool>,
+    /// Whether [`Client::restrict`] has excluded it.
+    excluded: AtomicBool,
 }
 
 impl Client {
@@ -126,7 +129,7 @@ impl Client {
                 let observer = Arc::clone(&connected);
                 let channel =
                     observed_channel(&endpoint, transport, options.channel, dial, observer)?;
-                Ok(Node { endpoint, channel, connected })
+                Ok(Node { endpoint, channel, connected, excluded: AtomicBool::new(false) })
             })
             .collect::<Result<Arc<[Node]>, BadAddress>>()?;
         if nodes.is_empty() {
@@ -173,6 +176,10 @@ impl Client {
         loop {
             let left = deadline.saturating_duration_since(Instant::now());
             let limit = left.min(self.options.attempt_timeout);
+            at = match self.next_listed(at, route) {
+                Some(listed) => listed,
+                None => return Err(self.none_listed(at, attempts, unknown.then_some(request_id))),
+            };
             let node = &self.nodes[at];
             let mut request = Request::new(message.clone());
             request.set_timeout(limit);

@@ -30,9 +30,15 @@ impl Assembly {
     /// New coordinators.
     #[must_use]
     pub fn new(seed: u64) -> Self {
+        Self::of(seed, Founding::new(3, 0, None))
+    }
+
+    /// Creates the coordinators of `founding`.
+    #[must_use]
+    pub fn of(seed: u64, founding: Founding) -> Self {
         quorate_store::runtime::seed(seed);
         fastrand::seed(seed);
-        let stage = Rc::new(Stage::new(Founding::new(3, 0, None)));
+        let stage = Rc::new(Stage::new(founding));
         let mut sim = network(seed);
         let machine = |id| Machine::new(&stage, id, Duration::from_millis(2));
         let machines: Vec<Machine> = stage.founding.ids().map(machine).collect();

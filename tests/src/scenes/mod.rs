@@ -34,6 +34,7 @@ mod lone_signer;
 mod no_show;
 mod offline;
 mod relapse;
+mod removed;
 mod rush;
 mod second_thoughts;
 mod shortcuts;
@@ -56,7 +57,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 27] = [
+pub const ALL: [Scene; 28] = [
     scene("debate", "everybody proposes, votes, vetoes and reports at once", debate::play),
     scene("rush", "everything is approved at once, and the budget alone says no", rush::play),
     scene("forgery", "a leader puts votes into the log that nobody signed", forgery::play),
@@ -73,6 +74,11 @@ pub const ALL: [Scene; 27] = [
     ),
     scene("relapse", "a restart does harm, and the next one is approved at once", relapse::play),
     scene("lone-signer", "one coordinator certifies what the others do not", lone_signer::play),
+    scene(
+        "removed",
+        "a removed coordinator claims to lead, and an agent reports on another cluster",
+        removed::play,
+    ),
     scene("fence", "an agent is handed old orders that its journal has forgotten", fence::play),
     scene(
         "late-undo",

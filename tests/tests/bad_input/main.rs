@@ -8,6 +8,7 @@ mod agents;
 mod epochs;
 mod floods;
 mod frames;
+mod messages;
 mod outage;
 mod peers;
 mod proposals;

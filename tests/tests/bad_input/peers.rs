@@ -17,7 +17,9 @@ use quorate_store::codec::{VERSION, encode};
 use quorate_store::{
     LogId, Membership, PeerNode, SnapshotHeader, SnapshotMeta, StoredMembership, Vote,
 };
+use quorate_tests::deployment::Options;
 use quorate_tests::liar::wire::{self, Append};
+use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -29,7 +31,7 @@ const MALFORMED: Refusal = refusal("MALFORMED", Code::InvalidArgument, 2, &["fie
 const SNAPSHOT: Refusal = refusal("SNAPSHOT_INVALID", Code::InvalidArgument, 3, &["why"]);
 
 /// A connection to the leader's port for coordinators.
-fn peers(site: &Site, material: &TlsMaterial) -> Channel {
+pub(crate) fn peers(site: &Site, material: &TlsMaterial) -> Channel {
     let address = peers_port(site, site.leader).to_string();
     let endpoint = Endpoint { id: site.leader, address };
     let transport = Transport::tls(material).expect("TLS");
@@ -46,7 +48,7 @@ struct Stolen {
 
 impl Stolen {
     fn of(site: &Site) -> Self {
-        let id = *site.deployment.coordinators.keys().find(|id| **id != site.leader).expect("one");
+        let id = site.follower();
         let channel = peers(site, &material(&site.deployment.coordinators[&id].folder));
         Self { id, to: site.leader, origin: site.charter().origin.to_string(), channel }
     }
@@ -101,6 +103,29 @@ async fn nobody_but_a_coordinator_is_heard_at_the_coordinators_port() {
         }
     }
     site.left("strangers", After::Untouched, &before).await;
+    site.is_well().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_coordinator_does_not_lead_even_on_a_stream_that_was_open() {
+    let mut site = Site::of(Options::of(4)).await;
+    let removed = Stolen::of(&site);
+    let (send, messages) = tokio::sync::mpsc::channel(1);
+    let mut raft = RaftClient::new(removed.channel.clone());
+    let open = raft.stream_append(ReceiverStream::new(messages)).await;
+    let mut answers = open.expect("it is in the charter").into_inner();
+    site.remove_coordinator(removed.id, |_| {}).await;
+
+    let term = site.status().await.term + 100;
+    let expected = refusal("ROLE_NOT_ALLOWED", Code::PermissionDenied, 8, &["role", "epoch"]);
+    let append = Append { term, leader: removed.id, previous: None, entries: &[], commit: None };
+    send.send(removed.says(wire::append(&append))).await.expect("the stream is open");
+    expected.check("on the open stream", &answers.message().await.expect_err("a refusal"));
+    site.refuses("on a new stream", After::Untouched, expected, removed.leads(term)).await;
+    let last = Some((term - 1, u64::from(u32::MAX)));
+    let campaign = removed.asks_for_votes(removed.says(wire::vote_request(term, removed.id, last)));
+    site.refuses("a request for votes", After::Untouched, expected, campaign).await;
+    assert!(site.status().await.term < term);
     site.is_well().await;
 }
 

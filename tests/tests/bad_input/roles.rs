@@ -1,4 +1,5 @@
-//! Every method for every role, and for those who have none.
+//! Every method of both ports for every caller: current, removed from the charter, of another
+//! cluster, and without a role.
 //!
 //! The table is written down here a second time, by hand: a method without a row fails the test, and
 //! so does a row that the server does not keep.
@@ -6,57 +7,107 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use futures::StreamExt as _;
 use prost::Message as _;
+use quorate_attest::charter::Charter;
+use quorate_attest::proposal::Proposal;
 use quorate_proto::client::Transport;
 use quorate_proto::identity::Role;
 use quorate_proto::pb::FILE_DESCRIPTOR_SET;
+use quorate_proto::pb::v1::agents_client::AgentsClient;
+use quorate_proto::pb::v1::{Consistency, ListFactsRequest, TransferLeaderRequest};
+use quorate_tests::deployment::Options;
+use quorate_tests::wait;
 use rustls::client::WantsClientCert;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, ConfigBuilder};
-use tonic::Code;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
-use crate::site::{After, Site, refusal};
+use self::Access::{Agents, AnyCoordinator, Operators, Peers, Read, Validators};
+use crate::messages::{self, Speaker};
+use crate::peers::peers;
+use crate::site::{After, Site, WITHIN, refusal};
 use crate::wire::call;
 
-const A: Role = Role::Agent;
-const C: Role = Role::Coordinator;
-const O: Role = Role::Operator;
-const R: Role = Role::Reader;
+/// Builds an agent's request about the first cluster.
+type Request = fn(&Speaker<'_>) -> Vec<u8>;
 
-/// Who may call what: first letters of the roles.
-const TABLE: &[(&str, &[Role])] = &[
-    ("quorate.raft.v1.Exchange", &[C]),
-    ("quorate.raft.v1.Raft", &[C]),
-    ("quorate.v1.Agents/Claim", &[A]),
-    ("quorate.v1.Agents/GetRecord", &[A, C, O, R]),
-    ("quorate.v1.Agents/List", &[A, C, O, R]),
-    ("quorate.v1.Agents/Observe", &[A]),
-    ("quorate.v1.Agents/PutRecord", &[A]),
-    ("quorate.v1.Agents/Report", &[A]),
-    ("quorate.v1.Automation/List", &[A, C, O, R]),
-    ("quorate.v1.Automation/ReissueAction", &[O]),
-    // SubmitOverride also takes an emergency permit from an agent, and refuses it any other message.
-    ("quorate.v1.Automation/Submit", &[O]),
-    ("quorate.v1.Charters/AmendCharter", &[O]),
-    ("quorate.v1.Charters/GetCharter", &[A, C, O, R]),
-    ("quorate.v1.Charters/ListCharters", &[A, C, O, R]),
-    ("quorate.v1.Executors/CheckIn", &[A]),
-    ("quorate.v1.Executors/ListPositions", &[A, C, O, R]),
-    ("quorate.v1.Executors/RunPreflight", &[O]),
-    ("quorate.v1.Executors/SubmitPreflight", &[A]),
-    ("quorate.v1.Log/", &[A, C, O, R]),
-    ("quorate.v1.Proposals/Get", &[A, C, O, R]),
-    ("quorate.v1.Proposals/List", &[A, C, O, R]),
-    ("quorate.v1.Proposals/OpenProposal", &[A, O]),
-    ("quorate.v1.Proposals/VetoProposal", &[A, O]),
-    ("quorate.v1.Proposals/Watch", &[A, C, O, R]),
-    ("quorate.v1.Quorum/ListCoordinators", &[A, C, O, R]),
-    ("quorate.v1.Quorum/TransferLeader", &[O]),
-    ("quorate.v1.Status/GetStatus", &[A, C, O, R]),
-    ("quorate.v1.Votes/SubmitVote", &[A, O]),
-    ("grpc.reflection.", &[A, C, O, R]),
+/// The callers that a method accepts.
+#[derive(Clone, Copy)]
+enum Access {
+    /// Every role but `alertmanager`, in the charter or not.
+    Read,
+    /// Coordinators of the charter.
+    Peers,
+    /// Every coordinator certificate: the method accepts signed charters only.
+    AnyCoordinator,
+    /// Operators of the charter.
+    Operators,
+    /// Agents of the charter, for their own cluster.
+    Agents(Request),
+    /// Operators and agents, as above.
+    Validators(Request),
+}
+
+/// One row for each method.
+const TABLE: &[(&str, Access)] = &[
+    ("grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Read),
+    ("grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", Read),
+    ("quorate.raft.v1.Amendments/Present", AnyCoordinator),
+    ("quorate.raft.v1.Exchange/Fetch", Peers),
+    ("quorate.raft.v1.Exchange/Offer", Peers),
+    ("quorate.raft.v1.Exchange/OwnHead", Peers),
+    ("quorate.raft.v1.Raft/PreVote", Peers),
+    ("quorate.raft.v1.Raft/Propose", Peers),
+    ("quorate.raft.v1.Raft/ReadIndex", Peers),
+    ("quorate.raft.v1.Raft/Snapshot", Peers),
+    ("quorate.raft.v1.Raft/StreamAppend", Peers),
+    ("quorate.raft.v1.Raft/TransferLeader", Peers),
+    ("quorate.raft.v1.Raft/Vote", Peers),
+    ("quorate.v1.Agents/Claim", Agents(messages::claim)),
+    ("quorate.v1.Agents/GetRecord", Read),
+    ("quorate.v1.Agents/ListAgents", Read),
+    ("quorate.v1.Agents/ListFacts", Read),
+    ("quorate.v1.Agents/Observe", Agents(messages::observe)),
+    ("quorate.v1.Agents/PutRecord", Agents(messages::record)),
+    ("quorate.v1.Agents/Report", Agents(messages::report)),
+    ("quorate.v1.Automation/ListActions", Read),
+    ("quorate.v1.Automation/ListBudgets", Read),
+    ("quorate.v1.Automation/ListIncidents", Read),
+    ("quorate.v1.Automation/ListOverrides", Read),
+    ("quorate.v1.Automation/ListPauses", Read),
+    ("quorate.v1.Automation/ReissueAction", Operators),
+    ("quorate.v1.Automation/SubmitAct", Operators),
+    ("quorate.v1.Automation/SubmitOverride", Validators(messages::permit)),
+    ("quorate.v1.Automation/SubmitPause", Operators),
+    ("quorate.v1.Charters/AmendCharter", Operators),
+    ("quorate.v1.Charters/GetCharter", Read),
+    ("quorate.v1.Charters/ListCharters", Read),
+    ("quorate.v1.Executors/CheckIn", Agents(messages::check_in)),
+    ("quorate.v1.Executors/ListPositions", Read),
+    ("quorate.v1.Executors/RunPreflight", Operators),
+    ("quorate.v1.Executors/SubmitPreflight", Agents(messages::preflight)),
+    ("quorate.v1.Log/GetCertificate", Read),
+    ("quorate.v1.Log/GetCheckpoint", Read),
+    ("quorate.v1.Log/GetConsistencyProof", Read),
+    ("quorate.v1.Log/GetDecision", Read),
+    ("quorate.v1.Log/GetInclusionProof", Read),
+    ("quorate.v1.Log/GetLeaf", Read),
+    ("quorate.v1.Log/ListDecisions", Read),
+    ("quorate.v1.Log/ListLeaves", Read),
+    ("quorate.v1.Log/WatchDecisions", Read),
+    ("quorate.v1.Log/WatchLog", Read),
+    ("quorate.v1.Proposals/GetProposal", Read),
+    ("quorate.v1.Proposals/ListProposals", Read),
+    ("quorate.v1.Proposals/OpenProposal", Validators(messages::proposal)),
+    ("quorate.v1.Proposals/VetoProposal", Validators(messages::veto)),
+    ("quorate.v1.Proposals/WatchProposals", Read),
+    ("quorate.v1.Quorum/ListCoordinators", Read),
+    ("quorate.v1.Quorum/TransferLeader", Operators),
+    ("quorate.v1.Status/GetStatus", Read),
+    ("quorate.v1.Votes/SubmitVote", Validators(messages::vote)),
 ];
 
 /// Every method of ours, from the compiled descriptors, and the reflection service.
@@ -77,46 +128,154 @@ fn methods() -> Vec<String> {
     methods
 }
 
-fn admitted(method: &str) -> &'static [Role] {
-    let row = TABLE.iter().find(|(prefix, _)| method.starts_with(prefix));
-    row.unwrap_or_else(|| panic!("{method} has no row in this table")).1
+/// A caller's place in the charter in force.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Listed {
+    Current,
+    Removed,
+    /// An agent of the second cluster.
+    OtherCluster,
+}
+
+/// One identity with its connections to the leader's two ports.
+struct Caller {
+    role: Role,
+    id: String,
+    listed: Listed,
+    public: Channel,
+    peer: Channel,
+}
+
+impl Caller {
+    /// Connects to both ports.
+    async fn connect(site: &Site, (role, id, listed): (Role, &str, Listed)) -> Self {
+        let material = site.issue(role, id);
+        let (public, peer) = (site.connect(&material, site.leader), peers(site, &material));
+        for channel in [&public, &peer] {
+            let status = call(channel.clone(), "/no.Such/Method", Vec::new(), None).await;
+            assert_eq!(status.expect_err("no such method").code(), Code::Unimplemented);
+        }
+        Self { role, id: id.to_owned(), listed, public, peer }
+    }
+
+    /// Returns the reason for which a method must refuse this caller; `None` if it must not.
+    fn refusal(&self, method: &str, access: Access) -> Option<&'static str> {
+        let has_role = match access {
+            Read => self.role != Role::Alertmanager,
+            Peers | AnyCoordinator => self.role == Role::Coordinator,
+            Operators => self.role == Role::Operator,
+            Agents(_) => self.role == Role::Agent,
+            Validators(_) => matches!(self.role, Role::Agent | Role::Operator),
+        };
+        match (access, self.listed) {
+            _ if !has_role => Some("ROLE_NOT_ALLOWED"),
+            (Read | AnyCoordinator, _) | (_, Listed::Current) => None,
+            (Peers, _) => Some("ROLE_NOT_ALLOWED"),
+            (_, Listed::Removed) if method.ends_with("/ReissueAction") => Some("ROLE_NOT_ALLOWED"),
+            (_, Listed::Removed) => Some("UNKNOWN_VALIDATOR"),
+            _ if method.ends_with("/OpenProposal") => Some("ROLE_NOT_ALLOWED"),
+            (_, Listed::OtherCluster) => Some("NOT_YOURS"),
+        }
+    }
+
+    /// Calls a method at its port. An agent sends a well-formed request, the others an empty one.
+    async fn call(
+        &self,
+        site: &Site,
+        open: &Proposal,
+        (method, access): (&str, Access),
+    ) -> Result<(), Status> {
+        let message = match access {
+            Agents(request) | Validators(request) if self.role == Role::Agent => {
+                request(&Speaker { site, agent: site.deployment.agent_party(&self.id), open })
+            }
+            // An empty request would move the leadership; this one names no voter.
+            _ if method.ends_with("Quorum/TransferLeader") => {
+                TransferLeaderRequest { to: 99, ..Default::default() }.encode_to_vec()
+            }
+            _ => Vec::new(),
+        };
+        let is_peers = matches!(access, Peers | AnyCoordinator);
+        let channel = if is_peers { &self.peer } else { &self.public };
+        call(channel.clone(), &format!("/{method}"), message, None).await
+    }
+}
+
+/// Removes operator o4 and agent n7, and moves n4 to n6 into a second cluster.
+fn rearrange(charter: &mut Charter) {
+    charter.operator.pop();
+    charter.member.pop();
+    charter.agent.pop();
+    let mut web = charter.cluster[0].clone();
+    web.name = "web".parse().expect("a cluster");
+    charter.member[3..].iter_mut().for_each(|line| line.cluster = web.name.clone());
+    charter.agent[3..].iter_mut().for_each(|line| line.cluster = web.name.clone());
+    charter.cluster.push(web);
+}
+
+#[test]
+fn every_method_has_exactly_one_row() {
+    let mut methods = methods();
+    methods.sort();
+    assert_eq!(TABLE.iter().map(|(method, _)| *method).collect::<Vec<_>>(), methods);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_method_admits_its_roles_and_no_other() {
-    let mut site = Site::begin().await;
-    let before = site.status().await;
-    let methods = methods();
-    assert!(methods.len() >= 45, "the descriptors hold all services: {}", methods.len());
-    let expected =
-        refusal("ROLE_NOT_ALLOWED", Code::PermissionDenied, 8, &["role", "method", "admits"]);
-    let mut cases = 0;
-    for role in Role::ALL {
-        // Some methods also require the caller to be in the charter.
-        let listed = [(A, "n1"), (C, "2"), (O, "o1")].into_iter().find(|(of, _)| *of == role);
-        let id = listed.map_or("somebody", |(_, id)| id);
-        let channel = site.connect(&site.issue(role, id), site.leader);
-        for method in &methods {
-            let what = format!("{role} calls {method}");
-            cases += 1;
-            // An empty message to this one means what it says: leadership goes to anybody.
-            if method.ends_with("Quorum/TransferLeader") && role == O {
-                continue;
-            }
-            let answered = call(channel.clone(), &format!("/{method}"), Vec::new(), None).await;
-            if !admitted(method).contains(&role) {
-                expected.check(&what, &answered.expect_err(&what));
-                continue;
-            }
-            // Whatever the answer to an empty message is: it is not about who asks.
-            if let Err(status) = answered {
-                let refused = [Code::PermissionDenied, Code::Unauthenticated];
-                assert!(!refused.contains(&status.code()), "{what}: {status:?}");
-            }
-        }
+    let mut site = Site::of(Options { members: 7, ..Options::of(4) }).await;
+    let (removed, leader) = (site.follower(), site.leader.to_string());
+    // All connections are older than the amendment.
+    let mut callers = Vec::new();
+    for identity in [
+        (Role::Coordinator, leader.as_str(), Listed::Current),
+        (Role::Coordinator, removed.to_string().as_str(), Listed::Removed),
+        (Role::Operator, "o1", Listed::Current),
+        (Role::Operator, "o4", Listed::Removed),
+        (Role::Agent, "n1", Listed::Current),
+        (Role::Agent, "n7", Listed::Removed),
+        (Role::Agent, "n4", Listed::OtherCluster),
+        (Role::Reader, "eve", Listed::Current),
+        (Role::Alertmanager, "alerts", Listed::Current),
+    ] {
+        callers.push(Caller::connect(&site, identity).await);
     }
-    assert_eq!(cases, methods.len() * Role::ALL.len());
-    site.left("every method for every role", After::Untouched, &before).await;
+    site.remove_coordinator(removed, rearrange).await;
+    let open = site.halt("service:a");
+    site.open(&open).await;
+    let cases = callers.iter().flat_map(|caller| TABLE.iter().map(move |row| (caller, *row)));
+    let (refused, accepted): (Vec<_>, Vec<_>) =
+        cases.partition(|(caller, (method, access))| caller.refusal(method, *access).is_some());
+    let what =
+        |Caller { listed, role, .. }: &Caller, method| format!("{listed:?} {role}: {method}");
+
+    let before = site.status().await;
+    for (caller, row @ (method, access)) in refused {
+        let what = what(caller, method);
+        // The peer port closes the connections of other roles after a few seconds.
+        let status = wait::until(&what, WITHIN, async || {
+            let status = caller.call(&site, &open, row).await.expect_err(&what);
+            let is_lost = [Code::Unavailable, Code::Unknown, Code::Cancelled];
+            Some(status).filter(|status| !is_lost.contains(&status.code()))
+        })
+        .await;
+        let reason = caller.refusal(method, access).expect("a refused case");
+        refusal(reason, Code::PermissionDenied, 8, &[]).check(&what, &status);
+    }
+    site.left("the refused calls", After::Untouched, &before).await;
+    let stale = ListFactsRequest { consistency: Consistency::Stale.into(), ..Default::default() };
+    let held = AgentsClient::new(site.operator(0)).list_facts(stale).await.expect("facts");
+    assert_eq!(held.into_inner().facts, [], "the cosigner holds no refused observation");
+
+    // Many requests are empty and fail, but none because of its caller. Idle watches take seconds.
+    let (current, open) = (&site, &open);
+    let calls =
+        futures::stream::iter(accepted).for_each_concurrent(16, |(caller, row)| async move {
+            if let Err(status) = caller.call(current, open, row).await {
+                let refused = [Code::PermissionDenied, Code::Unauthenticated, Code::Unimplemented];
+                assert!(!refused.contains(&status.code()), "{}: {status:?}", what(caller, row.0));
+            }
+        });
+    calls.await;
     site.is_well().await;
 }
 
@@ -145,7 +304,11 @@ async fn who_has_no_role_reaches_nothing_but_health() {
 
     // Signed by nobody we know, or expired: the handshake ends it.
     let strange = quorate_proto::authority::Authority::new(&site.deployment.network).expect("one");
-    let identity = quorate_proto::identity::Identity::new(site.deployment.network.clone(), O, "o1");
+    let identity = quorate_proto::identity::Identity::new(
+        site.deployment.network.clone(),
+        Role::Operator,
+        "o1",
+    );
     let identity = identity.expect("an identity");
     let issued = strange.issue(&identity, Duration::from_secs(3_600)).expect("one");
     let own = issued.material(site.authority().certificate()).expect("it");

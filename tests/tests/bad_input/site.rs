@@ -8,6 +8,7 @@ use quorate_attest::id::KeyName;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::Verdict;
 use quorate_proto::authority::Authority;
@@ -15,7 +16,10 @@ use quorate_proto::client::{ChannelOptions, Endpoint, Transport, channel, tcp};
 use quorate_proto::identity::{Identity, Role};
 use quorate_proto::pb::v1::proposals_client::ProposalsClient;
 use quorate_proto::pb::v1::votes_client::VotesClient;
-use quorate_proto::pb::v1::{GetStatusResponse, OpenProposalRequest, SubmitVoteRequest};
+use quorate_proto::pb::v1::{
+    AmendCharterRequest, GetStatusResponse, ListCoordinatorsRequest, OpenProposalRequest,
+    SubmitVoteRequest,
+};
 use quorate_proto::problem::Problem;
 use quorate_proto::tls::TlsMaterial;
 use quorate_tests::client::{Draft, Party, now, vote_note};
@@ -77,15 +81,15 @@ pub(crate) struct Site {
 
 impl Site {
     pub(crate) async fn begin() -> Self {
+        Self::of(Options::of(3)).await
+    }
+
+    /// Starts the coordinators of a deployment of this size.
+    pub(crate) async fn of(size: Options) -> Self {
         // Version 2 decides nothing without agents that report, and reports would change the state that
         // these tests compare.
-        let mut deployment = Options {
-            adapter: Adapter::Counted,
-            operators: 4,
-            rules: Version::V1,
-            ..Options::of(3)
-        }
-        .build();
+        let mut deployment =
+            Options { adapter: Adapter::Counted, operators: 4, rules: Version::V1, ..size }.build();
         deployment.start_coordinators();
         let leader = deployment.leader().await;
         deployment.certified(1).await;
@@ -107,6 +111,33 @@ impl Site {
             tokio::time::sleep(QUIET).await;
         }
         panic!("an idle quorum goes on appending\n{}", self.deployment.logs());
+    }
+
+    /// Removes a follower of four with `quorum remove` and kills it; `edit` changes the same
+    /// amendment further. Returns once Raft has dropped it.
+    pub(crate) async fn remove_coordinator(&mut self, id: u64, edit: impl FnOnce(&mut Charter)) {
+        let printed = self.deployment.stdout("o1", &["quorum", "remove", &id.to_string()]);
+        let mut next = Charter::parse(&String::from_utf8_lossy(&printed)).expect("a charter");
+        edit(&mut next);
+        let lines = self.operators[..3].iter().map(|party| party.signer().sign(&next)).collect();
+        self.deployment.charter = Signed::new(next, lines);
+        let note = self.deployment.charter.to_bytes();
+        let client = &self.operators[0].client;
+        let amended = client.amend_charter(AmendCharterRequest { note, ..Default::default() });
+        amended.await.expect("the amendment");
+        wait::until("Raft has three voters", WITHIN, async || {
+            let listed = client.list_coordinators(ListCoordinatorsRequest::default()).await.ok()?;
+            (listed.coordinators.len() == 3 && !listed.changing).then_some(())
+        })
+        .await;
+        self.deployment.kill_coordinators(&[id]);
+        self.deployment.coordinators.remove(&id);
+        self.settled().await;
+    }
+
+    /// Returns the id of a coordinator that does not lead.
+    pub(crate) fn follower(&self) -> u64 {
+        *self.deployment.coordinators.keys().find(|id| **id != self.leader).expect("a follower")
     }
 
     pub(crate) fn charter(&self) -> &Charter {

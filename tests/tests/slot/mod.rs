@@ -76,6 +76,14 @@ async fn a_lost_host_holds_no_slot_and_a_running_agent_removes_its_member() {
     approve(&deployment, &propose(&deployment, &["remove-member", "member:n3"]));
     let removal = first.ends(&cluster, 2, DecisionState::Effective, WITHIN).await;
     assert_eq!(removal.kind, "remove-member");
+    let status: Value =
+        serde_json::from_str(&text(&deployment, &["status", "-o", "json"])).expect("JSON");
+    let members = status["clusters"][0]["members"].as_array().expect("members");
+    assert_eq!(
+        members.iter().map(|it| it["removed"] == true).collect::<Vec<_>>(),
+        [false, false, true]
+    );
+    assert!(text(&deployment, &["status"]).contains("- removed"));
     assert_eq!(effects::all(&deployment.root).len(), 1);
     let open = first.client.list_proposals(Default::default()).await.expect("proposals").proposals;
     assert!(open.iter().all(|proposal| proposal.kind != "restart"), "{open:?}");

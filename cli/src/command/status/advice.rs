@@ -34,8 +34,7 @@ pub(super) struct Situation<'a> {
 
 /// Returns whether `cluster` is of a known majority-based system and misses a member.
 pub(super) fn is_damaged(cluster: &ClusterStatus) -> bool {
-    System::of(&cluster.adapter).is_some()
-        && cluster.members.iter().any(|member| is_tombstoned(member) || is_failing(member))
+    System::of(&cluster.adapter).is_some() && cluster.members.iter().any(is_missing)
 }
 
 /// Returns the advice, unless no member is missing.
@@ -49,6 +48,11 @@ pub(super) fn advise(situation: &Situation<'_>) -> Option<Recovery> {
     })?;
     recovery.next.splice(0..0, situation.free_slot());
     Some(recovery)
+}
+
+/// A member that `remove-member` took out stays in the charter, but its cluster does not count it.
+fn is_missing(member: &MemberStatus) -> bool {
+    !member.removed && (is_tombstoned(member) || is_failing(member))
 }
 
 fn is_tombstoned(member: &MemberStatus) -> bool {
@@ -138,7 +142,9 @@ impl<'a> Situation<'a> {
     /// Returns the members that count towards the quorum.
     fn voters(&self) -> Vec<&'a MemberStatus> {
         let members = self.cluster.members.iter();
-        members.filter(|one| !is_tombstoned(one) && self.joining(one).is_none()).collect()
+        members
+            .filter(|one| !one.removed && !is_tombstoned(one) && self.joining(one).is_none())
+            .collect()
     }
 
     /// Returns the declaration that left the tombstones if its survivor never started alone.
@@ -261,7 +267,7 @@ impl<'a> Situation<'a> {
         if self.failed_declaration().is_some_and(never_started)
             && !voters.iter().any(|member| has_agent(member))
         {
-            voters = self.cluster.members.iter().collect();
+            voters = self.cluster.members.iter().filter(|one| !one.removed).collect();
         }
         let is_usable = |one: &&&MemberStatus| has_agent(one) && !self.has_signed_stop(one);
         let usable: Vec<&MemberStatus> = voters.iter().filter(is_usable).copied().collect();
@@ -391,11 +397,11 @@ impl<'a> Situation<'a> {
     }
 
     fn missing_members(&self) -> Option<Recovery> {
-        let members = &self.cluster.members;
-        let is_missing = |one: &&MemberStatus| {
-            is_tombstoned(one) || is_failing(one) || self.joining(one).is_some()
-        };
-        let missing: Vec<&MemberStatus> = members.iter().filter(is_missing).collect();
+        let is_joining = |one: &MemberStatus| self.joining(one).is_some();
+        let members: Vec<&MemberStatus> =
+            self.cluster.members.iter().filter(|one| !one.removed || is_joining(one)).collect();
+        let missing: Vec<&MemberStatus> =
+            members.iter().copied().filter(|one| is_missing(one) || is_joining(one)).collect();
         if missing.is_empty() {
             return None;
         }

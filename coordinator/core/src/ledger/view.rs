@@ -10,9 +10,10 @@ use quorate_attest::mutant;
 use quorate_attest::number::{DecisionNumber, FencingToken};
 use quorate_attest::operator_statement::{Override, Pause, Scope};
 use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
 
 use crate::ledger::limits::{limits, retry_cap};
-use crate::ledger::{Bars, Cooldowns, Ledger, Outages, Retries, Running, Setbacks};
+use crate::ledger::{Bars, Cooldowns, Ledger, Outage, Outages, Retries, Running, Setbacks};
 use crate::outcome::BudgetLeft;
 use crate::rejection::Rejection;
 
@@ -164,6 +165,15 @@ impl Ledger {
     #[must_use]
     pub fn outages(&self) -> &Outages {
         &self.outages
+    }
+
+    /// Returns whether an effective `remove-member` took `member` out, and nothing brought it back.
+    #[must_use]
+    pub fn is_removed(&self, cluster: &ClusterId, member: &MemberId, now: LogTime) -> bool {
+        self.outages.of(cluster, now).any(|(target, kind, outage)| {
+            (kind, outage) == (Kind::RemoveMember, Outage::Certain)
+                && self.charter().member_named(cluster, target).as_ref() == Some(member)
+        })
     }
 
     /// The journal an operator enrolled an agent with.

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{Change, History, LeafRefused};
 use crate::charter::Charter;
+use crate::id::{CharterId, Origin};
 use crate::key::VerifierKey;
 use crate::note::SignatureLine;
 use crate::operator_statement::IncarnationStatement;
@@ -25,6 +26,54 @@ pub(super) fn judge_founding(
     Ok(charter.clone())
 }
 
+/// Verifies that `signed` is the successor of `old` in the same log, signed by the operators'
+/// threshold of both. It does not show that the amendment was put in force.
+///
+/// # Errors
+/// The origin, epoch or predecessor differs, a signature is invalid, or too few operators signed.
+pub fn verify_amendment(old: &Charter, signed: &Signed<Charter>) -> Result<(), LeafRefused> {
+    let new = &signed.statement;
+    check_succession(old, old.id(), &old.origin, new)?;
+    check_both_thresholds(old, signed, Signatures::Verify)
+}
+
+fn check_succession(
+    old: &Charter,
+    old_id: CharterId,
+    origin: &Origin,
+    new: &Charter,
+) -> Result<(), LeafRefused> {
+    if new.origin != *origin {
+        let (expected, found) = (origin.clone(), new.origin.clone());
+        return Err(LeafRefused::OtherOrigin { expected, found });
+    }
+    match old.epoch.next() {
+        Some(expected) if expected == new.epoch => {}
+        Some(expected) => {
+            return Err(LeafRefused::OtherEpoch { expected, found: new.epoch });
+        }
+        None => return Err(LeafRefused::OtherEpoch { expected: old.epoch, found: new.epoch }),
+    }
+    if new.previous != Some(old_id) {
+        return Err(LeafRefused::PreviousCharter { expected: old_id, found: new.previous });
+    }
+    if new.version() < old.version() {
+        return Err(LeafRefused::VersionLowered { in_force: old.version() });
+    }
+    Ok(())
+}
+
+fn check_both_thresholds(
+    old: &Charter,
+    signed: &Signed<Charter>,
+    signatures: Signatures,
+) -> Result<(), LeafRefused> {
+    let new = &signed.statement;
+    let approvers = signers(signed, &[old, new], signatures)?;
+    check_threshold("old", old, &approvers)?;
+    check_threshold("new", new, &approvers)
+}
+
 impl History {
     pub(super) fn judge_charter(
         &self,
@@ -36,28 +85,9 @@ impl History {
             Some(incarnation) => &incarnation.statement.origin,
             None => &old.origin,
         };
-        if new.origin != *origin {
-            let (expected, found) = (origin.clone(), new.origin.clone());
-            return Err(LeafRefused::OtherOrigin { expected, found });
-        }
-        match old.epoch.next() {
-            Some(expected) if expected == new.epoch => {}
-            Some(expected) => {
-                return Err(LeafRefused::OtherEpoch { expected, found: new.epoch });
-            }
-            None => return Err(LeafRefused::OtherEpoch { expected: old.epoch, found: new.epoch }),
-        }
-        if new.previous != Some(self.charter_id) {
-            let (expected, found) = (self.charter_id, new.previous);
-            return Err(LeafRefused::PreviousCharter { expected, found });
-        }
-        if new.version() < old.version() {
-            return Err(LeafRefused::VersionLowered { in_force: old.version() });
-        }
+        check_succession(old, self.charter_id, origin, new)?;
         self.check_gates(new)?;
-        let approvers = signers(signed, &[old, new], signatures)?;
-        check_threshold("old", old, &approvers)?;
-        check_threshold("new", new, &approvers)?;
+        check_both_thresholds(old, signed, signatures)?;
         if let Some(incarnation) = &self.incarnation {
             let found = new.id();
             let expected = incarnation.statement.charter;

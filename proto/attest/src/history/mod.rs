@@ -40,6 +40,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use borsh::{BorshDeserialize, BorshSerialize};
 
 pub use aftermath::LeftAlone;
+pub use amend::verify_amendment;
 pub use authority::{effect_of_veto, excludes, judge_authority, judge_proposal};
 pub use cluster::{ClusterHistory, Orders, Readmitted, Slot, Standing, Survivor};
 pub use incident::{

@@ -169,3 +169,25 @@ fn after_a_cancelled_declaration_a_tombstoned_member_may_survive() {
     let cancelled = Situation { declaration, ..situation(&lost) };
     assert_eq!(outline(&cancelled), (true, "Declare n2".to_owned()));
 }
+
+#[test]
+fn a_removed_member_is_not_missing_and_does_not_count_towards_the_quorum() {
+    let without_last = |members: &[(MemberState, bool, u64)], removed: usize| {
+        let mut cluster = cluster(members);
+        cluster.members.iter_mut().rev().take(removed).for_each(|one| one.removed = true);
+        cluster
+    };
+    let (up, gone) = ((Up, true, 7), (Unreachable, false, 7));
+    for whole in [without_last(&[up, up, gone], 1), without_last(&[up, up, gone, gone], 2)] {
+        assert!(!is_damaged(&whole) && advise(&situation(&whole)).is_none());
+    }
+    let one_lost = without_last(&[up, up, gone, gone], 1);
+    let advice = advise(&situation(&one_lost)).expect("advice");
+    assert!(!advice.quorum_lost);
+    assert_eq!(advice.summary, "Cluster kv runs with 2 of 3 members; missing: n3");
+    // The removed member still answers, and is no candidate for the survivor.
+    let lost = without_last(&[up, gone, (Up, true, 9)], 1);
+    let advice = advise(&situation(&lost)).expect("advice");
+    assert_eq!(advice.summary, "Cluster kv has lost quorum: 1 of 2 members answer");
+    assert_eq!(advice.survivors.len(), 2);
+}
