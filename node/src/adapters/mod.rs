@@ -227,6 +227,14 @@ pub struct Observation {
     pub signals: BTreeMap<String, Measure>,
 }
 
+impl Observation {
+    /// Returns each measurement of `witness` as a signal.
+    pub(crate) fn of(witness: &Witness) -> Self {
+        let signals = witness.iter().map(|(name, measure)| (name.to_owned(), measure.clone()));
+        Self { signals: signals.collect() }
+    }
+}
+
 /// Trouble that an adapter finds by itself: which, of whom, and what only the adapter knows of it. It
 /// proves nothing: whoever votes measures anew.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -217,9 +217,7 @@ impl Adapter for ProcessAdapter {
         if self.check_target(action).is_err() {
             return Observation { signals: BTreeMap::new() };
         }
-        let witness = self.measure(deadline).await;
-        let signals = witness.iter().map(|(name, measure)| (name.to_owned(), measure.clone()));
-        Observation { signals: signals.collect() }
+        Observation::of(&self.measure(deadline).await)
     }
 
     async fn prepare(

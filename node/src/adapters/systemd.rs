@@ -301,9 +301,7 @@ impl Adapter for SystemdAdapter {
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
         let Ok(unit) = self.unit(action) else { return Observation { signals: BTreeMap::new() } };
         let witness = within(deadline, self.look(unit)).await.map(|state| state.witness());
-        let witness = witness.unwrap_or_default();
-        let signals = witness.iter().map(|(name, measure)| (name.to_owned(), measure.clone()));
-        Observation { signals: signals.collect() }
+        Observation::of(&witness.unwrap_or_default())
     }
 
     async fn prepare(

@@ -1,7 +1,6 @@
 //! `readmit`: checks that the named host and directory are this agent's and that the directory is empty,
 //! then marks it, which opens the gate. With `method join` the cluster's adapter also joins the member.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -198,9 +197,7 @@ impl Adapter for ReadmitAdapter {
     }
 
     async fn probe(&self, _: &Action, _: Duration) -> Observation {
-        let witness = self.measure();
-        let signals = witness.iter().map(|(name, measure)| (name.to_owned(), measure.clone()));
-        Observation { signals: signals.collect::<BTreeMap<_, _>>() }
+        Observation::of(&self.measure())
     }
 
     async fn prepare(

@@ -224,14 +224,10 @@ impl Adapter for EtcdAdapter {
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
-        let signals = match self.measured(None, deadline).await {
-            Ok(measured) => {
-                let witness = measured.witness();
-                witness.iter().map(|(name, measure)| (name.to_owned(), measure.clone())).collect()
-            }
-            Err(_) => BTreeMap::from([("member".to_owned(), Measure::Unreachable)]),
-        };
-        Observation { signals }
+        Observation::of(&match self.measured(None, deadline).await {
+            Ok(measured) => measured.witness(),
+            Err(_) => Witness::default().with("member", Measure::Unreachable),
+        })
     }
 
     async fn prepare(

@@ -339,9 +339,7 @@ impl Adapter for LedgerAdapter {
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
-        let witness = self.ask(deadline).await.witness();
-        let signals = witness.iter().map(|(name, measure)| (name.to_owned(), measure.clone()));
-        Observation { signals: signals.collect() }
+        Observation::of(&self.ask(deadline).await.witness())
     }
 
     async fn prepare(

@@ -12,7 +12,6 @@
 mod chain;
 mod conditions;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -316,9 +315,7 @@ impl Adapter for NeoAdapter {
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
-        let witness = self.witness(&chain::ask(&self.nodes, deadline).await);
-        let signals = witness.iter().map(|(name, measure)| (name.to_owned(), measure.clone()));
-        Observation { signals: signals.collect::<BTreeMap<_, _>>() }
+        Observation::of(&self.witness(&chain::ask(&self.nodes, deadline).await))
     }
 
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {

@@ -267,9 +267,7 @@ impl Adapter for QfsAdapter {
 
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
         let witness = self.state(action, deadline).await.map(|state| state.witness());
-        let witness = witness.unwrap_or_default();
-        let signals = witness.iter().map(|(name, measure)| (name.to_owned(), measure.clone()));
-        Observation { signals: signals.collect() }
+        Observation::of(&witness.unwrap_or_default())
     }
 
     async fn prepare(

@@ -16,7 +16,6 @@ mod site;
 mod steps;
 mod verify;
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -45,9 +44,7 @@ impl Adapter for Joiner {
     }
 
     async fn probe(&self, _: &Action, deadline: Duration) -> Observation {
-        let witness = self.survey(deadline).await.witness();
-        let signals = witness.iter().map(|(name, measure)| (name.to_owned(), measure.clone()));
-        Observation { signals: signals.collect::<BTreeMap<_, _>>() }
+        Observation::of(&self.survey(deadline).await.witness())
     }
 
     async fn prepare(
