@@ -67,7 +67,9 @@ impl Launch {
     /// Returns the configuration file that etcd would read.
     #[must_use]
     pub fn etcd_config_file(&self) -> Option<PathBuf> {
-        let path = self.setting(CONFIG_FILE).filter(|path| !path.is_empty())?;
+        // Unlike any other flag, an empty one gives way to its variable.
+        let sources = [self.flags(CONFIG_FILE).pop(), self.variables(CONFIG_FILE).pop()];
+        let path = sources.into_iter().flatten().find(|path| !path.is_empty())?;
         Some(self.path(Path::new(&path)))
     }
 

@@ -62,6 +62,7 @@ async fn a_start_alone_setting_without_a_decision_is_refused_in_every_spelling()
         vec!["nice", "-n", "1", etcd, "--force-new-cluster=true"],
         vec!["env", "ETCD_FORCE_NEW_CLUSTER=true", etcd],
         vec!["env", &variable, etcd],
+        vec!["env", &variable, etcd, "--config-file="],
         vec!["sh", "-ec", &script],
     ];
     refused.extend(files.iter().map(|file| vec![etcd, "-config-file", file]));
