@@ -399,6 +399,21 @@ async fn a_permission_that_is_refused_is_a_failure_because_the_member_was_stoppe
     assert!(survivor.supervisor.find().is_some(), "it runs again");
 }
 
+/// The members that the charter lists were replaced by hand, and their successors may have a quorum.
+#[tokio::test]
+async fn a_survivor_is_not_stopped_if_voters_outside_the_declaration_can_form_a_quorum() {
+    let own = StandIn { believes: Believes::NoLeader, ..StandIn::default() };
+    let survivor = Survivor::start(own, nowhere().await, nowhere().await).await;
+    for (dead, held) in [("dead n2 attest:x", Held::Yes), ("dead n8 attest:x", Held::No)] {
+        let params = ["method force-new-cluster", "survivor n1", dead, "dead n9 attest:x"];
+        let declare = action(Kind::DeclareDead, "cluster:c", &params);
+        let prepared = prepare(&survivor.adapter, &declare).await.expect("it is prepared");
+        let roster = prepared.preconditions.iter().find(|it| it.name == "roster").expect("a check");
+        assert_eq!(roster.held, held, "{roster:?}");
+        assert_eq!(roster.fact.contains(r#"["n2", "n3"]"#), held == Held::No, "{roster:?}");
+    }
+}
+
 /// A paused member, one that waits for its quorum, and a TLS port that is sent plain text.
 #[tokio::test]
 async fn a_member_that_accepts_a_connection_is_not_silent() {

@@ -93,6 +93,7 @@ impl EtcdAdapter {
         let room = self.room(&mut preflight, &measured);
         let headroom = self.headroom(declared, &own, scan.as_deref(), &launch, &mut preflight);
         preflight.preconditions.extend([
+            check("roster", roster(declared, &measured)),
             check("startable", startable),
             check("verifiable", verifiable),
             check("store", usable),
@@ -404,6 +405,28 @@ pub(super) fn quota(launch: &Launch) -> u64 {
         None | Some(0) => QUOTA,
         Some(bytes) => u64::try_from(bytes).unwrap_or(u64::MAX),
     }
+}
+
+/// Checks that the voters which the declaration leaves out cannot form a quorum. Nobody attests that
+/// they are stopped, and no gate keeps them from starting.
+fn roster(declared: &Declared, measured: &Measured) -> Result<String, String> {
+    let listed: Vec<&String> = declared.ended().chain([&declared.survivor]).collect();
+    let names: Vec<&String> = measured.voters().map(|voter| &voter.name).collect();
+    let others: Vec<&&String> = names.iter().filter(|name| !listed.contains(name)).collect();
+    // Where etcd's names are not the charter's, only the numbers can be compared.
+    let missing = if names.contains(&&declared.survivor) {
+        others.len()
+    } else {
+        names.len().saturating_sub(listed.len())
+    };
+    let fact = format!("the declaration leaves out {missing} of etcd's {} voters", names.len());
+    if missing <= names.len() / 2 {
+        return Ok(fact);
+    }
+    Err(format!(
+        "{fact}, enough for a second cluster; stop them, add them to the charter (`quorate charter \
+         amend`) and to [adapter.etcd] peers, and list them as dead: {others:?}"
+    ))
 }
 
 /// Checks that this member knows no leader. One that is stopped, or waits for a quorum, knows none.
