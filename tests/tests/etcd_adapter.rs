@@ -410,14 +410,6 @@ async fn a_learner_is_alive_and_has_a_witness() {
     }
     let stage = Stage::start().await;
     let (url, seat) = (stage.seats[0].client_url(), &stage.seats[3]);
-    let add = ["member", "add", "n4", "--learner", "--peer-urls", &seat.peer_url()];
-    wait::until("a learner", WITHIN, async || etcdctl(&url, &add).then_some(())).await;
-    let seats: Vec<&Seat> = stage.seats.iter().collect();
-    let mut learner = process_of(seat, &seat.command(&seats, "existing"));
-    learner.start();
-    stage.has_leader(3).await;
-    let probe: Probe = seat.client_url().replace("http", "etcd").parse().expect("a probe");
-    assert_eq!(probe.read(MEASURE).await, Reading::Up);
     let config = EtcdConfig {
         url: seat.client_url(),
         data_dir: seat.data.clone(),
@@ -425,6 +417,19 @@ async fn a_learner_is_alive_and_has_a_witness() {
         peers: stage.seats[..3].iter().map(|it| (it.name.clone(), it.client_url())).collect(),
     };
     let adapter = EtcdAdapter::new("n4", config, None, Permits::default()).expect("an adapter");
+    let seats: Vec<&Seat> = stage.seats.iter().collect();
+    let mut learner = process_of(seat, &seat.command(&seats, "existing"));
+    // Before it is added, the cluster turns it away.
+    learner.start();
+    learner.ended(WITHIN).await;
+    assert!(seat.data.join("member/snap/db").exists());
+    assert_eq!(adapter.position(MEASURE).await, None, "it has never held the cluster's data");
+    let add = ["member", "add", "n4", "--learner", "--peer-urls", &seat.peer_url()];
+    wait::until("a learner", WITHIN, async || etcdctl(&url, &add).then_some(())).await;
+    learner.start();
+    stage.has_leader(3).await;
+    let probe: Probe = seat.client_url().replace("http", "etcd").parse().expect("a probe");
+    assert_eq!(probe.read(MEASURE).await, Reading::Up);
     let remove = action(Kind::RemoveMember, "member:n3", &[]);
     let plan = plan_of(&"etcd".parse().expect("a name"), &remove);
     wait::until("a witness with all keys", WITHIN, async || {

@@ -282,7 +282,9 @@ impl Adapter for EtcdAdapter {
                 }
                 status.header?.revision
             }
-            Err(_) => self.store.summary().await.ok()?.revision,
+            // A start that the cluster turned away leaves a store without members. Its revision
+            // must not replace the last one of the host that was lost.
+            Err(_) => self.store.summary().await.ok().filter(|it| !it.members.is_empty())?.revision,
         };
         u64::try_from(revision).ok()
     }
