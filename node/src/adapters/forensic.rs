@@ -25,7 +25,7 @@ pub(super) const SPARE_BYTES: u64 = 16 * 1024 * 1024;
 /// The prefix of a directory inside a data directory in which its next contents are built.
 pub(super) const STAGING: &str = ".quorate-restoring-";
 /// The prefix of a directory inside a data directory that keeps the contents that a rollback replaced.
-const REFUTED: &str = ".quorate-refuted-";
+pub(super) const REFUTED: &str = ".quorate-refuted-";
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Why there is no copy, or no way back. What was to be copied is as it was.

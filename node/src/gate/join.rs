@@ -93,7 +93,7 @@ impl Storage {
 /// The file `.quorate-join` in the member's data directory, which holds the members to join.
 ///
 /// The agent writes it before etcd's first start and removes it before it asks for the promotion. A
-/// directory that has it therefore never belonged to a voter, and may be emptied.
+/// directory that has it may therefore be emptied, unless the member was promoted by hand.
 #[derive(Debug)]
 pub(crate) struct JoinFile(PathBuf);
 

@@ -48,6 +48,6 @@ pub use self::permit::{Armed, Carried, NotOffered, Permission, Permits};
 pub use self::place::{Contents, GateConfig, Place};
 pub(crate) use self::place::{entries, resolved};
 pub use self::readmit::ReadmitAdapter;
-pub(crate) use self::readmit::{open_gate, place_conditions};
+pub(crate) use self::readmit::{has_opened_gate, open_gate, place_conditions, with_marker};
 pub use self::refusal::{AloneRefused, Refusal};
 pub use self::state::{GateState, Known, NotKnown};

@@ -27,6 +27,7 @@ const DIRECTORY: &str = "directory";
 const CONTENTS: &str = "contents";
 const METHOD: &str = "method";
 const EMPTY: &str = "empty";
+const MARKER: &str = "marker";
 
 const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::Readmit],
@@ -178,6 +179,26 @@ pub(crate) fn open_gate(
     };
     let place = read().ok_or_else(|| io::Error::other("the action is not a readmission"))?;
     Place::look(config)?.mark_anew(&Readmitted { place, token })
+}
+
+/// Adds the directory's marker to the witness of a join, for [`has_opened_gate`].
+pub(crate) fn with_marker(witness: Witness, config: &GateConfig) -> Witness {
+    let marker = match Place::look(config).map(|place| place.identity()) {
+        Ok(Some(identity)) => Measure::Value(identity.to_string()),
+        Ok(None) => Measure::Absent,
+        Err(_) => Measure::Unreachable,
+    };
+    witness.with(MARKER, marker)
+}
+
+/// Checks whether an interrupted join came as far as [`open_gate`]. If it did not, the directory's
+/// contents and any running member are not its own, and it must not clean them up.
+pub(crate) fn has_opened_gate(config: &GateConfig, prepared: &Prepared) -> bool {
+    let before = prepared.witness.get(MARKER).value();
+    let is_new = |place: Place| {
+        place.is_readmitted() && place.identity().map(|it| it.to_string()).as_deref() != before
+    };
+    prepared.why_not().is_none() && Place::look(config).is_ok_and(is_new)
 }
 
 #[async_trait]

@@ -8,14 +8,14 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::id::ProposalId;
+use quorate_attest::id::{Digest, ProposalId};
 use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{
-    Action, Adapter as _, EtcdAdapter, EtcdConfig, Held, Order, PrepareRefused, ProcessConfig,
-    Supervisor,
+    Action, Adapter as _, EtcdAdapter, EtcdConfig, Held, Order, Precondition, PrepareRefused,
+    Prepared, ProcessConfig, Supervisor,
 };
-use quorate_node::gate::{Carried, Permits};
+use quorate_node::gate::{Carried, GateConfig, Permits};
 use quorate_node::plan::plan_of;
 use quorate_proto::foreign::etcd as pb;
 use quorate_proto::foreign::etcd::cluster_server::{Cluster, ClusterServer};
@@ -197,10 +197,7 @@ fn order(deadline: Duration) -> Order {
     }
 }
 
-async fn prepare(
-    adapter: &EtcdAdapter,
-    action: &Action,
-) -> Result<quorate_node::adapters::Prepared, PrepareRefused> {
+async fn prepare(adapter: &EtcdAdapter, action: &Action) -> Result<Prepared, PrepareRefused> {
     let plan = plan_of(&"etcd".parse().expect("a name"), action);
     adapter.prepare(action, &plan, SOON).await
 }
@@ -440,7 +437,7 @@ async fn a_survivor_is_not_stopped_without_time_for_its_copy_or_without_a_witnes
     let done = survivor.adapter.execute(&prepared, &late).await;
     assert_eq!(done.answer, Answer::RefusedPrecondition, "{done:?}");
     assert!(done.detail.contains("--expires"), "{done:?}");
-    let blind = quorate_node::adapters::Prepared { witness: Default::default(), ..prepared };
+    let blind = Prepared { witness: Default::default(), ..prepared };
     let done = survivor.adapter.execute(&blind, &order(SOON)).await;
     assert_eq!(done.answer, Answer::RefusedPrecondition, "{done:?}");
     assert!(!survivor.base.path().join("stopped").exists());
@@ -498,4 +495,67 @@ async fn a_readmission_is_not_etcds_own() {
     let params = ["member n1", "host host-b", "directory /nonexistent/data"];
     let refused = prepare(&adapter, &action(Kind::Readmit, "member:n1", &params)).await;
     assert!(matches!(refused, Err(PrepareRefused::KindUnknown { .. })), "{refused:?}");
+}
+
+/// Cleans up after a join at `peer_url` whose agent crashed while the learner was catching up, and
+/// returns which of the member's log, the join file and a rollback's replaced data are left.
+async fn left_after_interrupted_join(peer_url: &str) -> [bool; 3] {
+    let base = tempfile::tempdir().expect("a directory");
+    let data = base.path().join("data");
+    let marker = format!("quorate-identity/v1\nmarker m\nreadmission {}\n", Digest::of(b"r"));
+    let files = [
+        ("member/wal/0-0.wal", "entries"),
+        (".quorate-join", "quorate-join/v1\ninitial-cluster n1=http://a:2380\n"),
+        (".quorate-refuted-1/wal", "writes"),
+    ];
+    for (name, text) in files.into_iter().chain([(".quorate-identity", marker.as_str())]) {
+        let path = data.join(name);
+        std::fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
+        std::fs::write(path, text).expect("a file");
+    }
+    let (directory, peer) = (
+        format!("--data-dir={}", data.display()),
+        format!("--initial-advertise-peer-urls={peer_url}"),
+    );
+    let command = ["/bin/true", "gate", "--", "etcd", "--name=n1", &directory, &peer];
+    let process = ProcessConfig {
+        command: command.map(str::to_owned).to_vec(),
+        pid_file: base.path().join("pid"),
+        directory: Some(base.path().to_owned()),
+        log_file: None,
+        environment: BTreeMap::new(),
+        stop_grace_ms: 1,
+        stable_ms: 1,
+        start_ms: 1,
+    };
+    let config = EtcdConfig {
+        url: format!("http://{}", nowhere().await),
+        data_dir: data.clone(),
+        forensic_dir: base.path().join("forensic"),
+        peers: [("n2".to_owned(), format!("http://{}", serve(StandIn::default()).await))].into(),
+    };
+    let supervisor = Some(Supervisor::new(process, "c/n1"));
+    let adapter = EtcdAdapter::new("n1", config, supervisor, Permits::default());
+    let gate = GateConfig { directory: Some(data.clone()), ..GateConfig::default() };
+    let joiner = adapter.expect("an adapter").joiner(&gate).expect("it joins");
+    let action = action(Kind::Readmit, "member:n1", &["method join"]);
+    let held = Precondition { name: "contents".into(), held: Held::Yes, fact: "empty".into() };
+    let prepared = Prepared {
+        plan: plan_of(&"etcd".parse().expect("a name"), &action),
+        action,
+        witness: quorate_node::witness::Witness::default(),
+        preconditions: vec![held],
+    };
+    joiner.clean_up(&prepared).await;
+    files.map(|(name, _)| data.join(name).exists())
+}
+
+#[tokio::test]
+async fn an_interrupted_join_keeps_a_learner_that_was_promoted_by_hand() {
+    assert_eq!(left_after_interrupted_join("http://10.0.0.1:2380").await, [true, false, true]);
+}
+
+#[tokio::test]
+async fn a_join_that_is_undone_keeps_the_data_that_a_rollback_replaced() {
+    assert_eq!(left_after_interrupted_join("http://10.0.0.9:2380").await, [false, false, true]);
 }

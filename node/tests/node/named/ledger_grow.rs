@@ -88,6 +88,23 @@ async fn a_node_that_crashes_while_it_catches_up_is_taken_out_again() {
     assert!(!ruin.third.data.join("raft.db").exists());
 }
 
+/// The agent crashed between its claim and the first step of the join.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_clean_up_of_a_join_that_never_began_deletes_nothing() {
+    let ruin = two_nodes().await;
+    let (joiner, action) = rejoin(&ruin);
+    let ready = prepared(&*joiner, &action).await;
+    let old = ruin.third.data.join("raft.db");
+    std::fs::create_dir_all(&ruin.third.data).expect("a directory");
+    std::fs::write(&old, "the old disk, mounted again").expect("a file");
+    let refused = prepared(&*joiner, &action).await;
+    assert_eq!(unmet(&refused), "contents");
+    for before in [ready, refused] {
+        joiner.clean_up(&before).await;
+        assert!(old.exists());
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_seat_that_crashes_is_predicted_and_ineffective_and_the_survivor_is_left_alone() {
     let ruin = Ruin::new(RESTS).await;

@@ -27,7 +27,7 @@ use super::super::{
     Prepared, Verdict,
 };
 use super::EtcdAdapter;
-use crate::gate::GateConfig;
+use crate::gate::{GateConfig, with_marker};
 use crate::plan::Plan;
 
 /// The part of the etcd adapter that joins this agent's member. The gate's adapter calls it.
@@ -54,7 +54,7 @@ impl Adapter for Joiner {
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
         let checked = self.check(action, deadline).await;
-        let witness = checked.cluster.witness().with(site::MARKER, self.marker());
+        let witness = with_marker(checked.cluster.witness(), &self.gate);
         let preconditions = checked.conditions;
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
     }

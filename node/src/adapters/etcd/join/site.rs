@@ -5,15 +5,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::super::super::Action;
+use super::super::super::forensic::REFUTED;
 use super::super::super::service::Service;
 use super::super::store::Store;
 use super::Joiner;
 use crate::gate::{JoinFile, Place, Storage, entries, joining, resolved};
 use crate::launch::EtcdSettings;
-use crate::witness::Measure;
 
-/// The witness's name for the directory's marker.
-pub(super) const MARKER: &str = "marker";
 const ADVERTISED: &str = "initial-advertise-peer-urls";
 
 /// The member's start settings, checked to allow a join.
@@ -76,15 +74,6 @@ impl Joiner {
         joining(&launch, &format!("{member}={urls}")).map_err(|error| error.to_string())?;
         Ok(Site { service, peer_urls, directory, storage })
     }
-
-    /// Returns the identity of the directory's marker.
-    pub(super) fn marker(&self) -> Measure {
-        match Place::look(&self.gate).map(|place| place.identity()) {
-            Ok(Some(identity)) => Measure::Value(identity.to_string()),
-            Ok(None) => Measure::Absent,
-            Err(_) => Measure::Unreachable,
-        }
-    }
 }
 
 impl Site<'_> {
@@ -125,6 +114,8 @@ impl Site<'_> {
 
 fn empty(directory: &Path) -> io::Result<()> {
     let mut names = entries(directory)?;
+    // The data that a rollback replaced may hold the only copy of some writes.
+    names.retain(|name| !name.as_encoded_bytes().starts_with(REFUTED.as_bytes()));
     names.sort_by_key(|name| name.as_encoded_bytes().starts_with(b".quorate-"));
     for name in names {
         let path = directory.join(name);

@@ -10,8 +10,8 @@ use super::super::super::{Execution, Held, Order, Prepared};
 use super::super::roster::{ASK, POLL, Roster, is_at};
 use super::Joiner;
 use super::check::Checked;
-use super::site::{MARKER, Site};
-use crate::gate::{Place, open_gate};
+use super::site::Site;
+use crate::gate::{has_opened_gate, open_gate};
 
 /// The time for undoing a join. At most a quarter of an order's deadline is set aside for it.
 const UNDO: Duration = Duration::from_secs(10);
@@ -161,11 +161,7 @@ impl Joiner {
 
     /// Brings an interrupted join to rest: a promoted member runs, and any other is undone.
     pub(super) async fn settle(&self, prepared: &Prepared) -> Result<(), String> {
-        let is_marked = Place::look(&self.gate).is_ok_and(|place| place.is_readmitted());
-        if prepared.why_not().is_some()
-            || !is_marked
-            || self.marker() == *prepared.witness.get(MARKER)
-        {
+        if !has_opened_gate(&self.gate, prepared) {
             // The join changes nothing in the cluster before it has marked the directory.
             return Ok(());
         }
@@ -174,6 +170,10 @@ impl Joiner {
         let roster = cluster.roster(&self.etcd);
         let entry = cluster.members().iter().find(|member| is_at(member, &site.peer_urls));
         let is_not_voter = !roster.contacts.is_empty() && entry.is_none_or(|it| it.is_learner);
+        if site.is_unfinished() && entry.is_some_and(|it| !it.is_learner) {
+            // Somebody promoted the learner while this agent was down, so the quorum counts on it.
+            site.join_file().remove().map_err(|error| site.failed(&error))?;
+        }
         if site.may_be_voter() && !is_not_voter {
             if !site.service.is_starting_or_running().await {
                 site.service.start().await?;

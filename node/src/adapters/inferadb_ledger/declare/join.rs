@@ -21,7 +21,7 @@ use super::super::replica::Comparison;
 use super::super::{LedgerAdapter, condition};
 use super::survivor::{unmet, until};
 use super::{ASK, CHANGE, Declare, POLL};
-use crate::gate::open_gate;
+use crate::gate::{has_opened_gate, open_gate, with_marker};
 use crate::plan::Plan;
 use crate::witness::{Measure, Witness};
 
@@ -83,6 +83,7 @@ impl LedgerAdapter {
         let preconditions = self.join_conditions(declare, action, &now).await;
         let old = self.listed_id(&now).map(|id| Measure::Value(id.to_string()));
         let witness = now.witness().with(OLD_ID, old.unwrap_or(Measure::Absent));
+        let witness = with_marker(witness, &declare.place);
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
     }
 
@@ -158,6 +159,9 @@ impl LedgerAdapter {
 
     /// Undoes a join that an agent's crash interrupted, unless the node has become a working member.
     pub(in super::super) async fn clean_up_join(&self, declare: &Declare, prepared: &Prepared) {
+        if !has_opened_gate(&declare.place, prepared) {
+            return;
+        }
         let joined =
             self.verify_join(declare, prepared, CLEAN_UP).await.effect == Effect::Effective;
         if !joined && let Err(why) = self.undo_join(declare, prepared).await {
