@@ -126,7 +126,7 @@ fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context,
             Some(name) => Err(wrong(format!("there is no such file, so no context {name:?}"))),
         };
     }
-    let text = files::read_text(path)?;
+    let text = files::read_edited(path)?;
     let file: ClientFile = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
     let Some(name) = name.or(file.default.as_deref()) else { return Ok(Context::default()) };
     let entry = file.context.get(name).ok_or_else(|| {

@@ -9,6 +9,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_attest::failpoint::Failpoint;
+use quorate_proto::file;
 use rustix::process::{Signal, getpid, kill_process};
 
 const VARIABLE: &str = "QUORATE_FAILPOINTS";
@@ -42,7 +43,7 @@ fn reached(point: Failpoint) {
 
 /// What is to be done here and now. One process obeys, whoever else saw the order.
 fn ordered(folder: &Path, point: Failpoint) -> Option<Signal> {
-    let order = std::fs::read_to_string(folder.join("order")).ok()?;
+    let order = file::read_text(folder.join("order"), file::LINE_BYTES_MAX).ok()?;
     let mut words = order.split_whitespace();
     if words.next()? != format!("{point:?}") {
         return None;

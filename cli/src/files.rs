@@ -1,12 +1,13 @@
 //! Files of keys, notes and texts: read with their limits, created and never overwritten.
 
 use std::fs;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
 use quorate_attest::id::KeyName;
 use quorate_attest::key::{KeyType, SecretKey, VerifierKey};
+use quorate_proto::file::{self, TEXT_BYTES_MAX};
 use quorate_proto::key_file::{self, KeyFileError};
 use zeroize::Zeroizing;
 
@@ -16,9 +17,6 @@ use crate::failure::{Failure, LocalReason};
 pub(crate) const AGENT_CONFIG: &str = "/etc/quorate/agent/agent.toml";
 /// The same for a coordinator's.
 pub(crate) const COORDINATOR_CONFIG: &str = "/etc/quorate/coordinator/coordinator.toml";
-
-/// The longest text or note that is read at once. A certificate has at most 204,800 bytes.
-const TEXT_BYTES_MAX: u64 = 1 << 20;
 
 impl From<KeyFileError> for Failure {
     fn from(error: KeyFileError) -> Self {
@@ -97,7 +95,7 @@ pub(crate) fn read_key(path: &Path) -> Result<(SecretKey, VerifierKey), Failure>
 /// # Errors
 /// No such file, or no verifier key in it.
 pub(crate) fn read_vkey(path: &Path) -> Result<VerifierKey, Failure> {
-    read_text(path)?
+    read_edited(path)?
         .trim_end()
         .parse()
         .map_err(|error| Failure::file(path, format!("no verifier key: {error}")))
@@ -111,23 +109,25 @@ pub(crate) fn read_text(path: &Path) -> Result<String, Failure> {
     String::from_utf8(read_bytes(path)?).map_err(|_| Failure::file(path, "is not UTF-8"))
 }
 
+/// Reads a file that people edit, in any encoding that [`file::decode`] accepts.
+///
+/// # Errors
+/// It cannot be read, is larger than a mebibyte, or has another encoding.
+pub(crate) fn read_edited(path: &Path) -> Result<String, Failure> {
+    file::decode(read_bytes(path)?).map_err(|error| Failure::file(path, error))
+}
+
 /// Reads a file of bounded size; `-` is standard input.
 ///
 /// # Errors
 /// It cannot be read, or is larger than a mebibyte.
 pub(crate) fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    let limit = TEXT_BYTES_MAX + 1;
     let read = if path.as_os_str() == "-" {
-        std::io::stdin().lock().take(limit).read_to_end(&mut bytes)
+        file::read_from(std::io::stdin().lock(), TEXT_BYTES_MAX)
     } else {
-        fs::File::open(path).and_then(|file| file.take(limit).read_to_end(&mut bytes))
+        file::read(path, TEXT_BYTES_MAX)
     };
-    read.map_err(|error| Failure::file(path, error))?;
-    if bytes.len() as u64 > TEXT_BYTES_MAX {
-        return Err(Failure::file(path, format!("has more than {TEXT_BYTES_MAX} bytes")));
-    }
-    Ok(bytes)
+    read.map_err(|error| Failure::file(path, error))
 }
 
 /// Creates a file that was not there, readable by everybody, durably.

@@ -10,6 +10,7 @@ use std::{
     time::Duration,
 };
 
+use quorate_proto::file;
 use serde::Deserialize;
 
 /// The smallest store quota: one full Raft window, one snapshot and the ballast fit in it.
@@ -249,8 +250,10 @@ impl Config {
                 ConfigError::Missing { path }
             }
         };
+        let text = file::read_edited(path, file::TEXT_BYTES_MAX)
+            .map_err(|why| read(config::ConfigError::Message(why.to_string())))?;
         let file: File = config::Config::builder()
-            .add_source(config::File::from(path).format(config::FileFormat::Toml))
+            .add_source(config::File::from_str(&text, config::FileFormat::Toml))
             .add_source(
                 config::Environment::with_prefix("QUORATE").separator("__").try_parsing(true),
             )

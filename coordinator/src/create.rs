@@ -9,6 +9,7 @@ use quorate_attest::{
 };
 use quorate_proto::key_file::{self, KeyFileError};
 use quorate_store::{Disk, Store};
+use quorate_proto::file;
 
 use crate::config::{Config, ConfigError};
 
@@ -57,7 +58,7 @@ pub enum CreateError {
 /// See [`CreateError`].
 pub fn create(path: &Path) -> Result<(), CreateError> {
     let config = Config::load(path)?;
-    let bytes = std::fs::read(&config.charter)
+    let bytes = file::read(&config.charter, file::TEXT_BYTES_MAX)
         .map_err(|source| CreateError::Io { path: config.charter.clone(), source })?;
     let charter: Signed<Charter> = Signed::parse(&bytes)
         .map_err(|source| CreateError::Charter { path: config.charter.clone(), source })?;

@@ -11,7 +11,7 @@
 //! at most [`RECORDS_MAX`] of the two, each within its size; and nothing comes in above the quota.
 
 use std::fs::{self, File, OpenOptions};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -19,6 +19,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_attest::id::{ClusterId, Digest, KeyName};
 use quorate_attest::number::FencingToken;
 use quorate_proto::{blocking, record::RECORD_BYTES_MAX};
+use quorate_proto::file;
 use thiserror::Error;
 use tokio::sync::Mutex;
 
@@ -149,15 +150,11 @@ fn keep(folder: &Path, of: &Path, record: &[u8]) -> Result<u64, KeepError> {
 
 /// What does not have its digest is no record: the disk has damaged it, and another one has it whole.
 fn read(path: &Path, digest: &Digest) -> io::Result<Option<Vec<u8>>> {
-    let file = match File::open(path) {
-        Ok(file) => file,
+    match file::read(path, RECORD_BYTES_MAX as u64) {
+        Ok(bytes) if Digest::of(&bytes) == *digest => return Ok(Some(bytes)),
         Err(missing) if missing.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(error),
-    };
-    let mut bytes = Vec::new();
-    file.take(RECORD_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
-    if Digest::of(&bytes) == *digest {
-        return Ok(Some(bytes));
+        Err(error) if error.kind() != io::ErrorKind::FileTooLarge => return Err(error),
+        Ok(_) | Err(_) => {}
     }
     tracing::warn!(path = %path.display(), "a record is damaged; another coordinator may have it");
     Ok(None)

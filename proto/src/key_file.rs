@@ -1,13 +1,13 @@
-//! Secrets in files: PKCS#8 version 1 PEM, mode 0600, or refused; and directories nobody else writes to.
+//! Secret files (PKCS#8 version 1 PEM, mode 0600) and private data directories.
 //!
 //! A file is created with `O_EXCL` (an existing one is never overwritten), written, fsynced, and its
 //! directory fsynced, before the key is used for anything: a key that vanishes after its first
-//! signature could be made again by mistake. Reading refuses a symbolic link, anything but a regular
-//! file, another owner, and any permission for group or others. These calls block; they belong to
-//! start-up and to tools.
+//! signature could be made again by mistake. Reading follows symbolic links and checks the file that
+//! was opened: a regular file of this user or root, with no permission for group or others.
+//! [`TRUST_GROUP`] allows the group to read. These calls block; they belong to start-up and to tools.
 
 use std::fs::{DirBuilder, File};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
@@ -16,8 +16,14 @@ use rustix::fs::{FileType, Mode, OFlags};
 use thiserror::Error;
 use zeroize::Zeroizing;
 
+use crate::file;
+
 /// Largest secret file that is read, in bytes.
 pub const SECRET_BYTES_MAX: u64 = 16 * 1024;
+
+/// The environment variable that, set to `1` or `true`, lets the group read secret files and write
+/// data directories. Kubernetes grants both to a pod's `fsGroup`.
+pub const TRUST_GROUP: &str = "QUORATE_TRUST_GROUP";
 
 /// Why a secret file was not read or written. Never holds key bytes.
 #[derive(Debug, Error)]
@@ -38,8 +44,8 @@ pub enum KeyFileError {
         /// The file.
         path: PathBuf,
     },
-    /// A symbolic link may point anywhere by the time it is read.
-    #[error("{}: is a symbolic link", path.display())]
+    /// Symbolic links form a loop.
+    #[error("{}: is a loop of symbolic links; point it at the key file", path.display())]
     SymbolicLink {
         /// The file.
         path: PathBuf,
@@ -51,7 +57,7 @@ pub enum KeyFileError {
         path: PathBuf,
     },
     /// Somebody else could replace it.
-    #[error("{}: belongs to user {have}, not to user {want}", path.display())]
+    #[error("{}: belongs to user {have}, not to user {want} or root; run `chown {want}`", path.display())]
     OtherOwner {
         /// The file.
         path: PathBuf,
@@ -61,7 +67,7 @@ pub enum KeyFileError {
         want: u32,
     },
     /// Somebody else could read it.
-    #[error("{}: mode {mode:04o} lets others in; run `chmod 600`", path.display())]
+    #[error("{}: {}", path.display(), open_secret(*mode))]
     OpenToOthers {
         /// The file.
         path: PathBuf,
@@ -69,7 +75,11 @@ pub enum KeyFileError {
         mode: u32,
     },
     /// Somebody else could put other files into a data directory.
-    #[error("{}: mode {mode:04o} lets others write; run `chmod 700`", path.display())]
+    #[error(
+        "{}: mode {mode:04o} lets others write; run `chmod 700`{}",
+        path.display(),
+        or_trust_group(mode & 0o002 == 0)
+    )]
     DirectoryOpenToOthers {
         /// The directory.
         path: PathBuf,
@@ -139,16 +149,16 @@ pub fn create_secret(path: &Path, bytes: &[u8]) -> Result<(), KeyFileError> {
 /// # Errors
 /// The file is not private to this user, too large or no text.
 pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
-    let file = open_private(path)?;
-    let mut bytes = Zeroizing::new(Vec::with_capacity(512));
-    file.take(SECRET_BYTES_MAX + 1)
-        .read_to_end(&mut bytes)
-        .map_err(|source| failed(path, "read", source))?;
-    if bytes.len() as u64 > SECRET_BYTES_MAX {
-        return Err(KeyFileError::TooLarge { path: path.to_owned() });
-    }
+    let read = file::read_open(&open_private(path)?, SECRET_BYTES_MAX);
+    let bytes = read.map(Zeroizing::new).map_err(|source| {
+        if source.kind() == io::ErrorKind::FileTooLarge {
+            KeyFileError::TooLarge { path: path.to_owned() }
+        } else {
+            failed(path, "read", source)
+        }
+    })?;
     std::str::from_utf8(&bytes)
-        .map(|text| Zeroizing::new(text.to_owned()))
+        .map(|text| Zeroizing::new(text.trim_start_matches('\u{feff}').to_owned()))
         .map_err(|_| KeyFileError::NotText { path: path.to_owned() })
 }
 
@@ -174,15 +184,45 @@ pub fn check_directory(path: &Path) -> Result<(), KeyFileError> {
         Err(errno) => return Err(failed(path, "examine", errno.into())),
     };
     let mode = stat.st_mode & 0o7777;
-    if mode & 0o022 != 0 {
+    if mode & (if trusts_group() { 0o002 } else { 0o022 }) != 0 {
         return Err(KeyFileError::DirectoryOpenToOthers { path: path.to_owned(), mode });
     }
     Ok(())
 }
 
-/// Opens without following a link, then judges the very file that was opened.
+/// Checks the permission bits of a secret file.
+///
+/// # Errors
+/// The cause and the remedy, if other users have access.
+pub fn check_secret_mode(mode: u32) -> Result<(), String> {
+    let forbidden = if trusts_group() { 0o037 } else { 0o077 };
+    if mode & forbidden == 0 { Ok(()) } else { Err(open_secret(mode)) }
+}
+
+fn trusts_group() -> bool {
+    std::env::var(TRUST_GROUP).is_ok_and(|value| value == "1" || value.eq_ignore_ascii_case("true"))
+}
+
+fn open_secret(mode: u32) -> String {
+    let alternative = if mode & 0o037 == 0 {
+        or_trust_group(true)
+    } else {
+        " (in Kubernetes, set the volume's defaultMode to 0440)".to_owned()
+    };
+    format!("mode {mode:04o} lets others in; run `chmod 600`{alternative}")
+}
+
+fn or_trust_group(would_help: bool) -> String {
+    if would_help {
+        format!(", or set {TRUST_GROUP}=1 if only this service is in its group")
+    } else {
+        String::new()
+    }
+}
+
+/// Opens the file and checks the descriptor, so that a link that changes meanwhile cannot mislead.
 fn open_private(path: &Path) -> Result<File, KeyFileError> {
-    let flags = OFlags::RDONLY | OFlags::NOFOLLOW | OFlags::CLOEXEC | OFlags::NONBLOCK;
+    let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
     let descriptor = rustix::fs::open(path, flags, Mode::empty()).map_err(|errno| {
         if errno == rustix::io::Errno::LOOP {
             KeyFileError::SymbolicLink { path: path.to_owned() }
@@ -196,11 +236,11 @@ fn open_private(path: &Path) -> Result<File, KeyFileError> {
         return Err(KeyFileError::NotRegular { path: path.to_owned() });
     }
     let want = rustix::process::geteuid().as_raw();
-    if stat.st_uid != want {
+    if stat.st_uid != want && stat.st_uid != 0 {
         return Err(KeyFileError::OtherOwner { path: path.to_owned(), have: stat.st_uid, want });
     }
     let mode = stat.st_mode & 0o7777;
-    if mode & 0o077 != 0 {
+    if check_secret_mode(mode).is_err() {
         return Err(KeyFileError::OpenToOthers { path: path.to_owned(), mode });
     }
     Ok(File::from(descriptor))
@@ -227,11 +267,7 @@ fn write_new(path: &Path, bytes: &[u8], mode: Mode) -> Result<(), KeyFileError> 
 }
 
 fn sync_directory(path: &Path) -> Result<(), KeyFileError> {
-    let parent = match path.parent() {
-        Some(parent) if !parent.as_os_str().is_empty() => parent,
-        Some(_) | None => Path::new("."),
-    };
-    File::open(parent)
+    File::open(file::parent(path))
         .and_then(|directory| directory.sync_all())
         .map_err(|source| failed(path, "fsync the directory", source))
 }

@@ -9,6 +9,7 @@
 //! * [`convert`], [`page`]: from the wire to the domain. [`record`]: what an agent keeps of an executed
 //!   decision. [`blocking`]: work that holds up a thread. [`shell`]: quoting of suggested commands.
 //! * [`identity`], [`tls`], [`authority`], [`key_file`]: who is who, and the files that prove it.
+//! * [`file`](mod@file): bounded reads, and checks that a place can be written.
 //! * [`foreign`]: what adapters speak to guarded systems.
 //! * `client`: follows the leader, resumes watches (feature `client`).
 //!
@@ -26,6 +27,7 @@ pub mod client;
 pub mod convert;
 pub mod error_code;
 pub mod exit_code;
+pub mod file;
 pub mod foreign;
 pub mod grpc_code;
 pub mod identity;

@@ -15,6 +15,7 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 
+use crate::file;
 use crate::identity::{Identity, IdentityError};
 use crate::key_file::{self, KeyFileError};
 
@@ -179,10 +180,14 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
-/// Every certificate of a PEM file, at least one.
-fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let all = CertificateDer::pem_file_iter(path)
-        .and_then(Iterator::collect::<Result<Vec<_>, _>>)
+/// Reads every certificate of a PEM file.
+///
+/// # Errors
+/// The file is unreadable or too large, or holds no certificate.
+pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let all: Vec<_> = file::read(path, file::PEM_BYTES_MAX)
+        .map_err(rustls::pki_types::pem::Error::Io)
+        .and_then(|pem| CertificateDer::pem_slice_iter(&file::without_mark(pem)).collect())
         .map_err(|source| TlsError::Certificates { path: path.to_owned(), source })?;
     if all.is_empty() { Err(TlsError::NoCertificate { path: path.to_owned() }) } else { Ok(all) }
 }

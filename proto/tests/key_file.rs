@@ -79,11 +79,16 @@ fn permissions_for_group_or_others_are_refused() {
 }
 
 #[test]
-fn a_symbolic_link_is_refused_even_to_a_good_key() {
+fn a_symbolic_link_is_followed_and_its_target_is_checked() {
     let (_directory, path) = stored();
     let link = path.with_file_name("link.pem");
     symlink(&path, &link).unwrap();
-    assert!(matches!(load(&link), Err(KeyFileError::SymbolicLink { .. })));
+    assert_eq!(load(&link).unwrap().public(), load(&path).unwrap().public());
+    fs::set_permissions(&path, Permissions::from_mode(0o644)).unwrap();
+    assert!(matches!(load(&link), Err(KeyFileError::OpenToOthers { .. })));
+    let endless = path.with_file_name("loop.pem");
+    symlink(&endless, &endless).unwrap();
+    assert!(matches!(load(&endless), Err(KeyFileError::SymbolicLink { .. })));
 }
 
 #[test]
@@ -105,14 +110,14 @@ fn directories_and_pipes_are_refused_without_waiting() {
 #[test]
 fn a_file_of_another_user_is_refused() {
     let (_directory, path) = stored();
-    let other = if rustix::process::geteuid().is_root() {
+    if rustix::process::geteuid().is_root() {
         let nobody = rustix::fs::Uid::from_raw(65_534);
         rustix::fs::chown(&path, Some(nobody), None).unwrap();
-        path
-    } else {
-        PathBuf::from("/etc/passwd")
-    };
-    assert!(matches!(load(&other), Err(KeyFileError::OtherOwner { .. })));
+        assert!(matches!(load(&path), Err(KeyFileError::OtherOwner { .. })));
+    }
+    // Root is accepted as the owner, so this file is refused for its mode.
+    let of_root = load(&PathBuf::from("/etc/passwd"));
+    assert!(matches!(of_root, Err(KeyFileError::OpenToOthers { .. })));
 }
 
 #[test]

@@ -8,6 +8,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{AdapterName, ClusterId, IdError, MemberId, NetworkName};
 use quorate_attest::signed::Signed;
 use quorate_node::adapters::process_marker;
+use quorate_proto::file;
 
 use super::Wishes;
 use super::leash;
@@ -87,7 +88,7 @@ impl Cluster {
         let directory = Directory { path, is_kept: wishes.keep.is_some() || !is_new };
         write(&deployment, &directory.path)?;
         let leaf = directory.path.join("charter.leaf");
-        let bytes = std::fs::read(&leaf).map_err(|error| Failure::file(&leaf, error))?;
+        let bytes = file::read(&leaf, file::TEXT_BYTES_MAX).map_err(|error| Failure::file(&leaf, error))?;
         let charter: Signed<Charter> =
             Signed::parse(&bytes).map_err(|error| Failure::file(&leaf, chain(&error)))?;
         let logs = directory.path.join("logs");
@@ -264,7 +265,7 @@ impl Cluster {
             .iter()
             .map(|member| {
                 let record = member.pid_file.with_file_name("data").join("starts");
-                let text = std::fs::read_to_string(record).unwrap_or_default();
+                let text = file::read_text(record, file::TEXT_BYTES_MAX).unwrap_or_default();
                 (member.name.clone(), text.lines().count())
             })
             .collect()

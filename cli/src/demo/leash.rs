@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 
+use quorate_proto::file;
+
 /// How often the demo is looked for.
 const LOOK: Duration = Duration::from_millis(500);
 
@@ -22,7 +24,7 @@ pub(super) struct Leashed {
 
 /// When a process started, in clock ticks since boot: process ids are used again, pairs are not.
 pub(super) fn started(pid: u32) -> Option<u64> {
-    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let stat = file::read_text(format!("/proc/{pid}/stat"), file::LINE_BYTES_MAX).ok()?;
     // The command's name stands in brackets and may hold anything: read behind the last bracket.
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace();

@@ -15,6 +15,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use quorate_proto::file;
 use serde::Serialize;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -91,9 +92,10 @@ impl Member {
         let mut file = std::fs::OpenOptions::new().create(true).append(true).open(&path)?;
         writeln!(file, "{} {}", std::process::id(), now_ms())?;
         file.sync_all()?;
-        let starts = std::fs::read_to_string(&path)?.lines().count();
-        let height = std::fs::read_to_string(args.data.join("height")).unwrap_or_default();
-        let banned = std::fs::read_to_string(args.data.join("bans")).unwrap_or_default();
+        let read = |name| file::read_text(args.data.join(name), file::TEXT_BYTES_MAX);
+        let starts = read("starts")?.lines().count();
+        let height = read("height").unwrap_or_default();
+        let banned = read("bans").unwrap_or_default();
         Ok(Self {
             name: args.name.clone(),
             data: args.data.clone(),

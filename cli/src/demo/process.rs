@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use quorate_proto::file;
 use rustix::process::{Pid, Signal};
 
 use super::leash;
@@ -116,10 +117,10 @@ fn append(path: &Path) -> std::io::Result<File> {
 /// The process that a pid file names, if it still is one of ours: `mark` must be on its command
 /// line.
 pub(super) fn of_pid_file(path: &Path, mark: &str) -> Option<u32> {
-    let text = std::fs::read_to_string(path).ok()?;
+    let text = file::read_text(path, file::LINE_BYTES_MAX).ok()?;
     let pid = text.split_whitespace().next()?.parse().ok()?;
     leash::started(pid)?;
-    let line = std::fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+    let line = file::read(format!("/proc/{pid}/cmdline"), file::SYSTEM_BYTES_MAX).ok()?;
     String::from_utf8_lossy(&line).contains(mark).then_some(pid)
 }
 

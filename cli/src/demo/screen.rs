@@ -5,6 +5,7 @@ use std::io::{IsTerminal, Write};
 use std::rc::Rc;
 use std::time::{Duration, Instant};
 
+use quorate_proto::file;
 use serde::Serialize;
 
 use super::audit::Report;
@@ -208,7 +209,8 @@ impl Screen {
     pub(super) fn logs_of(&self, cluster: &mut Cluster) {
         self.clear();
         for path in cluster.dead_logs() {
-            let text = std::fs::read_to_string(&path).unwrap_or_default();
+            let text = file::read_text(&path, file::SYSTEM_BYTES_MAX)
+.unwrap_or_else(|why| format!("cannot read it: {why}"));
             self.printer.say(format!("--- {}", path.display()));
             let lines: Vec<&str> = text.lines().collect();
             for line in lines.iter().skip(lines.len().saturating_sub(10)) {

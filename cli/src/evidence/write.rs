@@ -1,7 +1,7 @@
 //! Onto the disk, and back: a recovery is complete once its evidence can be read again and verifies.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::log_time::LogTime;
@@ -49,14 +49,7 @@ pub(crate) fn write(
 /// # Errors
 /// It cannot be read, or is larger.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    let mut bytes = Vec::new();
-    fs::File::open(path)
-        .and_then(|file| file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
-        .map_err(|error| Failure::file(path, error))?;
-    if bytes.len() as u64 > FILE_BYTES_MAX {
-        return Err(Failure::file(path, format!("has more than {FILE_BYTES_MAX} bytes")));
-    }
-    Ok(bytes)
+    quorate_proto::file::read(path, FILE_BYTES_MAX).map_err(|error| Failure::file(path, error))
 }
 
 fn unusable(path: &Path, why: &str) -> Failure {

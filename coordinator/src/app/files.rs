@@ -9,6 +9,7 @@ use quorate_attest::{
     signed::Signed,
 };
 use quorate_proto::{
+    file,
     identity::Identity,
     key_file::{self, KeyFileError},
     tls::{TlsError, TlsMaterial},
@@ -131,7 +132,7 @@ pub(super) struct Files {
 impl Files {
     pub(super) fn load(config: &Config) -> Result<Self, StartError> {
         let path = config.charter.clone();
-        let bytes = std::fs::read(&path)
+        let bytes = file::read(&path, file::TEXT_BYTES_MAX)
             .map_err(|source| StartError::CharterFile { path: path.clone(), source })?;
         let leaf = Leaf::parse(&bytes).map_err(|source| StartError::CharterLeaf {
             path: path.clone(),

@@ -44,7 +44,6 @@ use quorate_proto::{
     problem::Problem,
     record::RECORD_BYTES_MAX,
 };
-use rustls::pki_types::{CertificateDer, pem::PemObject};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Status, server::NamedService as _, service::Routes};
@@ -375,8 +374,7 @@ pub(crate) fn own_text(caller: &Identity, signer: &KeyName) -> Result<(), Status
 
 /// When a PEM file's first certificate expires, in seconds since 1970; `None` if it has none.
 pub(crate) fn tls_not_after(certificate: &std::path::Path) -> Option<f64> {
-    let mut chain = CertificateDer::pem_file_iter(certificate).ok()?;
-    let own = chain.next()?.ok()?;
+    let own = quorate_proto::tls::certificates(certificate).ok()?.into_iter().next()?;
     let (_, own) = X509Certificate::from_der(&own).ok()?;
     let not_after = u32::try_from(own.validity().not_after.timestamp()).unwrap_or(u32::MAX);
     Some(f64::from(not_after))

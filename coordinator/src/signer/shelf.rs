@@ -12,7 +12,7 @@ use std::{
 };
 
 use quorate_attest::{failpoint::Failpoint, head::CosignedHead};
-use quorate_proto::blocking;
+use quorate_proto::{blocking, file};
 
 /// The largest file that is read: 64 lines and a checkpoint are far below.
 const HEAD_BYTES_MAX: u64 = 64 * 1024;
@@ -41,7 +41,7 @@ impl Shelf {
             if !is_head || fs::metadata(&path)?.len() > HEAD_BYTES_MAX {
                 continue;
             }
-            match CosignedHead::parse(&fs::read(&path)?) {
+            match CosignedHead::parse(&file::read(&path, HEAD_BYTES_MAX)?) {
                 Ok(head) => heads.push(head),
                 Err(refused) => {
                     tracing::warn!(path = %path.display(), %refused, "a kept head is ignored")

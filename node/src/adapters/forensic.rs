@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::id::Digest;
+use quorate_proto::file;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use sha2::{Digest as _, Sha256};
 use thiserror::Error;
@@ -187,7 +188,7 @@ pub(super) fn put_back(
 /// Returns false for a mount point, a link, and a directory whose parent this user cannot write.
 fn is_movable(directory: &Path) -> bool {
     let parent = directory.join("..");
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let mounts = file::read_text("/proc/self/mountinfo", file::SYSTEM_BYTES_MAX).unwrap_or_default();
     let real = directory.canonicalize().unwrap_or_default().to_string_lossy().replace(' ', "\\040");
     let is_mounted = mounts.lines().any(|line| line.split(' ').nth(4) == Some(real.as_str()));
     !is_mounted
@@ -325,9 +326,12 @@ fn tree_digest(directory: &Path) -> Result<Digest, ForensicError> {
     Ok(Digest::of(manifest(directory)?.as_bytes()))
 }
 
+/// The largest manifest that is read: about two million files.
+const MANIFEST_BYTES_MAX: u64 = 256 << 20;
+
 fn digest_of(kept: &Path) -> Result<Digest, ForensicError> {
     let path = kept.join("manifest");
-    Ok(Digest::of(&fs::read(&path).map_err(disk(&path))?))
+    Ok(Digest::of(&file::read(&path, MANIFEST_BYTES_MAX).map_err(disk(&path))?))
 }
 
 fn manifest(directory: &Path) -> Result<String, ForensicError> {

@@ -14,10 +14,10 @@ use std::time::Duration;
 
 use k256::schnorr::{Signature, VerifyingKey};
 use quorate_attest::id::Digest;
+use quorate_proto::file::read_optional;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
-use tokio::io::AsyncReadExt as _;
 
 use super::Held;
 use super::nostr::{fetch, hex, is_pubkey, relay, unhex};
@@ -121,14 +121,11 @@ impl Evidence {
 
 /// The event in a file; none if there is no such file.
 async fn read(file: &Path) -> Result<Option<Value>, String> {
-    let opened = match tokio::fs::File::open(file).await {
-        Ok(opened) => opened,
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(format!("{}: {error}", file.display())),
-    };
-    let mut bytes = Vec::new();
-    let read = opened.take(EVENT_BYTES_MAX).read_to_end(&mut bytes).await;
-    read.map_err(|error| format!("{}: {error}", file.display()))?;
+    let path = file.to_owned();
+    let read = tokio::task::spawn_blocking(|| read_optional(path, EVENT_BYTES_MAX)).await;
+    let read = read.unwrap_or_else(|failure| Err(failure.into()));
+    let read = read.map_err(|error| format!("{}: {error}", file.display()))?;
+    let Some(bytes) = read else { return Ok(None) };
     serde_json::from_slice(&bytes).map_err(|error| format!("{}: {error}", file.display()))
 }
 

@@ -7,6 +7,7 @@
 use std::fs;
 
 use quorate_attest::id::ProposalId;
+use quorate_proto::file;
 use rustix::process::{Pid, Signal};
 
 /// The environment variable that names the proposal.
@@ -17,7 +18,7 @@ pub fn kill_orphans(proposal: &ProposalId) -> usize {
     let wanted = format!("{ORDER}={proposal}");
     let Ok(entries) = fs::read_dir("/proc") else { return 0 };
     let carries = |pid: &i32| {
-        fs::read(format!("/proc/{pid}/environ"))
+        file::read(format!("/proc/{pid}/environ"), file::SYSTEM_BYTES_MAX)
             .is_ok_and(|bytes| bytes.split(|byte| *byte == 0).any(|var| var == wanted.as_bytes()))
     };
     let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());

@@ -13,6 +13,7 @@ use std::process::Stdio;
 use std::time::Duration;
 use std::{fs, io};
 
+use quorate_proto::file;
 use rustix::process::{Pid, Signal};
 use serde::Deserialize;
 use thiserror::Error;
@@ -196,7 +197,7 @@ impl Supervisor {
         if let Some(running) = self.find() {
             return Found::Running(running);
         }
-        let Ok(text) = fs::read_to_string(&self.config.pid_file) else { return Found::Unknown };
+        let Ok(text) = file::read_text(&self.config.pid_file, file::LINE_BYTES_MAX) else { return Found::Unknown };
         let ended = match Running::parse(&text) {
             Some(_) => true,
             // An id alone that is taken may be another program's, or this one under another name.
@@ -206,12 +207,12 @@ impl Supervisor {
     }
 
     fn by_pid_file(&self) -> Option<Running> {
-        let text = fs::read_to_string(&self.config.pid_file).ok()?;
+        let text = file::read_text(&self.config.pid_file, file::LINE_BYTES_MAX).ok()?;
         if let Some(named) = Running::parse(&text) {
             return alive(named.pid).filter(|found| *found == named);
         }
         let pid: i32 = text.trim().parse().ok().filter(|pid| *pid > 1)?;
-        let arguments = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+        let arguments = file::read(format!("/proc/{pid}/cmdline"), file::SYSTEM_BYTES_MAX).ok()?;
         let program = self.config.program()?;
         // An interpreter may stand before the program of a script.
         let runs =
@@ -356,7 +357,7 @@ fn signal(running: Running, signal: Signal) -> Result<(), SupervisorError> {
 
 /// The process `pid` if it runs and is no zombie.
 fn alive(pid: i32) -> Option<Running> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let stat = file::read_text(format!("/proc/{pid}/stat"), file::LINE_BYTES_MAX).ok()?;
     // The command's name stands in brackets and may hold anything: read after the last bracket.
     let (_, fields) = stat.rsplit_once(')')?;
     let mut fields = fields.split_whitespace();
@@ -375,7 +376,7 @@ fn find_marked(member: &str) -> Option<Running> {
         .flatten()
         .filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok())
         .filter(|pid| {
-            fs::read(format!("/proc/{pid}/environ")).is_ok_and(|bytes| {
+            file::read(format!("/proc/{pid}/environ"), file::SYSTEM_BYTES_MAX).is_ok_and(|bytes| {
                 bytes.split(|byte| *byte == 0).any(|var| var == wanted.as_bytes())
             })
         })
@@ -389,7 +390,7 @@ fn find_marked(member: &str) -> Option<Running> {
 /// that is missing or names none says nothing: the process may run for others.
 #[must_use]
 pub(crate) fn process_of(pid_file: &Path) -> Reading {
-    let Ok(text) = fs::read_to_string(pid_file) else { return Reading::Unreachable };
+    let Ok(text) = file::read_text(pid_file, file::LINE_BYTES_MAX) else { return Reading::Unreachable };
     let found = match Running::parse(&text) {
         Some(named) => alive(named.pid).filter(|found| *found == named),
         None => match text.trim().parse() {

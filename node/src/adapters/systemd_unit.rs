@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_proto::file;
 use tokio::time::Instant;
 use zbus::OwnedObjectPath;
 
@@ -86,8 +87,9 @@ impl MemberUnit {
             Ok((commands, lines, files, directory))
         };
         let (commands, mut lines, files, directory) = self.ask("read", read).await?;
-        for (file, _) in files {
-            let text = tokio::fs::read_to_string(file).await.unwrap_or_default();
+        for (path, _) in files {
+            let read = move || file::read_text(path, file::TEXT_BYTES_MAX).unwrap_or_default();
+            let text = tokio::task::spawn_blocking(read).await.unwrap_or_default();
             lines.extend(text.lines().map(str::to_owned));
         }
         let variables: BTreeMap<&str, &str> = lines

@@ -10,6 +10,7 @@ use quorate_attest::signed::Signed;
 use quorate_proto::client::{BadAddress, Client, ClientOptions, Endpoint, Transport};
 use quorate_proto::key_file;
 use quorate_proto::tls::TlsMaterial;
+use quorate_proto::file;
 
 use tokio::sync::watch;
 
@@ -23,7 +24,7 @@ use crate::stopper::{Brake, Means, Stopper};
 
 pub(crate) fn pinned_charter(path: &Path) -> Result<Signed<Charter>, AgentError> {
     let bytes =
-        std::fs::read(path).map_err(|source| AgentError::Read { path: path.to_owned(), source })?;
+        file::read(path, file::TEXT_BYTES_MAX).map_err(|source| AgentError::Read { path: path.to_owned(), source })?;
     Signed::parse(&bytes)
         .map_err(|source| AgentError::Charter { path: path.to_owned(), source: Box::new(source) })
 }
@@ -103,7 +104,7 @@ pub(super) fn shelf(
         if path.extension().is_none_or(|extension| extension != "toml") {
             continue;
         }
-        let text = std::fs::read_to_string(&path).map_err(failed(&path))?;
+        let text = file::read_text(&path, file::TEXT_BYTES_MAX).map_err(failed(&path))?;
         let refused = |why| AgentError::Playbook { path, why: Box::new(why) };
         let playbook = Playbook::parse(&text).and_then(|playbook| {
             if is_ours(&playbook.system) {

@@ -5,7 +5,8 @@
 
 use std::path::Path;
 
-use config::{ConfigBuilder, Map, Source as _, Value, builder::DefaultState};
+use config::{ConfigBuilder, Format as _, Map, Source, Value, builder::DefaultState};
+use quorate_proto::file;
 
 use super::ConfigError;
 
@@ -16,8 +17,8 @@ const ADAPTERS: &str = "adapter";
 
 /// Reads the configuration at `path` and the file that it includes, if any.
 pub(super) fn read(path: &Path) -> Result<ConfigBuilder<DefaultState>, ConfigError> {
-    let main = source(path).collect().map_err(|error| unreadable(path, error))?;
-    let mut builder = config::Config::builder().add_source(source(path));
+    let main = parse(path).map_err(|error| unreadable(path, error))?;
+    let mut builder = config::Config::builder().add_source(Parsed(main.clone()));
     let Some(name) = main.get("include") else { return Ok(builder) };
     let name = name.clone().into_string().map_err(|error| unreadable(path, error))?;
     let included = path.parent().unwrap_or(Path::new(".")).join(&name);
@@ -29,7 +30,7 @@ pub(super) fn read(path: &Path) -> Result<ConfigBuilder<DefaultState>, ConfigErr
         )));
     }
     let failed = |error| unreadable(&included, error);
-    for (key, value) in source(&included).collect().map_err(failed)? {
+    for (key, value) in parse(&included).map_err(failed)? {
         if !TABLES.contains(&key.as_str()) {
             return Err(refused(format!(
                 "it sets {key}, but may hold only [member_process], [gate] and [adapter.NAME]; \
@@ -52,8 +53,27 @@ pub(super) fn read(path: &Path) -> Result<ConfigBuilder<DefaultState>, ConfigErr
     Ok(builder)
 }
 
-fn source(path: &Path) -> config::File<config::FileSourceFile, config::FileFormat> {
-    config::File::new(&path.to_string_lossy(), config::FileFormat::Toml)
+/// Parses one file. Each value remembers the file, for later errors.
+fn parse(path: &Path) -> Result<Map<String, Value>, config::ConfigError> {
+    let text = file::read_edited(path, file::TEXT_BYTES_MAX)
+        .map_err(|why| config::ConfigError::Message(why.to_string()))?;
+    let uri = Some(path.display().to_string());
+    let parsed = config::FileFormat::Toml.parse(uri.as_ref(), &text);
+    parsed.map_err(|cause| config::ConfigError::FileParse { uri, cause })
+}
+
+/// A parsed file as a configuration source.
+#[derive(Debug, Clone)]
+struct Parsed(Map<String, Value>);
+
+impl Source for Parsed {
+    fn clone_into_box(&self) -> Box<dyn Source + Send + Sync> {
+        Box::new(self.clone())
+    }
+
+    fn collect(&self) -> Result<Map<String, Value>, config::ConfigError> {
+        Ok(self.0.clone())
+    }
 }
 
 /// Builds the error for a file that is missing or cannot be parsed.

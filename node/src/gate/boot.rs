@@ -3,6 +3,8 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
+use quorate_proto::file;
+
 /// Where Linux draws an id for each boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
@@ -14,7 +16,7 @@ impl Boot {
     /// The one that goes on; `None` where the system does not tell, which closes a gate.
     #[must_use]
     pub fn current() -> Option<Self> {
-        let id = std::fs::read_to_string(BOOT_ID).ok()?;
+        let id = file::read_text(BOOT_ID, file::LINE_BYTES_MAX).ok()?;
         let id = id.trim();
         (!id.is_empty()).then(|| Self(id.to_owned()))
     }

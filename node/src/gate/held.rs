@@ -10,6 +10,8 @@ use std::io;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
+use quorate_proto::file;
+
 use super::durable;
 use crate::hold::Hold;
 
@@ -36,7 +38,7 @@ fn path(data_dir: &Path) -> PathBuf {
 /// # Errors
 /// The disk fails.
 pub(crate) fn read(data_dir: &Path) -> io::Result<HeldFile> {
-    let Some(bytes) = durable::read(&path(data_dir), BYTES_MAX)? else {
+    let Some(bytes) = file::read_optional(path(data_dir), BYTES_MAX)? else {
         return Ok(HeldFile::None);
     };
     let hold = std::str::from_utf8(&bytes).ok().and_then(Hold::parse);

@@ -8,6 +8,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::mutant;
+use quorate_proto::file;
 
 use super::durable;
 use super::place::{Place, entries};
@@ -104,7 +105,7 @@ impl JoinFile {
 
     /// Returns etcd's `initial-cluster`, or `None` if no join is under way.
     pub(crate) fn read(&self) -> io::Result<Option<String>> {
-        let Some(bytes) = durable::read(&self.0, BYTES_MAX)? else { return Ok(None) };
+        let Some(bytes) = file::read_optional(&self.0, BYTES_MAX)? else { return Ok(None) };
         let text = std::str::from_utf8(&bytes).ok();
         let cluster = text.and_then(|text| text.strip_prefix(HEADER)?.strip_suffix('\n'));
         let damaged = || io::Error::other(format!("{} is damaged; remove it", self.0.display()));

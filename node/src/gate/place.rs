@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::declaration::Readmission;
 use quorate_attest::history::Readmitted;
 use quorate_attest::id::{Digest, Word};
+use quorate_proto::file;
 use serde::Deserialize;
 
 use super::durable;
@@ -53,7 +54,7 @@ impl GateConfig {
     fn host_name(&self) -> io::Result<String> {
         match &self.host {
             Some(host) => Ok(host.clone()),
-            None => Ok(fs::read_to_string(HOST_NAME)?.trim().to_owned()),
+            None => Ok(file::read_text(HOST_NAME, file::LINE_BYTES_MAX)?.trim().to_owned()),
         }
     }
 
@@ -263,7 +264,7 @@ fn contents(directory: &Path, files: &[PathBuf]) -> io::Result<Contents> {
     if entries(directory)?.is_empty() {
         return Ok(Contents::Empty);
     }
-    let marker = durable::read(&directory.join(MARKER), MARKER_BYTES_MAX)?;
+    let marker = file::read_optional(directory.join(MARKER), MARKER_BYTES_MAX)?;
     let ids = ids(directory, files)?;
     Ok(match marker {
         None => Contents::Unmarked { ids },
@@ -280,7 +281,7 @@ fn ids(directory: &Path, files: &[PathBuf]) -> io::Result<Option<Digest>> {
     let mut text = String::from("quorate-identity/v1\n");
     let mut has_any = false;
     for file in files {
-        let bytes = durable::read(&directory.join(file), FILE_BYTES_MAX)?;
+        let bytes = file::read_optional(directory.join(file), FILE_BYTES_MAX)?;
         has_any |= bytes.is_some();
         let digest = bytes.map_or_else(|| "-".to_owned(), |bytes| Digest::of(&bytes).to_string());
         // Writing into memory cannot fail.

@@ -11,6 +11,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::mutant;
+use quorate_proto::file;
 use thiserror::Error;
 
 use super::boot::Boot;
@@ -149,7 +150,7 @@ impl GateState {
     /// [`NotKnown`].
     pub fn read_any(path: &Path) -> Result<Self, NotKnown> {
         let file = || path.to_owned();
-        let bytes = durable::read(path, BYTES_MAX)
+        let bytes = file::read_optional(path, BYTES_MAX)
             .map_err(|source| NotKnown::Unreadable { path: file(), source })?
             .ok_or_else(|| NotKnown::Missing { path: file() })?;
         let damaged = || NotKnown::Damaged { path: file() };

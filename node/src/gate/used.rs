@@ -7,6 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::number::FencingToken;
+use quorate_proto::file;
 
 use super::durable;
 
@@ -19,7 +20,7 @@ pub(super) fn path(data_dir: &Path) -> PathBuf {
 
 /// The highest token used, `None` if there is none.
 pub(super) fn read(path: &Path) -> io::Result<Option<FencingToken>> {
-    let Some(bytes) = durable::read(path, BYTES_MAX)? else { return Ok(None) };
+    let Some(bytes) = file::read_optional(path, BYTES_MAX)? else { return Ok(None) };
     let text = String::from_utf8(bytes).map_err(io::Error::other)?;
     text.trim_end().parse().map(Some).map_err(io::Error::other)
 }

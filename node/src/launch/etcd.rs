@@ -4,11 +4,12 @@
 
 use std::ffi::OsString;
 use std::fs::File;
-use std::io::{Read as _, Write as _};
+use std::io::Write as _;
 use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_proto::file;
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use super::yaml::Document;
@@ -197,20 +198,7 @@ fn assignment<'a>(word: &'a str, variable: &str) -> Option<(&'a str, &'a str)> {
 }
 
 fn read_text(path: &Path) -> Result<String, String> {
-    let mut bytes = Vec::new();
-    let read =
-        File::open(path).and_then(|it| it.take(CONFIG_BYTES_MAX + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| error.to_string())? as u64 > CONFIG_BYTES_MAX {
-        return Err(format!("it is larger than {CONFIG_BYTES_MAX} bytes"));
-    }
-    let utf16 = |unit: fn([u8; 2]) -> u16| {
-        let units: Vec<u16> = bytes.chunks_exact(2).map(|it| unit([it[0], it[1]])).collect();
-        String::from_utf16_lossy(&units)
-    };
-    let text = match bytes.get(..2) {
-        Some([0xff, 0xfe]) => utf16(u16::from_le_bytes),
-        Some([0xfe, 0xff]) => utf16(u16::from_be_bytes),
-        Some(_) | None => String::from_utf8_lossy(&bytes).into_owned(),
-    };
-    Ok(text.trim_start_matches('\u{feff}').to_owned())
+    let bytes = file::read(path, CONFIG_BYTES_MAX).map_err(|error| error.to_string())?;
+    // Legacy encodings are tolerated, for the sake of comments.
+    Ok(file::decode(bytes.clone()).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned()))
 }

@@ -17,6 +17,7 @@ use std::process::Command;
 use std::sync::Arc;
 
 use quorate_attest::mutant;
+use quorate_proto::file;
 use thiserror::Error;
 
 pub use self::etcd::{EtcdSettings, FORCE_NEW_CLUSTER};
@@ -78,7 +79,7 @@ impl Launch {
     /// Reads the command and environment of a running process, if this user may.
     pub(crate) fn of_process(pid: u32) -> Option<Self> {
         let words = |file: &str| -> Option<Vec<Vec<u8>>> {
-            let bytes = std::fs::read(format!("/proc/{pid}/{file}")).ok()?;
+            let bytes = file::read(format!("/proc/{pid}/{file}"), file::SYSTEM_BYTES_MAX).ok()?;
             Some(bytes.split(|byte| *byte == 0).map(<[u8]>::to_vec).collect())
         };
         let variable = |mut word: Vec<u8>| {

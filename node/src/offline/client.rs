@@ -9,8 +9,8 @@ use std::time::Instant;
 
 use quorate_attest::id::KeyName;
 use quorate_proto::identity::Identity;
-use quorate_proto::key_file::KeyFileError;
-use quorate_proto::tls::{TlsError, TlsMaterial};
+use quorate_proto::tls::{TlsError, TlsMaterial, certificates};
+use quorate_proto::{file, key_file};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -20,6 +20,7 @@ use rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme,
     StreamOwned,
 };
+use zeroize::Zeroizing;
 
 use super::config::agent_id;
 use super::wire::{EXCHANGE, LINE_BYTES_MAX};
@@ -81,19 +82,16 @@ impl TlsPeers {
 
     fn tls(&self, agent: &KeyName) -> Result<ClientConfig, Box<dyn std::error::Error>> {
         let TlsFiles { certificate, key, ca } = &self.files;
-        let read = |path| CertificateDer::pem_file_iter(path)?.collect::<Result<Vec<_>, _>>();
-        let material = match TlsMaterial::load(certificate, key, ca) {
-            // A unit's gate runs as root, and the key belongs to the agent's user.
-            Err(TlsError::KeyFile(KeyFileError::OtherOwner { want: 0, .. })) => {
-                let key = PrivateKeyDer::from_pem_file(key)
-                    .map_err(|_| TlsError::NoKey { path: key.clone() })?;
-                TlsMaterial::new(read(certificate)?, key, &read(ca)?)?
-            }
-            loaded => loaded?,
-        };
+        // A unit's gate runs as another user than the agent, which checks the key's owner and mode.
+        let pem = file::read(key, key_file::SECRET_BYTES_MAX)
+            .map_err(|why| format!("{}: {why}", key.display()))?;
+        let key = PrivateKeyDer::from_pem_slice(&Zeroizing::new(file::without_mark(pem)))
+            .map_err(|_| TlsError::NoKey { path: key.clone() })?;
+        let authorities = certificates(ca)?;
+        let material = TlsMaterial::new(certificates(certificate)?, key, &authorities)?;
         let mut config = ClientConfig::clone(&*material.client_config()?);
         let mut roots = RootCertStore::empty();
-        for authority in read(ca)? {
+        for authority in authorities {
             roots.add(authority)?;
         }
         let provider = Arc::clone(config.crypto_provider());

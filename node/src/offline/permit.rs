@@ -17,6 +17,7 @@ use quorate_attest::signed::Signed;
 use quorate_proto::client::Client;
 use quorate_proto::error_code::Retry;
 use quorate_proto::pb::v1::SubmitOverrideRequest;
+use quorate_proto::file;
 
 use crate::gate::durable;
 
@@ -70,7 +71,7 @@ impl PermitFiles {
 
     /// Reads the permit offered for `nonce`, unverified.
     pub(crate) fn offered(&self, nonce: Nonce) -> io::Result<Option<Signed<Override>>> {
-        let bytes = durable::read(&self.path(nonce, "offered"), BYTES_MAX)?;
+        let bytes = file::read_optional(self.path(nonce, "offered"), BYTES_MAX)?;
         bytes.map(|bytes| Signed::parse(&bytes).map_err(io::Error::other)).transpose()
     }
 
@@ -111,7 +112,7 @@ pub(crate) async fn log_permits(files: PermitFiles, client: Client) {
 }
 
 async fn log_permit(path: &Path, client: &Client) -> io::Result<()> {
-    let Some(note) = durable::read(path, BYTES_MAX)? else { return Ok(()) };
+    let Some(note) = file::read_optional(path, BYTES_MAX)? else { return Ok(()) };
     let request = SubmitOverrideRequest { note, ..SubmitOverrideRequest::default() };
     match client.submit_override(request).await {
         Ok(response) => {

@@ -20,6 +20,7 @@ use quorate_attest::number::Epoch;
 use quorate_attest::offline_start::STATEMENT_LIFETIME;
 use quorate_attest::proposal::Proposal;
 use quorate_proto::blocking;
+use quorate_proto::file;
 
 use super::Uptime;
 use crate::gate::{Boot, durable};
@@ -190,7 +191,7 @@ impl Statements {
 
     fn read(&self) -> io::Result<Record> {
         let bytes =
-            durable::read(&self.path, BYTES_MAX).map_err(|why| self.failed("read", &why))?;
+            file::read_optional(&self.path, BYTES_MAX).map_err(|why| self.failed("read", &why))?;
         let Some(bytes) = bytes else { return Ok(Record::default()) };
         if let Some(record) = decode(&bytes) {
             return Ok(record);

@@ -4,6 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
+use quorate_proto::file;
+
 /// Linux shows `CLOCK_BOOTTIME` here, in hundredths of a second.
 const PROC_UPTIME: &str = "/proc/uptime";
 
@@ -19,7 +21,7 @@ impl Uptime {
             let failed =
                 |why: String| io::Error::other(format!("cannot read {PROC_UPTIME}: {why}"));
             let text =
-                std::fs::read_to_string(PROC_UPTIME).map_err(|why| failed(why.to_string()))?;
+                file::read_text(PROC_UPTIME, file::LINE_BYTES_MAX).map_err(|why| failed(why.to_string()))?;
             let seconds = text.split(' ').next().and_then(|word| word.parse().ok());
             let uptime = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
             uptime.ok_or_else(|| failed("it does not begin with a number".into()))

@@ -24,6 +24,7 @@ use quorate_attest::id::{ClusterId, Digest};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Kind;
 use quorate_proto::record::{RECORD_BYTES_MAX, Record, RecordRefused};
+use quorate_proto::file;
 use thiserror::Error;
 use tokio::sync::Notify;
 
@@ -89,7 +90,12 @@ impl Records {
         for made in [self.folder.as_path(), &directory] {
             make_directory(made)?;
         }
-        match durable::read(&path, u64::MAX)? {
+        let earlier = match file::read_optional(&path, RECORD_BYTES_MAX as u64) {
+            // Too large to be a record: it is kept under a name that needs no content.
+            Err(large) if large.kind() == io::ErrorKind::FileTooLarge => Some(Vec::new()),
+            read => read?,
+        };
+        match earlier {
             Some(same) if same == bytes => {}
             Some(other) => {
                 put_aside(&path, &beside(&path, &Digest::of(&other)), &directory)?;
@@ -97,7 +103,7 @@ impl Records {
             }
             None => durable::replace(&path, &bytes)?,
         }
-        let back = durable::read(&path, RECORD_BYTES_MAX as u64)?;
+        let back = file::read_optional(&path, RECORD_BYTES_MAX as u64)?;
         if back.as_deref() == Some(&bytes) {
             Ok(Digest::of(&bytes))
         } else {
@@ -108,7 +114,7 @@ impl Records {
     /// The record of a decision, if it is here and whole.
     #[must_use]
     pub fn read(&self, cluster: &ClusterId, number: DecisionNumber, kind: Kind) -> Option<Record> {
-        let read = durable::read(&self.path(cluster, number, kind), RECORD_BYTES_MAX as u64);
+        let read = file::read_optional(self.path(cluster, number, kind), RECORD_BYTES_MAX as u64);
         Record::from_bytes(&read.ok()??).ok()
     }
 

@@ -4,18 +4,14 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use quorate_proto::{file, key_file};
 use zeroize::Zeroizing;
-
-/// The largest secret, key or certificate file.
-const FILE_BYTES_MAX: u64 = 4 << 20;
 
 /// Reads the secret in `path`, without the line end.
 pub(crate) fn read(path: &Path) -> Result<Zeroizing<String>, String> {
     let bytes = read_file(path)?;
     let mode = fs::metadata(path).map_err(|e| e.to_string())?.mode() & 0o777;
-    if mode & 0o077 != 0 {
-        return Err(format!("mode {mode:04o} lets others in; run `chmod 600`"));
-    }
+    key_file::check_secret_mode(mode)?;
     let text = std::str::from_utf8(&bytes).map_err(|_| "it is not UTF-8; save it as plain text")?;
     let secret = text.trim_start_matches('\u{feff}').trim_end();
     if secret.is_empty() {
@@ -29,8 +25,8 @@ pub(super) fn read_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
     let unreadable =
         |error| format!("{error}; check the path and that the agent's user can read it");
     let metadata = fs::metadata(path).map_err(unreadable)?;
-    if !metadata.is_file() || metadata.len() > FILE_BYTES_MAX {
+    if !metadata.is_file() || metadata.len() > file::PEM_BYTES_MAX {
         return Err("it is not a regular file of at most 4 MiB; check the path".into());
     }
-    fs::read(path).map(Zeroizing::new).map_err(unreadable)
+    file::read(path, file::PEM_BYTES_MAX).map(file::without_mark).map(Zeroizing::new).map_err(unreadable)
 }

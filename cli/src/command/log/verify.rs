@@ -165,9 +165,7 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> Done {
         let charter = charter.ok_or_else(|| {
             Failure::usage("an evidence file proves nothing without the charter: --charter FILE")
         })?;
-        let mut bytes = begin;
-        file.take(FILE_BYTES_MAX)
-            .read_to_end(&mut bytes)
+        let bytes = quorate_proto::file::read_from(begin.as_slice().chain(file), FILE_BYTES_MAX)
             .map_err(|error| Failure::file(&args.file, error))?;
         env.printer.print(&evidence::verify(&bytes, charter, args.log.as_deref())?)?;
         return Ok(Exit::Ok);

@@ -7,6 +7,7 @@ use std::fs::{self, File};
 use std::io::{self, Write as _};
 
 use quorate_attest::agent_statement::Answer;
+use quorate_proto::file;
 use tokio::time::Instant;
 
 use super::super::super::{Action, Execution, Held, Order};
@@ -116,7 +117,8 @@ fn led(now: &Cluster<'_>, survivor: &str, seat: &str) -> bool {
 impl Declare {
     /// Reads the id of the node in the data directory.
     pub(super) fn id_on_disk(&self) -> Option<u64> {
-        fs::read_to_string(self.copies.data_dir.join("node_id")).ok()?.trim().parse().ok()
+        let text = file::read_text(self.copies.data_dir.join("node_id"), file::LINE_BYTES_MAX);
+        text.ok()?.trim().parse().ok()
     }
 
     /// Deletes the files of a node that failed to join. They were all made by that join.

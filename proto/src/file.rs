@@ -1,0 +1,161 @@
+//! Bounded file reads, and checks that a place can be written.
+//!
+//! Every file that is loaded into memory goes through this module, so that a wrong path is refused
+//! by its size. These calls block.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Read, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::Path;
+
+use rustix::fs::Access;
+
+/// The largest configuration file, playbook, charter or signed statement.
+pub const TEXT_BYTES_MAX: u64 = 1 << 20;
+/// The largest file of PEM certificates. A system's whole trust store fits.
+pub const PEM_BYTES_MAX: u64 = 4 << 20;
+/// The largest file of the operating system, such as a process's environment or the mount table.
+pub const SYSTEM_BYTES_MAX: u64 = 16 << 20;
+/// The largest file that holds one short value, such as a process id.
+pub const LINE_BYTES_MAX: u64 = 4 << 10;
+
+/// Reads a file or pipe of at most `max` bytes. A larger regular file is refused unread.
+///
+/// # Errors
+/// [`ErrorKind::FileTooLarge`], or the operating system's error. Neither names the path.
+pub fn read(path: impl AsRef<Path>, max: u64) -> io::Result<Vec<u8>> {
+    read_open(&File::open(path)?, max)
+}
+
+/// Reads like [`read`], and returns `None` if there is no such file.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_optional(path: impl AsRef<Path>, max: u64) -> io::Result<Option<Vec<u8>>> {
+    match read(path, max) {
+        Err(missing) if missing.kind() == ErrorKind::NotFound => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+/// Reads the rest of an open file of at most `max` bytes.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_open(file: &File, max: u64) -> io::Result<Vec<u8>> {
+    let metadata = file.metadata()?;
+    let length = if metadata.is_file() { metadata.len() } else { 0 };
+    if length > max {
+        return Err(too_large(max));
+    }
+    // Allocated once, so that no copy of a secret stays behind in freed memory.
+    fill(Vec::with_capacity(usize::try_from(length).unwrap_or(0) + 1), file, max)
+}
+
+/// Reads a stream of at most `max` bytes to its end.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_from(source: impl Read, max: u64) -> io::Result<Vec<u8>> {
+    fill(Vec::new(), source, max)
+}
+
+/// Reads a UTF-8 file that a program wrote.
+///
+/// # Errors
+/// As [`read`], or [`ErrorKind::InvalidData`].
+pub fn read_text(path: impl AsRef<Path>, max: u64) -> io::Result<String> {
+    utf8(read(path, max)?)
+}
+
+/// Reads a file that people edit. See [`decode`].
+///
+/// # Errors
+/// As [`read`] and [`decode`].
+pub fn read_edited(path: impl AsRef<Path>, max: u64) -> io::Result<String> {
+    decode(read(path, max)?)
+}
+
+/// Decodes text as editors save it: UTF-8, or UTF-16 with a byte-order mark. The mark is dropped.
+///
+/// # Errors
+/// [`ErrorKind::InvalidData`] for any other encoding, which cannot be told apart safely.
+pub fn decode(bytes: Vec<u8>) -> io::Result<String> {
+    let utf16 = |unit: fn([u8; 2]) -> u16| {
+        let units: Vec<u16> = bytes.chunks_exact(2).map(|it| unit([it[0], it[1]])).collect();
+        let text = String::from_utf16(&units).ok().filter(|_| bytes.len().is_multiple_of(2));
+        text.ok_or_else(|| invalid("it is damaged UTF-16; save it as UTF-8".to_owned()))
+    };
+    let text = match bytes.get(..2) {
+        Some([0xff, 0xfe]) => utf16(u16::from_le_bytes)?,
+        Some([0xfe, 0xff]) => utf16(u16::from_be_bytes)?,
+        Some(_) | None => utf8(bytes)?,
+    };
+    if text.contains('\0') {
+        return Err(invalid("it contains NUL bytes; save it as UTF-8 text".to_owned()));
+    }
+    Ok(text.trim_start_matches('\u{feff}').to_owned())
+}
+
+/// Drops a leading UTF-8 byte-order mark, which would hide the first line of a PEM file.
+#[must_use]
+pub fn without_mark(mut bytes: Vec<u8>) -> Vec<u8> {
+    if bytes.starts_with("\u{feff}".as_bytes()) {
+        bytes.drain(..3);
+    }
+    bytes
+}
+
+/// Checks that `directory` accepts a new file: writes one block, fsyncs it, and removes it.
+///
+/// # Errors
+/// The directory is missing, read-only, full or forbidden.
+pub fn check_writable(directory: &Path) -> io::Result<()> {
+    let path = directory.join(format!(".quorate-probe-{}", uuid::Uuid::new_v4().simple()));
+    let mut file = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path)?;
+    // Removed first, so that a crash leaves nothing behind.
+    fs::remove_file(&path)?;
+    file.write_all(&[0x5a; 4096])?;
+    file.sync_data()
+}
+
+/// Checks, without writing, that `directory` can be written or else created with its parents.
+///
+/// # Errors
+/// Its nearest existing ancestor is read-only, forbidden or not a directory.
+pub fn check_creatable(directory: &Path) -> io::Result<()> {
+    let directory = std::path::absolute(directory)?;
+    let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(&directory);
+    if !existing.is_dir() {
+        return Err(ErrorKind::NotADirectory.into());
+    }
+    Ok(rustix::fs::access(existing, Access::WRITE_OK | Access::EXEC_OK)?)
+}
+
+/// Returns the directory that holds `path`, which is `.` for a bare name.
+#[must_use]
+pub fn parent(path: &Path) -> &Path {
+    path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+}
+
+fn fill(mut bytes: Vec<u8>, source: impl Read, max: u64) -> io::Result<Vec<u8>> {
+    source.take(max.saturating_add(1)).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > max { Err(too_large(max)) } else { Ok(bytes) }
+}
+
+fn utf8(bytes: Vec<u8>) -> io::Result<String> {
+    String::from_utf8(bytes).map_err(|error| {
+        let valid = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let line = valid.split(|byte| *byte == b'\n').count();
+        invalid(format!("line {line} is not UTF-8; save the file as UTF-8"))
+    })
+}
+
+fn invalid(message: String) -> io::Error {
+    io::Error::new(ErrorKind::InvalidData, message)
+}
+
+fn too_large(max: u64) -> io::Error {
+    let message = format!("has more than {max} bytes; check that the path names the right file");
+    io::Error::new(ErrorKind::FileTooLarge, message)
+}
