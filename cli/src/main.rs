@@ -17,6 +17,7 @@ mod exit;
 mod failpoint;
 mod failure;
 mod files;
+mod guard;
 mod layout;
 mod output;
 mod remote;

@@ -249,3 +249,44 @@ fn what_may_still_act_is_not_closed_and_a_veto_is_an_end() {
     assert_eq!(document["decisions"], Value::Array(Vec::new()));
     assert_eq!(document["voids"][0]["cause"], "vetoed");
 }
+
+#[test]
+fn an_agent_that_cannot_record_a_vote_raises_an_alarm_and_votes_after_the_repair() {
+    let mut site = Site::new(2);
+    site.guard();
+    let guards = ["n1", "n2", "n3"].map(|name| {
+        let data = site.prod().join(format!("agent-{name}/data"));
+        let guard = site.wait("the agent has started", |_| {
+            let files = fs::read_dir(&data).ok()?.flatten().map(|entry| entry.path());
+            let mut guards =
+                files.filter(|path| path.extension().is_some_and(|end| end == "guard"));
+            guards.next().filter(|_| data.join("gate.sock").exists())
+        });
+        fs::write(&guard, "").expect("emptied");
+        guard
+    });
+    let victim = &mut site.members[1];
+    victim.kill().and_then(|()| victim.wait()).expect("it is killed");
+    let shows = |site: &Site, command: &[&str], words: &str| {
+        let ran = site.quorate(&[command, &["-o", "json"]].concat());
+        (ran.code == Some(0)).then(|| ran.out.contains(words))
+    };
+    let id = site.wait("a restart is proposed", |site| {
+        let open: Value =
+            serde_json::from_str(&site.quorate(&["proposal", "list", "-o", "json"]).out).ok()?;
+        open["proposals"][0]["id"].as_str().map(str::to_owned)
+    });
+    site.wait("the alarm", |site| shows(site, &["status"], "cannot-vote")?.then_some(()));
+    site.wait("a failed vote", |site| {
+        shows(site, &["proposal", "show", &id], "vote guard")?.then_some(())
+    });
+    for guard in guards {
+        fs::rename(&guard, guard.with_extension("damaged")).expect("moved aside");
+    }
+    site.wait("that proposal is carried out", |site| {
+        let decision = ["decision", "show", "1"];
+        (shows(site, &decision, "DECISION_STATE_EFFECTIVE")? && shows(site, &decision, &id)?)
+            .then_some(())
+    });
+    site.wait("the alarm ends", |site| (!shows(site, &["status"], "cannot-vote")?).then_some(()));
+}

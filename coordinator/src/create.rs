@@ -7,9 +7,9 @@ use quorate_attest::{
     key::VerifierKey,
     signed::{Signed, SignedError},
 };
+use quorate_proto::file;
 use quorate_proto::key_file::{self, KeyFileError};
 use quorate_store::{Disk, Store};
-use quorate_proto::file;
 
 use crate::config::{Config, ConfigError};
 

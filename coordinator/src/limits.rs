@@ -156,9 +156,27 @@ fn work() -> Section {
     Section { title: "Work", rows }
 }
 
+fn files() -> Section {
+    let file = |what, max| row(what, bytes(usize::try_from(max).unwrap()), "refused unread");
+    let rows = vec![
+        file(
+            "a configuration, playbook, charter or signed statement",
+            quorate_proto::file::TEXT_BYTES_MAX,
+        ),
+        file(
+            "PEM certificates; a guarded system's key, password or token",
+            quorate_proto::file::PEM_BYTES_MAX,
+        ),
+        file("a signing or TLS key", quorate_proto::key_file::SECRET_BYTES_MAX),
+        file("a pid file", quorate_proto::file::LINE_BYTES_MAX),
+        file("a vote guard, about 400,000 votes", quorate_proto::file::GUARD_BYTES_MAX),
+    ];
+    Section { title: "Files", rows }
+}
+
 fn reference() -> String {
     let mut page = HEAD.to_owned();
-    for Section { title, rows } in [connections(), calls(), messages(), work()] {
+    for Section { title, rows } in [connections(), calls(), messages(), files(), work()] {
         write!(page, "\n## {title}\n\n| what | at most | beyond it |\n|--|--|--|\n").expect("text");
         for [what, most, beyond] in rows {
             writeln!(page, "| {what} | {most} | {beyond} |").expect("text");

@@ -18,8 +18,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_attest::id::{ClusterId, Digest, KeyName};
 use quorate_attest::number::FencingToken;
-use quorate_proto::{blocking, record::RECORD_BYTES_MAX};
 use quorate_proto::file;
+use quorate_proto::{blocking, record::RECORD_BYTES_MAX};
 use thiserror::Error;
 use tokio::sync::Mutex;
 
@@ -27,7 +27,7 @@ use tokio::sync::Mutex;
 pub const RECORDS_MAX: usize = 4;
 
 /// The folder inside the data directory.
-const FOLDER: &str = "records";
+pub(crate) const FOLDER: &str = "records";
 
 /// Why a record was not kept.
 #[derive(Debug, Error)]

@@ -16,13 +16,19 @@ x-coordinator: &coordinator
 services:
   c1:
     <<: *coordinator
-    volumes: ["./deployment/coordinator-1:/etc/quorate/coordinator"]
+    volumes:
+      - ./deployment/coordinator-1:/etc/quorate/coordinator:ro
+      - ./deployment/coordinator-1/data:/etc/quorate/coordinator/data
     ports: ["127.0.0.1:7701:7700"]
   c2:
     <<: *coordinator
-    volumes: ["./deployment/coordinator-2:/etc/quorate/coordinator"]
+    volumes:
+      - ./deployment/coordinator-2:/etc/quorate/coordinator:ro
+      - ./deployment/coordinator-2/data:/etc/quorate/coordinator/data
     ports: ["127.0.0.1:7702:7700"]
   c3:
     <<: *coordinator
-    volumes: ["./deployment/coordinator-3:/etc/quorate/coordinator"]
+    volumes:
+      - ./deployment/coordinator-3:/etc/quorate/coordinator:ro
+      - ./deployment/coordinator-3/data:/etc/quorate/coordinator/data
     ports: ["127.0.0.1:7703:7700"]

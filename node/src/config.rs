@@ -186,11 +186,11 @@ pub struct Config {
     pub cluster: ClusterId,
     /// The member it runs beside.
     pub member: MemberId,
-    /// The directory with the journal. Enrolment creates it, a start never does.
+    /// The directory with the journal and the vote guard. Enrolment creates it, a start never does.
     pub data_dir: PathBuf,
     /// The pinned charter, a signed note.
     pub charter: PathBuf,
-    /// PKCS#8 PEM of the key that votes, claims and reports; its guard lies beside it.
+    /// PKCS#8 PEM of the key that votes, claims and reports. It may be read-only.
     pub vote_key: PathBuf,
     /// Every coordinator.
     pub endpoints: Vec<EndpointConfig>,

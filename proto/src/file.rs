@@ -14,6 +14,8 @@ use rustix::fs::Access;
 pub const TEXT_BYTES_MAX: u64 = 1 << 20;
 /// The largest file of PEM certificates. A system's whole trust store fits.
 pub const PEM_BYTES_MAX: u64 = 4 << 20;
+/// The largest vote guard: about 400,000 votes.
+pub const GUARD_BYTES_MAX: u64 = 256 << 20;
 /// The largest file of the operating system, such as a process's environment or the mount table.
 pub const SYSTEM_BYTES_MAX: u64 = 16 << 20;
 /// The largest file that holds one short value, such as a process id.

@@ -469,6 +469,12 @@ pub const ALL: &[Planted] = &[
         "the guard of a key lets it sign another verdict on the same proposal",
     ),
     planted(
+        "guard-forgets-old-file",
+        "sign-once",
+        "second-thoughts",
+        "a guard in a data directory ignores the votes in the file beside the key",
+    ),
+    planted(
         "decided-without-preflight",
         "no-harm",
         "lagging",

@@ -168,6 +168,25 @@ fn openraft_is_named_only_in_the_store_and_the_raft_layer() {
 }
 
 #[test]
+fn files_are_read_only_through_the_bounded_helper() {
+    let root = root();
+    let mut found = Vec::new();
+    for folder in ["cli/src", "coordinator/src", "coordinator/store/src", "node/src", "proto/src"] {
+        sources(&root.join(folder), &mut found);
+    }
+    // These modules are compiled for tests only.
+    let of_tests = ["coordinator/src/limits.rs", "cli/src/command/help/reference.rs", "tests.rs"];
+    let unbounded =
+        ["fs::read(", "fs::read_to_string(", "pem_file", "File::from(path", "File::with_name"];
+    for path in found.iter().filter(|path| !of_tests.iter().any(|name| path.ends_with(name))) {
+        let text = std::fs::read_to_string(path).expect("source");
+        let product = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
+        let call = unbounded.iter().find(|call| product.contains(**call));
+        assert_eq!(call, None, "{}: use quorate_proto::file", path.display());
+    }
+}
+
+#[test]
 fn one_agent_or_core_never_reads_another_crates_private_folder() {
     // `#[path]` or `include!` would go round the crate edges.
     let root = root();

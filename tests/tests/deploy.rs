@@ -85,7 +85,7 @@ fn the_compose_file_is_accepted_by_compose() {
 
 /// The units make everything but their state directory read-only.
 #[test]
-fn an_installed_folder_lies_where_its_unit_may_write() {
+fn an_installed_folder_has_its_state_where_the_unit_may_write_and_its_keys_elsewhere() {
     let place = tempfile::tempdir().expect("a directory");
     let prod = place.path().join("prod");
     let init = ["init", &prod.to_string_lossy(), "--network", "q.org", "--cluster", "kv"];
@@ -108,9 +108,9 @@ fn an_installed_folder_lies_where_its_unit_may_write() {
         let value = |key| text.lines().find_map(|line| line.strip_prefix(key)).expect(key);
         let config = value("ExecStart=").rsplit_once(" /").expect("a configuration").1;
         let state = root.join("var/lib").join(value("StateDirectory="));
-        // The stores, the journal and the vote guard are all written beside the configuration.
         let config = root.join(config).canonicalize().expect("the configuration");
-        assert_eq!(config.parent(), Some(state.as_path()));
+        assert!(!config.starts_with(&state) && config.with_file_name("tls.key").is_file());
+        assert_eq!(config.with_file_name("data").canonicalize().ok(), Some(state.join("data")));
         let written = std::fs::read_to_string(config).expect("the configuration");
         assert!(written.contains("\ndata_dir = \"data\"\n") && state.join("data").is_dir());
     }

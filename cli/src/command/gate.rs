@@ -11,6 +11,7 @@ use quorate_node::config::Config;
 use quorate_node::gate::{Allowed, Gate, Means, Refusal, Start, join_only};
 use quorate_node::launch::{FORCE_NEW_CLUSTER, Launch, LaunchError};
 use quorate_proto::error_code::ErrorCode;
+use quorate_proto::shell;
 use serde::Serialize;
 
 use super::{Env, permit, service};
@@ -289,11 +290,19 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
         Refusal::AgentFailed { .. } => {
             closed("agent", &words).help("look at the agent's log and its disk")
         }
-        Refusal::Held { hold, .. } => {
-            let mut failure = closed("held", &words);
-            if let Some(hold) = hold {
-                failure = failure.with("since", hold.since.utc()).with("digest", hold.digest());
-            }
+        Refusal::Held { hold: None, .. } => {
+            let file = config.file.display().to_string();
+            let hold = ["quorate", "agent", "hold", "--config", &file, "--reason", "damaged hold"];
+            let release = ["quorate", "agent", "release", "--config", &file, "--wait"];
+            let (hold, release) = (shell::command(hold), shell::command(release));
+            closed("held", &words).help(format!(
+                "do not delete the file; with the agent running, renew the hold and end it: \
+                 {hold} && {release}"
+            ))
+        }
+        Refusal::Held { hold: Some(hold), .. } => {
+            let failure =
+                closed("held", &words).with("since", hold.since.utc()).with("digest", hold.digest());
             failure.help(format!("quorate agent release --config {}", config.file.display()))
         }
         Refusal::Reserved { token, .. } => closed("reserved", &words)

@@ -20,7 +20,6 @@ use quorate_node::config::Config;
 use quorate_node::gate::{Allowed, Gate, GateState, Means, Refusal};
 use quorate_node::offline::PermitFiles;
 use quorate_node::trust::Anchor;
-use quorate_node::vote::Guard;
 use quorate_proto::shell;
 use serde::Serialize;
 
@@ -154,7 +153,7 @@ fn sign(args: SignArgs, env: &Env) -> Done {
         ended: args.ended,
         nonce: args.nonce,
     };
-    let guard = Guard::beside(signer.path());
+    let guard = crate::guard::of(&signer, &env.printer)?;
     let permit = guard.sign_permit(signer.inner(), &request, state.as_ref())?;
     env.printer.say(format!(
         "{} has signed a permit: {} of {} may start once without a fresh head",

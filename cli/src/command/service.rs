@@ -125,6 +125,17 @@ impl Server {
             .help("it runs already; stop that process first, or name another --config")
     }
 
+    /// A coordinator's store is lost. Any older or empty one could make it vote or sign twice.
+    fn data_lost(&self, id: u64, error: &dyn std::error::Error) -> Failure {
+        let remove =
+            quorate_proto::shell::command(["quorate", "quorum", "remove", &id.to_string()]);
+        self.failed(&format!("a store is missing, empty or damaged: {}", chain(error))).help(format!(
+            "if the volume is only unmounted, mount it. Otherwise keep this coordinator stopped, and \
+             never restore or copy a store: it could sign twice. The others continue while they have \
+             a majority. With four or five coordinators, `{remove}` retires it"
+        ))
+    }
+
     /// It does not start: why, and what to do about it.
     fn not_started(&self, error: &dyn std::error::Error) -> Failure {
         if !self.data.exists() {
@@ -155,8 +166,12 @@ pub(crate) fn coordinator(config: &Path, format: Option<LogFormat>, purpose: Pur
     log_to_stderr(format);
     let server =
         Server { who: format!("coordinator {}", loaded.id), data: loaded.data_dir.clone() };
+    let id = loaded.id;
     runtime()?.block_on(async {
         let running = Coordinator::start(loaded).await.map_err(|error| {
+            if error.is_data_lost() {
+                return server.data_lost(id, &error);
+            }
             if error.is_in_use() { server.in_use() } else { server.not_started(&error) }
         })?;
         tokio::select! {

@@ -8,7 +8,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_node::vote::{Guard, GuardError};
+use quorate_node::vote::GuardError;
 use quorate_proto::pb::v1::SubmitVoteRequest;
 
 use super::{Env, proposal};
@@ -17,8 +17,8 @@ use crate::args::{Confirmation, Expect, Mutation, Wait};
 use crate::confirm::{Danger, Question};
 use crate::exit::Exit;
 use crate::failure::{Failure, LocalReason, chain};
-use crate::files;
 use crate::signing::Signer;
+use crate::{files, guard};
 
 /// Verbs of `vote`.
 #[derive(Debug, Subcommand)]
@@ -43,7 +43,8 @@ Examples:
   quorate vote sign --reject --key ana.pem p.txt > ana.note
 
 p.txt comes from `quorate proposal show ID --text`. The key's guard file, beside the key, makes sure
-that it never signs two verdicts on one proposal: it must travel with the key.")]
+that it never signs two verdicts on one proposal: it must travel with the key. If the key's folder is
+read-only, QUORATE_GUARD_DIR names the directory for the guard.")]
     Sign(SignArgs),
 }
 
@@ -114,18 +115,20 @@ fn signed_before(error: &GuardError) -> Option<Verdict> {
     Vote::parse(before).ok().map(|vote| vote.verdict)
 }
 
-/// Signs through the guard beside the key: durable before it is released, the other verdict never.
+/// Signs through the key's guard: durable before it is released, the other verdict never.
 /// What no coordinator would open is not signed: such a text came by another way.
 pub(super) fn signed(
     signer: &Signer,
     proposal: &Proposal,
     verdict: Verdict,
+    env: &Env,
 ) -> Result<Signed<Vote>, Failure> {
     proposal::check_time_to_live(proposal).map_err(|mut failure| {
         failure.message = format!("nobody opens this proposal: {}", failure.message);
         failure.help("its proposer makes another one with `quorate proposal create`")
     })?;
-    Guard::beside(signer.path()).sign_vote_on(signer.inner(), proposal, verdict).map_err(|error| {
+    let guard = guard::of(signer, &env.printer)?;
+    guard.sign_vote_on(signer.inner(), proposal, verdict).map_err(|error| {
         match signed_before(&error) {
             Some(before) => Failure::local(
                 LocalReason::WouldEquivocate,
@@ -148,7 +151,7 @@ fn sign_offline(args: &SignArgs, env: &Env) -> Done {
     })?;
     let verdict = if args.reject { Verdict::Reject } else { Verdict::Approve };
     let signer = Signer::open(&args.key)?;
-    let note = signed(&signer, &proposal, verdict)?;
+    let note = signed(&signer, &proposal, verdict, env)?;
     env.printer.say(format!(
         "{} has signed {verdict}: {} {} in {} ({})",
         signer.name(),
@@ -172,7 +175,7 @@ async fn cast(args: CastArgs, verdict: Verdict, env: &Env) -> Done {
             proposal::show_before_vote(&session, &statement, shown, env).await?;
         }
         confirm(&args, verdict, &statement, env)?;
-        signed(&signer, &statement, verdict)?
+        signed(&signer, &statement, verdict, env)?
     } else {
         join(&args.notes, verdict)?
     };

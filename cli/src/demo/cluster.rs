@@ -88,7 +88,8 @@ impl Cluster {
         let directory = Directory { path, is_kept: wishes.keep.is_some() || !is_new };
         write(&deployment, &directory.path)?;
         let leaf = directory.path.join("charter.leaf");
-        let bytes = file::read(&leaf, file::TEXT_BYTES_MAX).map_err(|error| Failure::file(&leaf, error))?;
+        let bytes =
+            file::read(&leaf, file::TEXT_BYTES_MAX).map_err(|error| Failure::file(&leaf, error))?;
         let charter: Signed<Charter> =
             Signed::parse(&bytes).map_err(|error| Failure::file(&leaf, chain(&error)))?;
         let logs = directory.path.join("logs");

@@ -210,7 +210,7 @@ impl Screen {
         self.clear();
         for path in cluster.dead_logs() {
             let text = file::read_text(&path, file::SYSTEM_BYTES_MAX)
-.unwrap_or_else(|why| format!("cannot read it: {why}"));
+                .unwrap_or_else(|why| format!("cannot read it: {why}"));
             self.printer.say(format!("--- {}", path.display()));
             let lines: Vec<&str> = text.lines().collect();
             for line in lines.iter().skip(lines.len().saturating_sub(10)) {

@@ -235,7 +235,7 @@ impl SystemMember {
             let _ = writeln!(table, "    {},", quoted(&word));
         }
         table.push_str(
-            "]\ndirectory = \".\"\npid_file = \"data/member.pid\"\nlog_file = \"member.log\"\n\
+            "]\ndirectory = \".\"\npid_file = \"data/member.pid\"\nlog_file = \"data/member.log\"\n\
              start_ms = 60000\n",
         );
         table

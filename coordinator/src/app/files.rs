@@ -120,6 +120,12 @@ impl StartError {
     pub fn is_in_use(&self) -> bool {
         matches!(self, Self::Store(OpenError::Locked { .. }))
     }
+
+    /// Returns whether a store file is missing, empty, truncated or corrupt.
+    #[must_use]
+    pub fn is_data_lost(&self) -> bool {
+        matches!(self, Self::Store(error) if error.is_data_lost())
+    }
 }
 
 /// What is read before anything is opened.

@@ -3,7 +3,7 @@
 use std::io;
 
 use quorate_attest::key::CosignSigner;
-use quorate_proto::{blocking, key_file};
+use quorate_proto::{blocking, file, key_file};
 use quorate_store::{FaultCell, OpenOptions, Quota, SignOnce, SnapshotReceiver, Store, StoreGuard};
 
 use super::{Files, StartError, io_error};
@@ -46,6 +46,7 @@ impl Replica {
         files: &Files,
     ) -> Result<Self, StartError> {
         if matches!(ground.storage, Storage::Directory) {
+            check_writable(config)?;
             measure(config).await?;
         }
         let mut store = open(config, ground, files)?;
@@ -83,6 +84,21 @@ impl Replica {
             guard: store.guard,
         })
     }
+}
+
+/// Checks the data directory, and the folders in it that are first written during a recovery.
+fn check_writable(config: &Config) -> Result<(), StartError> {
+    let folders = [crate::records::FOLDER, crate::signer::HEADS_FOLDER];
+    let folders = folders.map(|name| config.data_dir.join(name));
+    let existing = folders.iter().filter(|folder| folder.exists());
+    std::iter::once(&config.data_dir).chain(existing).try_for_each(|directory| {
+        file::check_writable(directory).map_err(|why| {
+            let remedy = "make it writable for the coordinator's user (owner, free space, the \
+                          unit's ReadWritePaths=)";
+            let source = io::Error::new(why.kind(), format!("{why}; {remedy}"));
+            io_error(format!("cannot write {}", directory.display()), source)
+        })
+    })
 }
 
 /// A disk that is slower than elections is refused at once: it would only fail later, under load.

@@ -1,6 +1,7 @@
 //! Status: everything a person looks at first, as the asked coordinator sees it.
 
 use quorate_attest::{
+    agent_statement::UNABLE_FACT,
     history::Incident,
     id::{ClusterId, IncidentId, ParamKey},
     log_time::LogTime,
@@ -147,6 +148,22 @@ fn escalations(machine: &Machine) -> Vec<pb::Alarm> {
     ledger.history().incidents().filter_map(alarm).collect()
 }
 
+/// Returns an alarm for each agent whose newest observation says that it cannot record a vote.
+fn unable_agents(machine: &Machine) -> Vec<pb::Alarm> {
+    let Some(ledger) = machine.state().ledger() else { return Vec::new() };
+    let alarm = |line: &quorate_attest::charter::AgentLine| {
+        let observe = machine.state().observations().latest(line.key.name())?;
+        let fact = observe.fact.iter().find(|fact| fact.key.as_str() == UNABLE_FACT)?;
+        let why = fact.extra.as_ref()?.as_str().replace('~', " ");
+        Some(pb::Alarm {
+            name: "cannot-vote".to_owned(),
+            message: format!("{}: {} cannot record votes: {why}", line.cluster, observe.agent),
+            since: None,
+        })
+    };
+    ledger.charter().agent.iter().filter_map(alarm).collect()
+}
+
 /// The incidents whose evidence is missing, equal at every coordinator.
 fn unverified(machine: &Machine) -> Vec<pb::Alarm> {
     let Some(ledger) = machine.state().ledger() else { return Vec::new() };
@@ -213,6 +230,7 @@ impl Context {
         }
         alarms.extend(self.machine(escalations)?);
         alarms.extend(self.machine(unverified)?);
+        alarms.extend(self.machine(unable_agents)?);
         let now = self.now();
         alarms.extend(self.machine(move |machine| overdue(machine, now))?);
         Ok(alarms)

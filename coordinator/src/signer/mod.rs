@@ -51,6 +51,7 @@ use tokio::{
 };
 
 use self::clocks::Said;
+pub(crate) use self::shelf::HEADS_FOLDER;
 pub use self::{
     book::Certified,
     task::{Parts, StartError, start},

@@ -14,6 +14,8 @@ use std::{
 use quorate_attest::{failpoint::Failpoint, head::CosignedHead};
 use quorate_proto::{blocking, file};
 
+/// The folder inside the data directory.
+pub(crate) const HEADS_FOLDER: &str = "heads";
 /// The largest file that is read: 64 lines and a checkpoint are far below.
 const HEAD_BYTES_MAX: u64 = 64 * 1024;
 
@@ -27,7 +29,7 @@ pub(super) struct Shelf {
 impl Shelf {
     /// The shelf of a data directory; made if it is not there.
     pub(super) fn open(data_dir: &Path) -> io::Result<Self> {
-        let folder = data_dir.join("heads");
+        let folder = data_dir.join(HEADS_FOLDER);
         fs::create_dir_all(&folder)?;
         Ok(Self { folder, written: BTreeMap::new() })
     }

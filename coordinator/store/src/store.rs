@@ -123,6 +123,21 @@ pub enum OpenError {
     Io(#[from] io::Error),
 }
 
+impl OpenError {
+    /// Returns whether a file is missing, empty, truncated or corrupt, as opposed to inaccessible.
+    #[must_use]
+    pub fn is_data_lost(&self) -> bool {
+        let Self::File { source, .. } = self else {
+            return matches!(self, Self::NotCreated { .. } | Self::Damaged { .. });
+        };
+        let is_cut = |why: &io::Error| {
+            matches!(why.kind(), io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof)
+        };
+        matches!(&**source, DatabaseError::Storage(redb::StorageError::Corrupted(_)))
+            || matches!(&**source, DatabaseError::Storage(redb::StorageError::Io(why)) if is_cut(why))
+    }
+}
+
 /// What to open a store with.
 pub struct OpenOptions {
     /// The origin in the charter.

@@ -188,7 +188,8 @@ pub(super) fn put_back(
 /// Returns false for a mount point, a link, and a directory whose parent this user cannot write.
 fn is_movable(directory: &Path) -> bool {
     let parent = directory.join("..");
-    let mounts = file::read_text("/proc/self/mountinfo", file::SYSTEM_BYTES_MAX).unwrap_or_default();
+    let mounts =
+        file::read_text("/proc/self/mountinfo", file::SYSTEM_BYTES_MAX).unwrap_or_default();
     let real = directory.canonicalize().unwrap_or_default().to_string_lossy().replace(' ', "\\040");
     let is_mounted = mounts.lines().any(|line| line.split(' ').nth(4) == Some(real.as_str()));
     !is_mounted

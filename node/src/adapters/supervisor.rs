@@ -197,7 +197,9 @@ impl Supervisor {
         if let Some(running) = self.find() {
             return Found::Running(running);
         }
-        let Ok(text) = file::read_text(&self.config.pid_file, file::LINE_BYTES_MAX) else { return Found::Unknown };
+        let Ok(text) = file::read_text(&self.config.pid_file, file::LINE_BYTES_MAX) else {
+            return Found::Unknown;
+        };
         let ended = match Running::parse(&text) {
             Some(_) => true,
             // An id alone that is taken may be another program's, or this one under another name.
@@ -390,7 +392,9 @@ fn find_marked(member: &str) -> Option<Running> {
 /// that is missing or names none says nothing: the process may run for others.
 #[must_use]
 pub(crate) fn process_of(pid_file: &Path) -> Reading {
-    let Ok(text) = file::read_text(pid_file, file::LINE_BYTES_MAX) else { return Reading::Unreachable };
+    let Ok(text) = file::read_text(pid_file, file::LINE_BYTES_MAX) else {
+        return Reading::Unreachable;
+    };
     let found = match Running::parse(&text) {
         Some(named) => alive(named.pid).filter(|found| *found == named),
         None => match text.trim().parse() {

@@ -1,10 +1,11 @@
 //! The agent: what it is made of, in which order it starts, and how it stops.
 //!
-//! Start: configuration → pinned charter → identity and key → journal (or exit) → trust → tails →
-//! probes → watchman, executor, reporter. Nothing is started on a journal that cannot be read.
+//! Start: configuration → pinned charter → identity and key → journal (or exit) → trust → checks →
+//! tails → probes → watchman, executor, reporter. Nothing is started on a journal that cannot be read.
 //! Stop: everything is told at once; the journal's thread ends last, so no write is lost. A halt of
 //! one task stops the agent: its supervisor starts it again, and the journal says what had begun.
 
+mod checks;
 mod offline;
 mod parts;
 mod shared;
@@ -175,6 +176,7 @@ impl Agent {
         let nonce = fresh_nonce()?;
         let owner = Owner::new(config.name.clone(), config.cluster.clone());
         key_file::check_directory(&config.data_dir)?;
+        checks::data_directory(&config)?;
         let journal = Journal::open(&config.journal(), &owner)?;
         let trust = kept_trust(&journal, &charter, &clock)?;
         let transport = Transport::tls(&tls)?;
@@ -207,6 +209,7 @@ impl Agent {
             told,
             can_hold: can_hold(&config, &stopper.brake),
         };
+        checks::files(&config, &parts::guard(&config, &signer), holding.can_hold)?;
         let gate = Gatekeeper::bind(desk, config.data_dir.clone(), view.clone())
             .map_err(|source| AgentError::Gate { path: config.data_dir.clone(), source })?
             .holding(Some(holding));

@@ -8,9 +8,9 @@ use quorate_attest::key::NoteSigner;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_proto::client::{BadAddress, Client, ClientOptions, Endpoint, Transport};
+use quorate_proto::file;
 use quorate_proto::key_file;
 use quorate_proto::tls::TlsMaterial;
-use quorate_proto::file;
 
 use tokio::sync::watch;
 
@@ -21,10 +21,11 @@ use crate::hold::{Standstill, Told};
 use crate::journal::JournalHandle;
 use crate::playbook::{Playbook, Shelf};
 use crate::stopper::{Brake, Means, Stopper};
+use crate::vote::Guard;
 
 pub(crate) fn pinned_charter(path: &Path) -> Result<Signed<Charter>, AgentError> {
-    let bytes =
-        file::read(path, file::TEXT_BYTES_MAX).map_err(|source| AgentError::Read { path: path.to_owned(), source })?;
+    let bytes = file::read(path, file::TEXT_BYTES_MAX)
+        .map_err(|source| AgentError::Read { path: path.to_owned(), source })?;
     Signed::parse(&bytes)
         .map_err(|source| AgentError::Charter { path: path.to_owned(), source: Box::new(source) })
 }
@@ -53,6 +54,11 @@ pub(super) fn identify(
         cluster: config.cluster.clone(),
         member: config.member.clone(),
     })
+}
+
+/// Returns the agent's vote guard, which lies in its data directory.
+pub(super) fn guard(config: &Config, signer: &NoteSigner) -> Guard {
+    Guard::beside(&config.vote_key).in_directory(&config.data_dir, signer.vkey())
 }
 
 /// What tells this process from every other that ever had this journal, or a copy of it.

@@ -12,6 +12,7 @@ use quorate_attest::signed::Signed;
 use tokio::sync::watch;
 
 use super::AgentError;
+use super::parts::guard;
 use crate::adapters::Adapters;
 use crate::clock::Clock;
 use crate::config::Config;
@@ -24,7 +25,6 @@ use crate::playbook::Shelf;
 use crate::quorum::Quorum;
 use crate::record::Records;
 use crate::trust::{Anchor, Trust, View};
-use crate::vote::Guard;
 use crate::watchman::Watchman;
 
 /// Handles, cheap to clone: whoever holds one sees what the others do.
@@ -72,12 +72,13 @@ impl Shared {
         fenced: watch::Receiver<BTreeMap<MemberId, Digest>>,
     ) -> Watchman {
         let Self { signer, journal, adapters, quorum, view, clock, permits: _, records: _ } = self;
+        let guard = guard(&config, &signer);
         Watchman {
             name: config.name,
             cluster: config.cluster,
             member: config.member,
             signer,
-            guard: Guard::beside(&config.vote_key),
+            guard,
             journal,
             adapters,
             quorum,

@@ -143,6 +143,7 @@ impl Gate {
         let (view, warning, outdated) = self.judged(&place, now)?;
         self.not_held(&asked)?;
         let mut warnings: Vec<String> = warning.iter().map(ToString::to_string).collect();
+        warnings.extend(place.marker_damage());
         let start = match asked {
             Ok((_, Answer::Ordinary)) => Start::Ordinary,
             Ok((_, Answer::Reserved { token })) => return Err(self.reserved(&token)),

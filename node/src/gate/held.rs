@@ -7,7 +7,6 @@
 
 use std::fs::{self, File, TryLockError};
 use std::io;
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use quorate_proto::file;
@@ -65,9 +64,19 @@ pub(crate) fn remove(data_dir: &Path) -> io::Result<()> {
     }
 }
 
+/// Returns the path of the lock file.
+pub(crate) fn lock_path(data_dir: &Path) -> PathBuf {
+    data_dir.join("gate.lock")
+}
+
 fn lock_file(data_dir: &Path) -> io::Result<File> {
-    let mut options = fs::OpenOptions::new();
-    options.create(true).truncate(false).write(true).mode(0o600).open(data_dir.join("gate.lock"))
+    let path = lock_path(data_dir);
+    match durable::create_new(&path) {
+        Err(there) if there.kind() == io::ErrorKind::AlreadyExists => {
+            fs::OpenOptions::new().write(true).open(path)
+        }
+        created => created,
+    }
 }
 
 /// A start under way. The lock goes when this is dropped, or when the process becomes another.

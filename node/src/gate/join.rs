@@ -108,7 +108,12 @@ impl JoinFile {
         let Some(bytes) = file::read_optional(&self.0, BYTES_MAX)? else { return Ok(None) };
         let text = std::str::from_utf8(&bytes).ok();
         let cluster = text.and_then(|text| text.strip_prefix(HEADER)?.strip_suffix('\n'));
-        let damaged = || io::Error::other(format!("{} is damaged; remove it", self.0.display()));
+        let damaged = || {
+            io::Error::other(format!(
+                "{} is damaged; remove it and propose the rejoin again",
+                self.0.display()
+            ))
+        };
         cluster.map(|cluster| Some(cluster.to_owned())).ok_or_else(damaged)
     }
 

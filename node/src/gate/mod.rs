@@ -32,7 +32,7 @@ mod place;
 mod readmit;
 mod refusal;
 mod state;
-mod used;
+pub(crate) mod used;
 mod wire;
 
 pub use self::ask::{Answered, AskFailed, ask_hold, ask_release, ask_standing};

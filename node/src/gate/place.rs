@@ -147,6 +147,21 @@ impl Place {
         })
     }
 
+    /// Returns a warning if the marker is empty or cut off.
+    pub(super) fn marker_damage(&self) -> Option<String> {
+        let path = self.directory.as_ref()?.join(MARKER);
+        let marker = file::read(&path, MARKER_BYTES_MAX).ok()?;
+        let is_whole = marker.ends_with(b"\nreadmission -\n") || readmission_in(&marker).is_some();
+        (!is_whole).then(|| {
+            format!(
+                "{} is empty or truncated, so this disk is not recognised; if the disk has ever been \
+                 declared dead or readmitted, empty the directory and rejoin the member; otherwise \
+                 remove the file, and the next start writes a new one",
+                path.display()
+            )
+        })
+    }
+
     /// Checks whether the directory was marked under any readmission.
     pub(crate) const fn is_readmitted(&self) -> bool {
         matches!(self.contents, Contents::Marked { readmission: Some(_), .. })

@@ -246,7 +246,7 @@ pub enum AloneRefused {
         program: String,
     },
     /// The record of earlier starts alone cannot be read: it may hold any token.
-    #[error("what was used before cannot be read: {source}")]
+    #[error("cannot read the last used fencing token: {source}")]
     Unreadable {
         /// Why.
         source: io::Error,
@@ -285,7 +285,8 @@ impl AloneRefused {
 }
 
 fn held(hold: Option<&Hold>) -> String {
-    hold.map_or_else(String::new, |hold| format!(" since {}, {}", hold.since.utc(), hold.reason))
+    let damaged = || " by a file gate.held that is empty or damaged".to_owned();
+    hold.map_or_else(damaged, |hold| format!(" since {}, {}", hold.since.utc(), hold.reason))
 }
 
 fn since(known: Option<LogTime>) -> String {

@@ -61,7 +61,7 @@ pub enum NotKnown {
         source: std::io::Error,
     },
     /// It is not what was written.
-    #[error("{path} is damaged")]
+    #[error("{path} is empty or damaged; restart its agent, which writes the file again")]
     Damaged {
         /// The file.
         path: PathBuf,

@@ -14,15 +14,33 @@ use super::durable;
 /// More than a token has.
 const BYTES_MAX: u64 = 64;
 
-pub(super) fn path(data_dir: &Path) -> PathBuf {
+pub(crate) fn path(data_dir: &Path) -> PathBuf {
     data_dir.join("gate.used")
 }
 
 /// The highest token used, `None` if there is none.
-pub(super) fn read(path: &Path) -> io::Result<Option<FencingToken>> {
-    let Some(bytes) = file::read_optional(path, BYTES_MAX)? else { return Ok(None) };
-    let text = String::from_utf8(bytes).map_err(io::Error::other)?;
-    text.trim_end().parse().map(Some).map_err(io::Error::other)
+pub(crate) fn read(path: &Path) -> io::Result<Option<FencingToken>> {
+    let damaged = || {
+        let message = format!(
+            "{} is empty or damaged; write into it, as one line, the token of the newest decision \
+             that `quorate decision list --kind declare-dead` shows with this member as the survivor, \
+             leaving out one that is still to start it; remove the file only if there is none",
+            path.display()
+        );
+        io::Error::new(io::ErrorKind::InvalidData, message)
+    };
+    let bytes = match file::read_optional(path, BYTES_MAX) {
+        Ok(Some(bytes)) => bytes,
+        Ok(None) => return Ok(None),
+        Err(large) if large.kind() == io::ErrorKind::FileTooLarge => return Err(damaged()),
+        Err(why) => {
+            let remedy = "check its permissions and the disk, and do not delete it";
+            return Err(io::Error::new(why.kind(), format!("{}: {why}; {remedy}", path.display())));
+        }
+    };
+    // Without its line end, the token may have lost digits.
+    let line = std::str::from_utf8(&bytes).ok().and_then(|text| text.strip_suffix('\n'));
+    line.and_then(|line| line.trim_end().parse().ok()).map(Some).ok_or_else(damaged)
 }
 
 /// Remembers a token, durably.

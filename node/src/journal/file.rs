@@ -1,6 +1,7 @@
 //! The redb file under the journal: open strictly, commit twice, read everything.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::mutant;
@@ -48,7 +49,10 @@ pub enum JournalFault {
         path: PathBuf,
     },
     /// It was cut off, changed or mixed up.
-    #[error("the journal {path} is damaged: {what}")]
+    #[error(
+        "the journal {path} is damaged: {what}; do not restore an older copy, but run `quorate agent \
+         enrol --new-journal agent.toml --replace` with this agent's configuration"
+    )]
     Damaged {
         /// Which file.
         path: PathBuf,
@@ -76,7 +80,9 @@ pub enum JournalFault {
         known: u32,
     },
     /// The disk failed. Never retried in place.
-    #[error("the journal {path} cannot be written or read: {source}")]
+    #[error(
+        "the journal {path} cannot be written or read: {source}; check its owner, the free space and the disk"
+    )]
     Disk {
         /// Which file.
         path: PathBuf,
@@ -166,6 +172,11 @@ impl File {
             Ok(Ok((_, false))) => Err(damaged("its checksums do not hold".into())),
             Ok(Err(redb::DatabaseError::Storage(redb::StorageError::Corrupted(what)))) => {
                 Err(damaged(what))
+            }
+            Ok(Err(redb::DatabaseError::Storage(redb::StorageError::Io(why))))
+                if matches!(why.kind(), ErrorKind::InvalidData | ErrorKind::UnexpectedEof) =>
+            {
+                Err(damaged("it is empty, truncated or not a journal".into()))
             }
             Ok(Err(redb::DatabaseError::DatabaseAlreadyOpen)) => {
                 Err(JournalFault::InUse { path: path.to_owned() })

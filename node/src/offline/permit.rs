@@ -16,8 +16,8 @@ use quorate_attest::operator_statement::Override;
 use quorate_attest::signed::Signed;
 use quorate_proto::client::Client;
 use quorate_proto::error_code::Retry;
-use quorate_proto::pb::v1::SubmitOverrideRequest;
 use quorate_proto::file;
+use quorate_proto::pb::v1::SubmitOverrideRequest;
 
 use crate::gate::durable;
 

@@ -196,6 +196,11 @@ impl Statements {
         if let Some(record) = decode(&bytes) {
             return Ok(record);
         }
+        tracing::error!(
+            path = %self.path.display(),
+            "the record of peer statements is empty or damaged, so this agent gives none; delete the \
+             file when no declaration is open"
+        );
         // Written back at once, so that the unknown statements' lifetime runs from now.
         let (boot, signed_ms) = (Boot::current(), self.now_ms()?);
         let given = Some(Given { boot, signed_ms, lifetime_ms: UNKNOWN_LIFETIME_MS });

@@ -20,8 +20,8 @@ impl Uptime {
         Self(Arc::new(|| {
             let failed =
                 |why: String| io::Error::other(format!("cannot read {PROC_UPTIME}: {why}"));
-            let text =
-                file::read_text(PROC_UPTIME, file::LINE_BYTES_MAX).map_err(|why| failed(why.to_string()))?;
+            let text = file::read_text(PROC_UPTIME, file::LINE_BYTES_MAX)
+                .map_err(|why| failed(why.to_string()))?;
             let seconds = text.split(' ').next().and_then(|word| word.parse().ok());
             let uptime = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
             uptime.ok_or_else(|| failed("it does not begin with a number".into()))

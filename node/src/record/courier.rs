@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use quorate_attest::id::{Digest, KeyName};
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::record::{RECORD_BYTES_MAX, Record};
 use quorate_proto::file;
+use quorate_proto::record::{RECORD_BYTES_MAX, Record};
 use thiserror::Error;
 use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
@@ -102,7 +102,8 @@ impl Courier {
 
     async fn read(&mut self, path: PathBuf) -> Option<Pending> {
         let from = path.clone();
-        let bytes = spawn_blocking(move || file::read_optional(&from, RECORD_BYTES_MAX as u64)).await;
+        let bytes =
+            spawn_blocking(move || file::read_optional(&from, RECORD_BYTES_MAX as u64)).await;
         let bytes = bytes.map_err(io::Error::other).and_then(|read| read).ok()??;
         match Record::from_bytes(&bytes) {
             // A copy of another agent's disk: that one hands it in itself.

@@ -23,8 +23,8 @@ use std::sync::Arc;
 use quorate_attest::id::{ClusterId, Digest};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Kind;
-use quorate_proto::record::{RECORD_BYTES_MAX, Record, RecordRefused};
 use quorate_proto::file;
+use quorate_proto::record::{RECORD_BYTES_MAX, Record, RecordRefused};
 use thiserror::Error;
 use tokio::sync::Notify;
 
@@ -72,10 +72,15 @@ impl Records {
         Self { folder: Arc::new(data_dir.join(FOLDER)), named: Arc::default() }
     }
 
+    /// Returns the folder of a cluster's records.
+    pub(crate) fn folder(&self, cluster: &ClusterId) -> PathBuf {
+        self.folder.join(cluster.as_str())
+    }
+
     /// Where the record of a decision lies.
     #[must_use]
     pub fn path(&self, cluster: &ClusterId, number: DecisionNumber, kind: Kind) -> PathBuf {
-        self.folder.join(cluster.as_str()).join(format!("{number}-{kind}.json"))
+        self.folder(cluster).join(format!("{number}-{kind}.json"))
     }
 
     /// Writes a record: file and directories fsynced, then read back and compared. A record of the
@@ -86,7 +91,7 @@ impl Records {
     pub fn write(&self, record: &Record) -> Result<Digest, RecordUnwritten> {
         let bytes = record.to_bytes()?;
         let path = self.path(&record.cluster, record.token.number, record.kind);
-        let directory = self.folder.join(record.cluster.as_str());
+        let directory = self.folder(&record.cluster);
         for made in [self.folder.as_path(), &directory] {
             make_directory(made)?;
         }

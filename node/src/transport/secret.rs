@@ -28,5 +28,8 @@ pub(super) fn read_file(path: &Path) -> Result<Zeroizing<Vec<u8>>, String> {
     if !metadata.is_file() || metadata.len() > file::PEM_BYTES_MAX {
         return Err("it is not a regular file of at most 4 MiB; check the path".into());
     }
-    file::read(path, file::PEM_BYTES_MAX).map(file::without_mark).map(Zeroizing::new).map_err(unreadable)
+    file::read(path, file::PEM_BYTES_MAX)
+        .map(file::without_mark)
+        .map(Zeroizing::new)
+        .map_err(unreadable)
 }

@@ -1,6 +1,6 @@
 //! The fact `abstains <proposal> <reason>`, by which an observer tells operators why it does not vote.
 
-use quorate_attest::agent_statement::Fact;
+use quorate_attest::agent_statement::{Fact, UNABLE_FACT};
 use quorate_attest::id::ProposalId;
 
 /// The longest word of a fact.
@@ -22,13 +22,12 @@ impl Abstention {
     /// Returns the fact that gives `why` for `proposal`; none for an empty reason.
     #[must_use]
     pub fn fact(proposal: ProposalId, why: &str) -> Option<Fact> {
-        let letter = |letter: char| if letter.is_ascii_graphic() { letter } else { BLANK };
-        let mut word: String = why.chars().map(letter).collect();
-        if word.len() > WORD_MAX {
-            word.truncate(WORD_MAX - SHORTENED.len());
-            word.push_str(SHORTENED);
-        }
-        format!("{} {proposal} {word}", Self::KEY).parse().ok()
+        format!("{} {proposal} {}", Self::KEY, word(why)).parse().ok()
+    }
+
+    /// Returns the fact `unable vote <reason>`: this agent cannot record any vote.
+    pub(crate) fn unable(why: &str) -> Option<Fact> {
+        format!("{UNABLE_FACT} vote {}", word(why)).parse().ok()
     }
 
     /// Returns the reason in a fact's values, if the fact is about `proposal`.
@@ -38,4 +37,15 @@ impl Abstention {
         let letter = |it: char| if it.is_ascii_graphic() && it != BLANK { it } else { ' ' };
         (about == proposal).then(|| word.chars().map(letter).collect())
     }
+}
+
+/// Encodes a reason as one word of a fact.
+fn word(why: &str) -> String {
+    let letter = |letter: char| if letter.is_ascii_graphic() { letter } else { BLANK };
+    let mut word: String = why.chars().map(letter).collect();
+    if word.len() > WORD_MAX {
+        word.truncate(WORD_MAX - SHORTENED.len());
+        word.push_str(SHORTENED);
+    }
+    word
 }

@@ -1,30 +1,28 @@
 //! The guard: a validator never signs two texts for one question (*sign-once*).
 //!
-//! A file beside the key. Before a signature is released, the question (origin, epoch, proposal;
-//! or an old origin, for an incarnation) and the text are appended and fsynced under a file lock.
-//! The same text is signed again; another text is refused and the first one shown. The agent and
-//! the CLI use the same file, also offline. It travels with the key: a copy of the key without its
+//! Before a signature is released, the question (origin, epoch, proposal; or an old origin, for an
+//! incarnation) and the text are appended to the guard and fsynced under a file lock. The same text
+//! is signed again; another text is refused and the first one shown. A copy of the key without its
 //! guard can be made to contradict itself.
 //!
-//! One line per question: `question word word word text check`, the text in hex, the check the
-//! SHA-256 of the rest. A crash in the middle of a line leaves a torn end that was never released;
-//! the next writer closes it with a line `torn`. Any other line whose check does not hold stops
-//! every signature of this key.
+//! A guard has a file beside the key, a file in a data directory, or both. Every file is read, and
+//! every writable one receives the records that it lacks. Nothing is ever removed, so an interrupted
+//! copy loses nothing, a read-only file still counts, and an older program that knows only the file
+//! beside the key finds every record there if that file can be written.
 //!
 //! An operator's guard also keeps the text of every declaration that the key approved, and refuses
 //! an emergency permit for a member that one of them lists (*dead-stays-dead*).
 
-use std::fmt::Write as _;
-use std::fs::{File, OpenOptions};
-use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 
 use quorate_attest::declaration::Declaration;
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::history::History;
 use quorate_attest::id::{Digest, MemberId, Origin, ProposalId};
-use quorate_attest::key::NoteSigner;
+use quorate_attest::key::{NoteSigner, VerifierKey};
 use quorate_attest::mutant;
 use quorate_attest::offline_start::StartRequest;
 use quorate_attest::operator_statement::{IncarnationStatement, Override};
@@ -32,10 +30,13 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Verdict, Vote};
+use quorate_proto::{file, shell};
 use thiserror::Error;
 
-/// The line that closes a torn end.
-const TORN: &str = "torn";
+use super::guard_file::{Entry, GuardFile, Unusable, hex};
+
+/// The environment variable that names the directory for the guards of command-line keys.
+pub const GUARD_DIR: &str = "QUORATE_GUARD_DIR";
 /// The first word of the question whose text is an approved declaration.
 const DECLARATION: &str = "declaration";
 
@@ -51,15 +52,15 @@ pub enum GuardError {
         before: String,
     },
     /// A line is not what was written: nobody can say what this key has signed.
-    #[error("line {line} of the guard {path} is damaged; this key must not sign any more")]
+    #[error("line {line} of the vote guard {path} is damaged; {}", start_anew(path))]
     Damaged {
         /// The file.
         path: PathBuf,
         /// The line, from 1.
         line: usize,
     },
-    /// The file cannot be locked, read or made durable. Nothing was released.
-    #[error("the guard {path} cannot be used: {source}")]
+    /// The file is incomplete, or cannot be locked, read or made durable. Nothing was released.
+    #[error("cannot use the vote guard {path}: {source}")]
     Disk {
         /// The file.
         path: PathBuf,
@@ -82,7 +83,9 @@ pub enum GuardError {
 /// The guard of one key.
 #[derive(Debug, Clone)]
 pub struct Guard {
-    path: PathBuf,
+    key: PathBuf,
+    /// The file in a data directory, which must be writable.
+    own: Option<PathBuf>,
     /// Makes a file or directory durable: `fsync`, but for a test of its failure.
     sync: fn(&File) -> io::Result<()>,
 }
@@ -91,9 +94,42 @@ impl Guard {
     /// The guard beside the key file `key`: `<key>.guard`.
     #[must_use]
     pub fn beside(key: &Path) -> Self {
-        let mut path = key.as_os_str().to_owned();
-        path.push(".guard");
-        Self { path: path.into(), sync: File::sync_all }
+        Self { key: key.to_owned(), own: None, sync: File::sync_all }
+    }
+
+    /// Adds the file `vote-<fingerprint of key>.guard` in `directory`. The key's own folder may then
+    /// be read-only.
+    #[must_use]
+    pub fn in_directory(self, directory: &Path, key: &VerifierKey) -> Self {
+        let fingerprint = hex(&Digest::of(key.public().as_bytes()).as_bytes()[..8]);
+        Self { own: Some(directory.join(format!("vote-{fingerprint}.guard"))), ..self }
+    }
+
+    /// Checks that a vote could be recorded now, and copies missing records between the files.
+    /// Returns warnings for a person.
+    ///
+    /// # Errors
+    /// [`GuardError`], with the remedy.
+    pub fn check(&self) -> Result<Vec<String>, GuardError> {
+        let mut files = self.locked()?;
+        let is_doubtful = |one: &&GuardFile| one.is_torn && !one.fragments.is_empty();
+        let warning = |one: &GuardFile| {
+            format!(
+                "the vote guard {} ends in the middle of a line. After a crash that is harmless. If \
+                 the file was truncated, votes are missing from it: repeat only the verdicts that \
+                 `quorate proposal show` lists for this key",
+                one.path.display()
+            )
+        };
+        let warnings = files.iter().filter(is_doubtful).map(warning).collect();
+        if complete(&mut files, None)? {
+            self.commit(&files)?;
+        }
+        if let Some(own) = &self.own {
+            file::check_writable(file::parent(own))
+                .map_err(|why| failed(own, Unusable::Io(why)))?;
+        }
+        Ok(warnings)
     }
 
     /// Signs a vote, unless another verdict was signed on that proposal. The text is durable first.
@@ -141,15 +177,14 @@ impl Guard {
         request: &StartRequest,
         other_log: Option<&History>,
     ) -> Result<Signed<Override>, GuardError> {
-        let disk = |source| GuardError::Disk { path: self.path.clone(), source };
-        let mut content = String::new();
-        self.locked().and_then(|mut file| file.read_to_string(&mut content)).map_err(disk)?;
-        for (line, question, text) in self.entries(&content)? {
-            if !question.starts_with(DECLARATION) {
+        let files = self.locked()?;
+        let entries = files.iter().flat_map(|one| one.entries.iter().map(move |it| (one, it)));
+        for (one, (line, entry)) in entries {
+            if !entry.question.starts_with(DECLARATION) {
                 continue;
             }
-            let damaged = |_| GuardError::Damaged { path: self.path.clone(), line };
-            let proposal = Proposal::parse(&text).map_err(damaged)?;
+            let damaged = |_| failed(&one.path, Unusable::Line(*line));
+            let proposal = Proposal::parse(&entry.text).map_err(damaged)?;
             let lists = proposal.origin.network == request.origin.network
                 && proposal.cluster == request.cluster
                 && Declaration::hows(&proposal).any(|(member, _)| member == request.member);
@@ -186,68 +221,130 @@ impl Guard {
     /// A recorded text is made durable too before it is released: the process that wrote it, or that
     /// made the file, may have been killed before its fsync (*sign-once*).
     fn permit(&self, question: &str, text: &str) -> Result<(), GuardError> {
-        let disk = |source| GuardError::Disk { path: self.path.clone(), source };
-        let mut file = self.locked().map_err(disk)?;
-        let mut content = String::new();
-        file.read_to_string(&mut content).map_err(disk)?;
-        if let Some(before) = self.recorded(&content, question)? {
-            if before == text || mutant::is("validator-signs-both") {
-                return self.make_durable(&file).map_err(disk);
-            }
-            return Err(GuardError::SignedOtherwise { question: question.to_owned(), before });
+        let mut files = self.locked()?;
+        let entry = Entry { question: question.to_owned(), text: text.to_owned() };
+        if !mutant::is("validator-signs-both") {
+            refuse_contradiction(&files, &entry)?;
         }
-        let mut line = String::new();
-        if !content.is_empty() && !content.ends_with('\n') {
-            let _ = write!(line, "\n{TORN}\n");
-        }
-        let body = format!("{question} {}", hex(text.as_bytes()));
-        let _ = writeln!(line, "{body} {}", Digest::of(body.as_bytes()));
-        file.seek(SeekFrom::End(0)).map_err(disk)?;
-        file.write_all(line.as_bytes()).map_err(disk)?;
+        complete(&mut files, Some(entry))?;
         Failpoint::VoteToRecord.reach();
-        self.make_durable(&file).map_err(disk)?;
+        self.commit(&files)?;
         Failpoint::VoteRecorded.reach();
         Ok(())
     }
 
-    fn locked(&self) -> io::Result<File> {
-        let file =
-            OpenOptions::new().create(true).read(true).append(true).mode(0o600).open(&self.path)?;
-        file.lock()?;
-        Ok(file)
-    }
-
-    /// The text, then the name under which it is found again.
-    fn make_durable(&self, file: &File) -> io::Result<()> {
-        (self.sync)(file)?;
-        let parent = self.path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        (self.sync)(&File::open(parent.unwrap_or(Path::new(".")))?)
-    }
-
-    fn recorded(&self, content: &str, question: &str) -> Result<Option<String>, GuardError> {
-        let found = self.entries(content)?.into_iter().rfind(|(_, asked, _)| asked == question);
-        Ok(found.map(|(_, _, text)| text))
-    }
-
-    /// Parses the file into line numbers, questions and texts.
-    fn entries(&self, content: &str) -> Result<Vec<(usize, String, String)>, GuardError> {
-        // Behind the last line end stands nothing, or a line whose fsync never returned.
-        let whole = content.rfind('\n').map_or("", |end| &content[..end]);
-        let lines: Vec<&str> =
-            if whole.is_empty() { Vec::new() } else { whole.split('\n').collect() };
-        let mut found = Vec::new();
-        for (at, line) in lines.iter().enumerate() {
-            let closed = lines.get(at + 1).is_some_and(|next| *next == TORN);
-            match parse(line) {
-                Some((question, text)) => found.push((at + 1, question, text)),
-                None if *line == TORN && at > 0 || closed => {}
-                None => {
-                    return Err(GuardError::Damaged { path: self.path.clone(), line: at + 1 });
+    /// Opens, locks and reads all files. At least one of them is writable.
+    fn locked(&self) -> Result<Vec<GuardFile>, GuardError> {
+        let mut files = Vec::new();
+        if let Some(own) = &self.own {
+            let opened = GuardFile::open(own, file::parent(own));
+            files.push(opened.map_err(|why| failed(own, Unusable::Io(why)))?);
+        }
+        let ignores_old = self.own.is_some() && mutant::is("guard-forgets-old-file");
+        let mut unwritable = None;
+        // Beside the name that was given and beside the file itself, so that no link evades the guard.
+        let target = self.key.canonicalize().ok().filter(|_| self.key.is_symlink());
+        for key in std::iter::once(self.key.clone()).chain(target).filter(|_| !ignores_old) {
+            let path = with_suffix(&key, ".guard");
+            match GuardFile::open(&path, &key) {
+                Ok(opened) => files.push(opened),
+                Err(why) => {
+                    if path.symlink_metadata().is_ok() {
+                        let opened = GuardFile::open_read_only(&path);
+                        files.push(opened.map_err(|why| failed(&path, Unusable::Io(why)))?);
+                    }
+                    unwritable.get_or_insert((path, why));
                 }
             }
         }
-        Ok(found)
+        if let Some((path, why)) = unwritable.filter(|_| !files.iter().any(|it| it.is_writable)) {
+            let remedy = format!(
+                "{why}; if the key's folder is read-only, set {GUARD_DIR} to a writable directory, \
+                 and keep that directory for as long as the key"
+            );
+            return Err(GuardError::Disk { path, source: io::Error::new(why.kind(), remedy) });
+        }
+        // Every process locks in the same order, and no file twice.
+        files.sort_by_key(|one| (one.inode, !one.is_writable));
+        files.dedup_by_key(|one| one.inode);
+        for one in &mut files {
+            one.load().map_err(|why| failed(&one.path, why))?;
+        }
+        Ok(files)
     }
+
+    fn commit(&self, files: &[GuardFile]) -> Result<(), GuardError> {
+        files.iter().filter(|one| one.is_writable).try_for_each(|one| {
+            one.commit(self.sync).map_err(|why| failed(&one.path, Unusable::Io(why)))
+        })
+    }
+}
+
+/// Refuses `entry` if another text is recorded for its question, or may have been.
+fn refuse_contradiction(files: &[GuardFile], entry: &Entry) -> Result<(), GuardError> {
+    let recorded = files.iter().flat_map(|one| &one.entries).map(|(_, recorded)| recorded);
+    let answers: Vec<&Entry> = recorded.filter(|it| it.question == entry.question).collect();
+    if let Some(Entry { question, text }) = answers.iter().find(|it| it.text != entry.text) {
+        let (question, before) = (question.clone(), text.clone());
+        return Err(GuardError::SignedOtherwise { question, before });
+    }
+    let body = entry.body();
+    let is_other = |line: &String| line.starts_with(&entry.question) && !line.starts_with(&body);
+    match files.iter().find(|one| answers.is_empty() && one.fragments.iter().any(is_other)) {
+        None => Ok(()),
+        Some(one) => {
+            let why = "its record of this vote is truncated, so the key may have signed another \
+                       verdict; leave this proposal to the other voters, or withdraw it and propose anew";
+            let source = io::Error::new(ErrorKind::InvalidData, why);
+            Err(GuardError::Disk { path: one.path.clone(), source })
+        }
+    }
+}
+
+/// Appends to each writable file the records that it lacks, and `new`. Returns whether any did lack one.
+fn complete(files: &mut [GuardFile], new: Option<Entry>) -> Result<bool, GuardError> {
+    let recorded = files.iter().flat_map(|one| &one.entries).map(|(_, entry)| entry.clone());
+    let all: BTreeSet<Entry> = recorded.chain(new).collect();
+    let mut has_written = false;
+    for one in files.iter_mut().filter(|one| one.is_writable) {
+        let held: BTreeSet<&Entry> = one.entries.iter().map(|(_, entry)| entry).collect();
+        let missing: Vec<&Entry> = all.iter().filter(|entry| !held.contains(entry)).collect();
+        has_written |= !missing.is_empty();
+        one.append(&missing).map_err(|why| failed(&one.path, why))?;
+    }
+    Ok(has_written)
+}
+
+fn failed(path: &Path, why: Unusable) -> GuardError {
+    let source = match why {
+        Unusable::Line(line) => return GuardError::Damaged { path: path.to_owned(), line },
+        Unusable::Incomplete(why) => {
+            io::Error::new(ErrorKind::InvalidData, format!("{why}; {}", start_anew(path)))
+        }
+        Unusable::Io(why) => {
+            let remedy = "check its directory, its owner and the free space, and do not delete it";
+            io::Error::new(why.kind(), format!("{why}; {remedy}"))
+        }
+    };
+    GuardError::Disk { path: path.to_owned(), source }
+}
+
+/// Returns the remedy for a guard whose records are lost.
+fn start_anew(path: &Path) -> String {
+    let [from, to] =
+        [path.to_owned(), with_suffix(path, ".damaged")].map(|it| it.display().to_string());
+    format!(
+        "wait until `quorate proposal list` shows no open proposal that this key may have voted on, \
+         then run `{}`. An operator's key then forgets the declarations that it approved, so sign no \
+         permit for a member that one of them lists",
+        shell::command(["mv", "--", &from, &to])
+    )
+}
+
+fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(suffix);
+    name.into()
 }
 
 /// Tells whether `log` shows that `proposal` has ended, and that the member is neither tombstoned
@@ -266,28 +363,6 @@ fn is_unharmed(request: &StartRequest, proposal: &Proposal, log: &History) -> bo
 fn question_of_origin(old: &Origin) -> String {
     // Four words like a vote's question, so that one parser reads both.
     format!("incarnation {old} - -")
-}
-
-fn parse(line: &str) -> Option<(String, String)> {
-    let (body, check) = line.rsplit_once(' ')?;
-    (Digest::of(body.as_bytes()).to_string() == check).then_some(())?;
-    let (question, text) = body.rsplit_once(' ')?;
-    let text = String::from_utf8(unhex(text)?).ok()?;
-    Some((question.to_owned(), text))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
-}
-
-fn unhex(text: &str) -> Option<Vec<u8>> {
-    if !text.len().is_multiple_of(2) || !text.is_ascii() {
-        return None;
-    }
-    (0..text.len()).step_by(2).map(|at| u8::from_str_radix(&text[at..at + 2], 16).ok()).collect()
 }
 
 #[cfg(test)]
@@ -326,12 +401,9 @@ mod tests {
                 let refused = killed.sign_vote(&signer, vote.clone());
                 assert!(matches!(refused, Err(GuardError::Disk { .. })), "{refused:?}");
             }
-            assert!(fs_has_one_line(&guard.path), "it is recorded all the same");
+            let text = std::fs::read_to_string(directory.path().join("vote.pem.guard")).unwrap();
+            assert_eq!(text.matches("\nvote ").count(), 1, "it is recorded all the same");
         }
         guard.sign_vote(&signer, vote).unwrap();
-    }
-
-    fn fs_has_one_line(path: &Path) -> bool {
-        std::fs::read_to_string(path).is_ok_and(|text| text.lines().count() == 1)
     }
 }

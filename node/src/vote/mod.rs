@@ -3,9 +3,10 @@
 mod abstention;
 mod evidence;
 mod guard;
+mod guard_file;
 mod judge;
 
 pub use self::abstention::Abstention;
 pub(crate) use self::evidence::is_evident;
-pub use self::guard::{Guard, GuardError};
+pub use self::guard::{GUARD_DIR, Guard, GuardError};
 pub use self::judge::{Abstains, Ballot, Bench};

@@ -12,10 +12,12 @@ use super::{Asking, Beliefs, Done, Judged, News, Watchman, WatchmanHalt, beside}
 use crate::adapters::{Action, Adapters};
 use crate::plan::plan_of;
 use crate::quorum::{Asked, Stage};
-use crate::vote::{Abstains, Ballot, Bench, is_evident};
+use crate::vote::{Abstains, Ballot, Bench, GuardError, is_evident};
 
 /// How long an adapter may take to judge a proposal.
 const MEASURE: Duration = Duration::from_secs(5);
+/// The pause after a vote could not be recorded.
+const RETRY: Duration = Duration::from_secs(1);
 
 /// What the own evidence says at once.
 enum Evidence {
@@ -157,17 +159,26 @@ impl Watchman {
         beside(async move {
             let signed = tokio::task::spawn_blocking(move || guard.sign_vote(&signer, vote)).await;
             let done = match signed {
-                Ok(Ok(signed)) => match quorum.vote(&signed).await {
-                    Ok(()) => Done::Yes,
-                    Err(Asked::Declined(declined)) => {
-                        tracing::info!(proposal = %id, %declined, "the vote was declined");
-                        Done::Yes
+                Ok(Ok(signed)) => {
+                    let _stopped = tell.send(News::Recorded(id, Ok(()))).await;
+                    match quorum.vote(&signed).await {
+                        Ok(()) => Done::Yes,
+                        Err(Asked::Declined(declined)) => {
+                            tracing::info!(proposal = %id, %declined, "the vote was declined");
+                            Done::Yes
+                        }
+                        Err(Asked::Unanswered(_)) => Done::AskAgain,
                     }
-                    Err(Asked::Unanswered(_)) => Done::AskAgain,
-                },
-                Ok(Err(refused)) => {
+                }
+                Ok(Err(refused @ GuardError::SignedOtherwise { .. })) => {
                     tracing::error!(proposal = %id, %refused, "not signed");
                     Done::Yes
+                }
+                Ok(Err(failure)) => {
+                    let _stopped = tell.send(News::Recorded(id, Err(failure.to_string()))).await;
+                    // A vote that an adapter judges would otherwise be tried again without a pause.
+                    tokio::time::sleep(RETRY).await;
+                    Done::AskAgain
                 }
                 Err(_) => Done::AskAgain,
             };

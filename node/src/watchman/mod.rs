@@ -8,6 +8,7 @@ mod abstain;
 mod automatic;
 mod ballots;
 mod found;
+mod guard_health;
 mod own;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,6 +25,7 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
 use self::found::AllFound;
+use self::guard_health::GuardHealth;
 use crate::adapters::{Adapters, Finding};
 use crate::clock::Clock;
 use crate::config::Automation;
@@ -115,6 +117,10 @@ enum News {
         proposal: ProposalId,
         done: Done,
     },
+    /// The result of a periodic check of the vote guard.
+    GuardChecked(Result<(), String>),
+    /// The result of recording a vote.
+    Recorded(ProposalId, Result<(), String>),
     Opened {
         question: Question,
     },
@@ -156,6 +162,7 @@ struct Beliefs {
     judged: BTreeSet<ProposalId>,
     judging: Asking,
     abstentions: abstain::Abstentions,
+    guard: GuardHealth,
     /// The pinned playbook that was last said not to lie here.
     missing: Option<PlaybookId>,
     asking: Asking,
@@ -196,6 +203,7 @@ impl Watchman {
             judged: BTreeSet::new(),
             judging: Asking::No,
             abstentions: abstain::Abstentions::default(),
+            guard: GuardHealth::new(),
             missing: None,
             asking: Asking::No,
             publishing: Asking::No,
@@ -205,9 +213,14 @@ impl Watchman {
         };
         let mut round = tokio::time::interval(self.interval);
         round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        // The agent has checked its guard at start.
+        let first = tokio::time::Instant::now() + guard_health::INTERVAL;
+        let mut guard_check = tokio::time::interval_at(first, guard_health::INTERVAL);
+        guard_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
+                _ = guard_check.tick() => beliefs.guard.check(&self.guard, &tell),
                 _ = round.tick() => {
                     self.ask(&mut beliefs, &tell);
                     self.look_around(&mut beliefs, &tell);
@@ -285,6 +298,13 @@ impl Watchman {
                 if done == Done::Yes {
                     beliefs.voted.insert(proposal);
                 }
+            }
+            News::GuardChecked(result) => beliefs.guard.checked(result),
+            News::Recorded(proposal, result) => {
+                if let Err(why) = &result {
+                    beliefs.abstentions.note(proposal, why.clone(), self.clock.now());
+                }
+                beliefs.guard.note(result);
             }
             News::Found(found) => self.take_found(beliefs, found),
             News::Opened { question } => {

@@ -22,6 +22,7 @@ impl Watchman {
         let said = own.unless_seen(runs);
         let fenced = self.fenced.borrow();
         let mut facts = facts(beliefs.liveness.readings(now), (&self.member, said), &fenced);
+        facts.extend(beliefs.guard.fact());
         if let Some(history) = self.view.borrow().history() {
             add_supported_version(&mut facts, history.charter());
             if let Some(place) = self.adapters.place().filter(|_| history.charter().is_v2()) {

@@ -124,3 +124,85 @@ fn two_signers_at_once_are_one_after_the_other() {
         assert_eq!(signed.iter().filter(|signed| **signed).count(), 1, "{tag}");
     }
 }
+
+/// Returns a directory, a key's path in it, and that key's guard with a file in `data`.
+fn moved() -> (tempfile::TempDir, std::path::PathBuf, Guard) {
+    let directory = tempfile::tempdir().expect("directory");
+    let (key, data) = (directory.path().join("vote.pem"), directory.path().join("data"));
+    fs::create_dir(&data).expect("made");
+    let guard = Guard::beside(&key).in_directory(&data, signer("n1").vkey());
+    (directory, key, guard)
+}
+
+#[track_caller]
+fn assert_bound(guard: &Guard, tag: &str) {
+    let other = guard.sign_vote(&signer("n1"), vote(tag, Verdict::Reject));
+    assert!(matches!(other, Err(GuardError::SignedOtherwise { .. })), "{tag}: {other:?}");
+}
+
+#[test]
+fn a_copy_into_the_data_directory_that_is_interrupted_anywhere_loses_nothing() {
+    let (directory, key, guard) = moved();
+    guard.check().expect("both files are created");
+    let own = fs::read_dir(directory.path().join("data")).expect("data").flatten().next();
+    let own = own.expect("a guard").path();
+    let fresh = fs::read(&own).expect("read");
+    for tag in ["a", "b"] {
+        Guard::beside(&key).sign_vote(&signer("n1"), vote(tag, Verdict::Approve)).expect("signed");
+    }
+    guard.check().expect("copied");
+    let (old, copied) = (key.with_extension("pem.guard"), fs::read(&own).expect("read"));
+    let line = (copied.len() - fresh.len()) / 2;
+    for written in [0, 1, line - 1, line, line + 200, 2 * line] {
+        // The length line is rewritten last.
+        fs::write(&own, [&fresh, &copied[fresh.len()..][..written]].concat()).expect("written");
+        guard.check().expect("the copy is completed");
+        fs::remove_file(&old).expect("removed");
+        assert_bound(&guard, "a");
+        assert_bound(&guard, "b");
+        guard.check().expect("the file beside the key is filled again");
+    }
+}
+
+#[test]
+fn a_program_that_knows_only_the_file_beside_the_key_shares_the_guard() {
+    let (_directory, key, guard) = moved();
+    guard.sign_vote(&signer("n1"), vote("a", Verdict::Approve)).expect("signed");
+    assert_bound(&Guard::beside(&key), "a");
+    Guard::beside(&key).sign_vote(&signer("n1"), vote("b", Verdict::Approve)).expect("signed");
+    assert_bound(&guard, "b");
+}
+
+#[test]
+fn a_link_to_the_key_does_not_evade_its_guard() {
+    let (directory, key, _) = moved();
+    let link = directory.path().join("data/link.pem");
+    fs::write(&key, "").and_then(|()| std::os::unix::fs::symlink(&key, &link)).expect("linked");
+    Guard::beside(&key).sign_vote(&signer("n1"), vote("a", Verdict::Approve)).expect("signed");
+    assert_bound(&Guard::beside(&link), "a");
+    Guard::beside(&link).sign_vote(&signer("n1"), vote("b", Verdict::Approve)).expect("signed");
+    assert_bound(&Guard::beside(&key), "b");
+}
+
+#[test]
+fn a_truncated_guard_never_signs_the_other_verdict() {
+    let (_directory, key, _) = moved();
+    let (guard, path) = (Guard::beside(&key), key.with_extension("pem.guard"));
+    guard.sign_vote(&signer("n1"), vote("a", Verdict::Approve)).expect("signed");
+    let whole = fs::read_to_string(&path).expect("read");
+    let refusal = |content: &str| {
+        fs::write(&path, content).expect("written");
+        let other = guard.sign_vote(&signer("n1"), vote("a", Verdict::Reject));
+        other.expect_err("it is refused").to_string()
+    };
+    for length in 0..whole.len() {
+        assert!(refusal(&whole[..length]).contains("`mv -- "), "at {length}");
+    }
+    // An older file has no length line: only the vote whose line is cut is known to be in doubt.
+    let older = whole.split_once('\n').expect("two lines").1;
+    for length in [older.len() / 2, older.len() - 1] {
+        assert!(refusal(&older[..length]).contains("is truncated"), "at {length}");
+        assert_eq!(guard.check().expect("usable").len(), 1, "a warning");
+    }
+    guard.sign_vote(&signer("n1"), vote("b", Verdict::Reject)).expect("another proposal");
+}

@@ -68,6 +68,10 @@ pub struct Fact {
     pub extra: Option<Word>,
 }
 
+/// The key of the fact `unable vote <reason>`, with `~` for blanks: the agent cannot record a vote.
+/// No rule reads it.
+pub const UNABLE_FACT: &str = "unable";
+
 impl Display for Fact {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
         write!(formatter, "{} {}", self.key, self.value)?;

@@ -1,4 +1,5 @@
 //! A validator approves, is restarted or moved with its key and its guard, and then sees it otherwise.
+//! Some of its processes keep the guard in a data directory, others only beside the key.
 
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
@@ -29,7 +30,11 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         let verdict = if says == 0 { Verdict::Approve } else { Verdict::Reject };
         let signer = &council.founding.signers["n2"];
         // Another process each time: all that it knows of the past is the guard's file.
-        if let Ok(vote) = Guard::beside(&key).sign_vote(signer, Vote::on(proposal, verdict)) {
+        let mut guard = Guard::beside(&key);
+        if council.chance.below(2) == 0 {
+            guard = guard.in_directory(&council.founding.agent_folder("n2"), signer.vkey());
+        }
+        if let Ok(vote) = guard.sign_vote(signer, Vote::on(proposal, verdict)) {
             council.court.see(&Event::Answered {
                 validator: "n2",
                 question: proposal.id().to_string(),

@@ -147,8 +147,20 @@ fn create(config: &Config, args: &EnrolArgs) -> Result<JournalInstance, Failure>
             std::fs::remove_file(&path).map_err(|error| Failure::file(&path, error))?;
         }
         Ok(_) | Err(_) if args.replace => move_aside(&path)?,
-        Ok(_) | Err(_) => {
-            let message = format!("{}: an agent has used this journal", path.display());
+        // The journal may be intact, so replacing it is not the remedy.
+        Err(fault @ (JournalFault::Disk { .. } | JournalFault::Format { .. })) => {
+            return Err(Failure::local(LocalReason::FileFailed, chain(&fault))
+                .with("path", path.display())
+                .help("correct that and start the agent; if the file is lost, add --replace"));
+        }
+        opened => {
+            let state = match opened {
+                Err(JournalFault::Damaged { what, .. }) => {
+                    format!("the journal is damaged: {what}")
+                }
+                Ok(_) | Err(_) => "an agent has used this journal".to_owned(),
+            };
+            let message = format!("{}: {state}", path.display());
             return Err(Failure::local(LocalReason::FileFailed, message)
                 .with("path", path.display())
                 .help("repeat this command with --replace, which moves the old journal aside"));

@@ -22,7 +22,7 @@ pub(super) struct SystemArgs {
     /// Data directory of a member; may contain {member} [default: member/ in the agent's folder]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
-    /// Directory for the copy taken before a recovery [default: copies/ in the agent's folder]
+    /// Directory for the copy taken before a recovery [default: data/copies/ in the agent's folder]
     #[arg(long, value_name = "DIR")]
     forensic_dir: Option<String>,
     /// Control etcd through this systemd unit instead of running it under the agent
@@ -266,7 +266,7 @@ impl SystemArgs {
             peer,
             data_dir: path("--data-dir", &self.data_dir)?.unwrap_or_else(|| "member".to_owned()),
             forensic_dir: path("--forensic-dir", &self.forensic_dir)?
-                .unwrap_or_else(|| "copies".to_owned()),
+                .unwrap_or_else(|| "data/copies".to_owned()),
             gate_program: path("--gate-program", &self.gate_program)?.unwrap_or_else(own_program),
             access,
             start,

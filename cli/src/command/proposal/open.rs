@@ -112,7 +112,7 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> Done {
     let sent = request(&proposal, &args, answering, Some(args.mutation.request_id()));
     let mut response = session.client.open_proposal(sent).await?;
     let voted = match &signer {
-        Some(signer) => approve(&proposal, signer, &session, &mut response).await,
+        Some(signer) => approve(&proposal, signer, &session, &mut response, env).await,
         None => Ok(()),
     };
     add_dry_run(&mut response);
@@ -194,10 +194,11 @@ async fn approve(
     signer: &Signer,
     session: &Session,
     response: &mut OpenProposalResponse,
+    env: &Env,
 ) -> Result<(), Failure> {
     let id = proposal.id().to_string();
     let voting = async {
-        let note = vote::signed(signer, proposal, Verdict::Approve)?.to_bytes();
+        let note = vote::signed(signer, proposal, Verdict::Approve, env)?.to_bytes();
         let request = SubmitVoteRequest { note, ..SubmitVoteRequest::default() };
         Ok::<_, Failure>(session.client.submit_vote(request).await?.tally)
     };

@@ -1,0 +1,97 @@
+//! Checks at start that the agent can read and write everything that a recovery will need.
+
+use std::fs::OpenOptions;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use quorate_proto::file;
+
+use super::AgentError;
+use crate::config::Config;
+use crate::gate::{held, used};
+use crate::record::Records;
+use crate::vote::Guard;
+
+/// The keys under `[adapter]` that name a directory for forensic copies.
+const FORENSIC_KEYS: [&str; 2] = ["etcd.forensic_dir", "inferadb-ledger.declare.forensic_dir"];
+
+/// Checks the data directory itself. Call it before the journal is opened.
+pub(super) fn data_directory(config: &Config) -> Result<(), AgentError> {
+    let directory = &config.data_dir;
+    if !directory.exists() {
+        // The missing journal is reported with its remedy.
+        return Ok(());
+    }
+    let purpose = "the journal and the vote guard (data_dir)";
+    file::check_writable(directory).map_err(|why| unwritable(directory, purpose, &why))
+}
+
+/// Checks every other file, and copies an older vote guard into the data directory.
+pub(super) fn files(config: &Config, guard: &Guard, can_hold: bool) -> Result<(), AgentError> {
+    for warning in guard.check().map_err(refused)? {
+        tracing::warn!("{warning}");
+    }
+    let records = Records::new(&config.data_dir).folder(&config.cluster);
+    file::check_creatable(&records).map_err(|why| unwritable(&records, "records", &why))?;
+    if can_hold {
+        let lock = held::lock_path(&config.data_dir);
+        held::nobody_starts(&config.data_dir).map_err(|why| unwritable(&lock, "holds", &why))?;
+    }
+    match used::read(&used::path(&config.data_dir)) {
+        // A gate that runs as another user may keep the file to itself.
+        Err(why) if why.kind() != io::ErrorKind::PermissionDenied => return Err(refused(why)),
+        Ok(_) | Err(_) => {}
+    }
+    member_process(config)?;
+    for (key, directory) in FORENSIC_KEYS.iter().filter_map(|key| Some((key, path(config, key)?))) {
+        let purpose = format!("forensic copies (adapter.{key})");
+        file::check_creatable(&directory).map_err(|why| unwritable(&directory, &purpose, &why))?;
+    }
+    if let Some(directory) = &config.gate.directory
+        && let Err(why) = file::check_creatable(directory)
+    {
+        // Not fatal: the member may run as another user, and the agent can still vote and restart it.
+        tracing::warn!(
+            directory = %directory.display(), %why,
+            "cannot write the member's data directory, so a rejoin or rollback here would fail; \
+             check its owner and the unit's ReadWritePaths="
+        );
+    }
+    Ok(())
+}
+
+fn member_process(config: &Config) -> Result<(), AgentError> {
+    let Some(process) = &config.member_process else { return Ok(()) };
+    file::check_writable(file::parent(&process.pid_file))
+        .map_err(|why| unwritable(&process.pid_file, "member_process.pid_file", &why))?;
+    let Some(log) = &process.log_file else { return Ok(()) };
+    let checked = match log.metadata() {
+        Ok(metadata) if metadata.is_file() || metadata.is_dir() => {
+            OpenOptions::new().append(true).open(log).map(drop)
+        }
+        // Opening a pipe or a device could block.
+        Ok(_) => Ok(()),
+        Err(_) => file::check_writable(file::parent(log)),
+    };
+    checked.map_err(|why| unwritable(log, "member_process.log_file", &why))
+}
+
+/// Returns the path at a dotted `key` under `[adapter]`.
+fn path(config: &Config, key: &str) -> Option<PathBuf> {
+    let mut parts = key.split('.');
+    let table = config.adapter.get(parts.next()?)?.clone();
+    let value = parts.try_fold(table, |table, part| table.into_table().ok()?.remove(part))?;
+    Some(file::parent(&config.file).join(value.into_string().ok()?))
+}
+
+fn unwritable(path: &Path, purpose: &str, why: &io::Error) -> AgentError {
+    refused(format!(
+        "cannot write {}, which is needed for {purpose}: {why}; make it writable for the agent's \
+         user (owner, free space, the unit's ReadWritePaths=), or configure another path",
+        path.display()
+    ))
+}
+
+fn refused(why: impl std::fmt::Display) -> AgentError {
+    AgentError::Halted { part: "the start-up check", why: why.to_string() }
+}
