@@ -1,7 +1,10 @@
 //! The local clock: what the leader stamps, what the door and the cosigner compare with.
 //!
 //! It is read here and nowhere else, and handed around as a value, so that a simulation or a test
-//! can give one coordinator a clock of its own.
+//! can give one coordinator a clock of its own. The machine's clock does not follow a forward step at
+//! once: see `holdover`.
+
+mod holdover;
 
 use std::{
     fmt,
@@ -9,13 +12,16 @@ use std::{
         Arc,
         atomic::{AtomicI64, Ordering},
     },
-    time::{Duration, SystemTime, UNIX_EPOCH},
+    time::{Duration, Instant, SystemTime, UNIX_EPOCH},
 };
 
 use quorate_attest::{
     log_time::{CosignTime, LogTime, Span},
     mutant,
 };
+use tokio::sync::watch;
+
+use self::holdover::Holdover;
 
 /// How far a log time may lie ahead of a coordinator's own clock: at Raft's door and before a
 /// cosignature.
@@ -24,11 +30,34 @@ pub const SKEW_MS_MAX: u64 = 2_000;
 /// The smallest log time there is: a clock that stands before it is not set.
 const LOG_TIME_MS_MIN: u64 = 1_000_000_000_000;
 
+/// A reading of both clocks that took longer than this is repeated.
+const READING_MAX: Duration = Duration::from_millis(100);
+
 /// A wall clock, shifted by an amount that is 0 everywhere but in simulations and tests.
 #[derive(Clone)]
 pub struct Clock {
     since_1970: Since1970,
     shift_ms: Arc<AtomicI64>,
+    guard: Option<Arc<StepGuard>>,
+}
+
+/// A source of the time since an arbitrary moment.
+type Elapsed = Box<dyn Fn() -> Duration + Send + Sync>;
+
+/// The clocks that a step of the wall clock is measured against.
+struct StepGuard {
+    monotonic: Elapsed,
+    suspended: Elapsed,
+    holdover: watch::Sender<Holdover>,
+}
+
+/// A forward step of the wall clock that is not followed yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct HeldStep {
+    /// The distance from the time in use to the wall clock.
+    pub(crate) ahead: Span,
+    /// The time left until the step is followed.
+    pub(crate) remaining: Span,
 }
 
 /// How much time has passed since 1970.
@@ -43,18 +72,81 @@ impl Clock {
     /// A clock that differs from the machine's by what `shift_ms` holds at each reading.
     pub fn shifted(shift_ms: Arc<AtomicI64>) -> Self {
         let system = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let (started, booted) = (Instant::now(), uptime());
+        let suspended = move || match uptime().zip(booted) {
+            Some((now, then)) => now.saturating_sub(then).saturating_sub(started.elapsed()),
+            None => Duration::ZERO,
+        };
         Self::of(Arc::new(system), shift_ms)
+            .guarded(Box::new(move || started.elapsed()), Box::new(suspended))
     }
 
     /// A clock that differs from `since_1970` by what `shift_ms` holds at each reading.
     pub fn of(since_1970: Since1970, shift_ms: Arc<AtomicI64>) -> Self {
-        Self { since_1970, shift_ms }
+        Self { since_1970, shift_ms, guard: None }
+    }
+
+    /// Holds back forward steps of `since_1970` against `monotonic`, as the machine's clock does.
+    /// The shift is never held back: it stands for an error that no step reveals.
+    #[must_use]
+    pub fn with_holdover(self, monotonic: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
+        self.guarded(Box::new(monotonic), Box::new(|| Duration::ZERO))
+    }
+
+    fn guarded(self, monotonic: Elapsed, suspended: Elapsed) -> Self {
+        let (wall, steady) = self.read_both(&monotonic);
+        let holdover = watch::Sender::new(Holdover::new(wall, steady));
+        Self { guard: Some(Arc::new(StepGuard { monotonic, suspended, holdover })), ..self }
+    }
+
+    /// Reads the wall clock and the monotonic clock. A pause between the two would look like a step.
+    fn read_both(&self, monotonic: &Elapsed) -> (i64, i64) {
+        loop {
+            let (before, wall, after) = (monotonic(), (self.since_1970)(), monotonic());
+            if after.saturating_sub(before) < READING_MAX {
+                return (millis(wall), millis(after));
+            }
+        }
+    }
+
+    /// Returns the wall clock in milliseconds since 1970, also during a holdover.
+    pub(crate) fn wall_ms(&self) -> u64 {
+        self.with_shift(millis((self.since_1970)()))
+    }
+
+    fn with_shift(&self, ms: i64) -> u64 {
+        let shifted = ms.saturating_add(self.shift_ms.load(Ordering::Relaxed));
+        u64::try_from(shifted).unwrap_or(0).max(LOG_TIME_MS_MIN)
+    }
+
+    /// Returns the step that is being held back, as of the previous reading.
+    pub(crate) fn held_step(&self) -> Option<HeldStep> {
+        let guard = self.guard.as_ref()?;
+        let (monotonic, holdover) = (millis((guard.monotonic)()), guard.holdover.borrow());
+        let span = |ms: i64| Span::from_millis(u64::try_from(ms).unwrap_or(0));
+        let (ahead, remaining) = (span(holdover.ahead()), span(holdover.remaining(monotonic)));
+        (ahead > Span::ZERO).then_some(HeldStep { ahead, remaining })
+    }
+
+    /// Ends a holdover: the wall clock is right.
+    pub(crate) fn accept_step(&self) {
+        if let Some(guard) = &self.guard {
+            guard.holdover.send_modify(Holdover::accept);
+        }
     }
 
     /// Milliseconds since 1970; never before the smallest log time.
     pub fn now_ms(&self) -> u64 {
-        let wall_ms = u64::try_from((self.since_1970)().as_millis()).unwrap_or(u64::MAX >> 1);
-        wall_ms.saturating_add_signed(self.shift_ms.load(Ordering::Relaxed)).max(LOG_TIME_MS_MIN)
+        let guard = self.guard.as_ref().filter(|_| !mutant::is("clock-step-followed"));
+        let Some(guard) = guard else { return self.wall_ms() };
+        let mut now = 0;
+        // Read under the lock, so that readings are taken in the order in which they were made.
+        guard.holdover.send_if_modified(|holdover| {
+            let (wall, monotonic) = self.read_both(&guard.monotonic);
+            now = holdover.read(wall, monotonic, || millis((guard.suspended)()));
+            false
+        });
+        self.with_shift(now)
     }
 
     /// The same as log time.
@@ -77,6 +169,17 @@ impl Clock {
 /// Whether `time` lies further ahead of a clock that shows `now` than two honest clocks can differ.
 pub(crate) fn is_ahead(time: LogTime, now: LogTime) -> bool {
     time.since(now) > Span::from_millis(SKEW_MS_MAX) && !mutant::is("clocks-not-compared")
+}
+
+/// Converts to milliseconds, leaving room for sums and differences.
+fn millis(span: Duration) -> i64 {
+    i64::try_from(span.as_millis()).unwrap_or(i64::MAX).min(i64::MAX >> 2)
+}
+
+/// Returns the time since boot, which includes the time spent suspended, if the kernel shows it.
+fn uptime() -> Option<Duration> {
+    let text = std::fs::read_to_string("/proc/uptime").ok()?;
+    Duration::try_from_secs_f64(text.split(' ').next()?.parse().ok()?).ok()
 }
 
 impl fmt::Debug for Clock {

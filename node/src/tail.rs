@@ -19,7 +19,7 @@ use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::clock::Clock;
+use crate::clock::{Clock, Steps};
 use crate::journal::{
     Accused, Journal, JournalClosed, JournalFault, JournalHandle, Pinned, Tombstone,
 };
@@ -118,11 +118,14 @@ impl TrustKeeper {
     pub async fn run(mut self) -> Result<(), TrustHalt> {
         let mut tick = tokio::time::interval(LOOK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut steps = Steps::default();
         loop {
             let said = tokio::select! {
                 said = self.said.recv() => said,
                 _ = tick.tick() => {
-                    let overdue = self.trust.overdue(self.clock.now());
+                    let now = self.clock.now();
+                    self.trust.follow_clock(now, steps.next(&self.clock));
+                    let overdue = self.trust.overdue(now);
                     // Whoever made the doubt has been told; the alarm is logged and kept.
                     let _told = self.show(overdue.map(|()| Advance::default())).await?;
                     continue;
@@ -130,6 +133,7 @@ impl TrustKeeper {
             };
             let Some(Said { source, heard, reply }) = said else { return Ok(()) };
             let now = self.clock.now();
+            self.trust.follow_clock(now, steps.next(&self.clock));
             let judged = match heard {
                 Heard::Begin => {
                     self.trust.begin(source);
@@ -174,7 +178,7 @@ impl TrustKeeper {
         // A doubt comes with a refusal and goes with a proof: neither makes the log grow.
         let view = self.trust.view();
         let _same = self.view.send_if_modified(|before| {
-            let changed = before.alarm() != view.alarm();
+            let changed = before.alarm() != view.alarm() || before.is_heard() != view.is_heard();
             if changed {
                 *before = view;
             }

@@ -226,6 +226,8 @@ impl Worker {
     async fn sweep(&self) -> Result<(), WorkHalt> {
         let now = self.executor.clock.now();
         let (view, name) = (self.executor.view.borrow().clone(), self.executor.name.clone());
+        // A clock that is ahead must not make this agent forget early.
+        let now = view.head().map_or(now, |head| now.min(head.as_of().to_log_time()));
         let has_ended = move |entry: &Entry| view.held(&entry.into(), &name) == Standing::Ended;
         let swept = self.executor.journal.with(move |journal| journal.forget(now, has_ended));
         swept.await.map_err(Halt::from)?.map_err(JournalError::from).map_err(Halt::from)?;

@@ -241,6 +241,12 @@ pub const ALL: &[Planted] = &[
         "a coordinator takes and signs what is dated ahead of its own clock",
     ),
     planted(
+        "clock-step-followed",
+        "budget",
+        "clock-step",
+        "a coordinator follows a forward step of its wall clock at once",
+    ),
+    planted(
         "one-stop-skips-the-wait",
         "dead-stays-dead",
         "one-stop",

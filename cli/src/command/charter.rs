@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use quorate_attest::charter::{Charter, Gate, Version};
+use quorate_attest::log_time::LogTime;
 use quorate_attest::note::Note;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
@@ -47,6 +48,15 @@ Examples:
   quorate charter amend --note ana.note --note ben.note --dry-run
   quorate charter amend --note both.note --confirm=example.org/prod")]
     Amend(AmendArgs),
+    /// Set the log's time back to this machine's clock, after the coordinators' clocks were ahead
+    #[command(after_help = "\
+Examples:
+  quorate charter reset-time --key ana.pem --key ben.pem
+  quorate charter reset-time --key ana.pem --key ben.pem --confirm=example.org/prod
+
+Signs and submits an amendment. If the keys are on different machines, use
+`charter next --reset-time`, `charter sign` and `charter amend`.")]
+    ResetTime(ResetTimeArgs),
 }
 
 /// Arguments of `charter show`.
@@ -78,6 +88,22 @@ pub(crate) struct NextArgs {
     /// Raise the rules to the newest version; upgrade every coordinator and agent first
     #[arg(long)]
     upgrade: bool,
+    /// Set the log's time back to this machine's clock
+    #[arg(long)]
+    reset_time: bool,
+}
+
+/// Arguments of `charter reset-time`.
+#[derive(Debug, Args)]
+pub(crate) struct ResetTimeArgs {
+    /// An operator's key; repeat it for as many operators as an amendment needs
+    #[arg(long = "key", value_name = "FILE", required = true)]
+    keys: Vec<PathBuf>,
+    /// Also raise the rules to the newest version, which a charter of version 1 needs
+    #[arg(long)]
+    upgrade: bool,
+    #[command(flatten)]
+    submission: Submission,
 }
 
 /// Arguments of `charter sign`.
@@ -97,6 +123,13 @@ pub(crate) struct AmendArgs {
     #[arg(long = "note", value_name = "FILE", required = true)]
     notes: Vec<PathBuf>,
     #[command(flatten)]
+    submission: Submission,
+}
+
+/// Options of the verbs that submit an amendment.
+#[derive(Debug, Args)]
+struct Submission {
+    #[command(flatten)]
     mutation: Mutation,
     #[command(flatten)]
     expect: Expect,
@@ -111,6 +144,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
         Verb::Next(args) => next(&args, env).await,
         Verb::Sign(args) => sign(&args, env),
         Verb::Amend(args) => amend(args, env).await,
+        Verb::ResetTime(args) => reset_time(args, env).await,
     }
 }
 
@@ -191,14 +225,13 @@ async fn show(args: &ShowArgs, env: &Env) -> Done {
 
 /// The text of the next epoch; whoever signs it has read it.
 async fn next(args: &NextArgs, env: &Env) -> Done {
-    let mut charter = match &args.file {
+    let charter = match &args.file {
         Some(path) => read(path)?.statement,
         None => in_force(env).await?,
     };
-    charter.previous = Some(charter.id());
-    charter.epoch = charter.epoch.next().ok_or_else(|| Failure::usage("there is no next epoch"))?;
-    if args.upgrade {
-        charter.set_version(Version::LATEST);
+    let mut charter = successor(charter, args.upgrade)?;
+    if args.reset_time {
+        set_reset_time(&mut charter)?;
     }
     for path in &args.playbooks {
         let (playbook, _) = super::playbook::read(path)?;
@@ -215,6 +248,38 @@ async fn next(args: &NextArgs, env: &Env) -> Done {
         .map_err(|error| Failure::usage(format!("no valid charter: {error}")))?;
     env.printer.raw(charter.text().as_bytes())?;
     Ok(Exit::Ok)
+}
+
+/// Returns the same charter for the next epoch.
+fn successor(mut charter: Charter, upgrade: bool) -> Result<Charter, Failure> {
+    charter.previous = Some(charter.id());
+    charter.epoch = charter.epoch.next().ok_or_else(|| Failure::usage("there is no next epoch"))?;
+    if upgrade {
+        charter.set_version(Version::LATEST);
+    }
+    Ok(charter)
+}
+
+/// Makes `charter` set the log's time back to now, and returns that time.
+fn set_reset_time(charter: &mut Charter) -> Result<LogTime, Failure> {
+    if !charter.is_v2() {
+        return Err(Failure::usage("cannot reset the log's time under rules version 1")
+            .help("upgrade every coordinator and agent, then add --upgrade"));
+    }
+    let now = crate::clock::now()?;
+    charter.set_reset_time(now);
+    Ok(now)
+}
+
+async fn reset_time(args: ResetTimeArgs, env: &Env) -> Done {
+    let mut charter = successor(in_force(env).await?, args.upgrade)?;
+    let now = set_reset_time(&mut charter)?;
+    let mut lines = Vec::new();
+    for key in &args.keys {
+        lines.extend(Signer::open(key)?.sign(charter.clone()).lines);
+    }
+    let impact = format!("log time    set back to {}, if it is later", now.utc());
+    submit(&Signed::new(charter, lines), &args.submission, Some(impact), env).await
 }
 
 async fn in_force(env: &Env) -> Result<Charter, Failure> {
@@ -270,6 +335,16 @@ async fn amend(args: AmendArgs, env: &Env) -> Done {
         });
     }
     let signed = joined.ok_or_else(|| Failure::usage("no note"))?;
+    submit(&signed, &args.submission, None, env).await
+}
+
+/// Submits an amendment after a dry run and a confirmation, which also shows `impact`.
+async fn submit(
+    signed: &Signed<Charter>,
+    args: &Submission,
+    impact: Option<String>,
+    env: &Env,
+) -> Done {
     let session = env.session()?;
     let request = |validate_only, request_id: String| AmendCharterRequest {
         note: signed.to_bytes(),
@@ -287,10 +362,13 @@ async fn amend(args: AmendArgs, env: &Env) -> Done {
         danger: Danger::Irreversible,
         cluster: signed.statement.origin.network.to_string(),
         act: format!("put epoch {} in force", signed.statement.epoch),
-        impact: vec![
+        impact: [
             format!("charter     {}", signed.statement.id()),
             format!("ends        {ended} open proposals"),
-        ],
+        ]
+        .into_iter()
+        .chain(impact)
+        .collect(),
         answering: None,
     };
     question.settle(&args.confirmation, None, &env.printer)?;

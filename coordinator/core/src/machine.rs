@@ -45,7 +45,7 @@ impl Machine {
 
     /// Applies one entry of the Raft log.
     ///
-    /// Time never falls: the entry counts at its stamp or at the highest stamp before it. What has
+    /// Only an amendment sets time back. Otherwise the entry counts at its stamp or at the highest stamp before it. What has
     /// become due by then ends first, then the command is answered, then approvals that nothing
     /// holds back any more become decisions.
     ///
@@ -61,7 +61,7 @@ impl Machine {
         let Command { version, time, request, body } = command;
         self.state.applied = at;
         self.state.time = self.state.time.max(time);
-        let mut step = Step::new(&mut self.state);
+        let mut step = Step::new(&mut self.state, time);
         step.expire();
         let fresh = step.check_version(version).and_then(|()| match &request {
             Some(request) => step.remembered(request),

@@ -202,6 +202,16 @@ impl Observations {
         }
     }
 
+    /// Drops observations that are dated or numbered after `now`, to which the log's time was set
+    /// back. Silence counts anew from there: nothing is known of the time in between (*floor*).
+    pub(crate) fn reset_time(&mut self, now: LogTime) {
+        self.latest.keep(|_, signed| signed_at(&signed.statement) <= now);
+        self.alive.values_mut().for_each(|since| *since = now);
+        for time in self.up_until.values_mut().chain(self.stormy.values_mut()) {
+            *time = now.min(*time);
+        }
+    }
+
     /// Notes that `cluster` is in a storm now.
     pub(crate) fn note_storm(&mut self, cluster: &ClusterId, now: LogTime) {
         self.stormy.insert(cluster.clone(), now);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::history::History;
 use quorate_attest::id::ClusterId;
-use quorate_attest::log_time::LogTime;
+use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::number::LeafIndex;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::shared::Shared;
@@ -31,6 +31,11 @@ impl FormerAgeEnds {
                 *known = end.max(*known);
             }
         }
+    }
+
+    /// Moves every recorded time `by` into the past.
+    pub(crate) fn set_back(&mut self, by: Span) {
+        self.of.values_mut().for_each(|end| *end = end.saturating_sub(by));
     }
 
     /// Returns the not-before and the end of the start window of a decision made at `now`.

@@ -254,6 +254,7 @@ impl Assembled {
         self.tasks.spawn(follow_charter(handle.clone(), stop.clone()));
         let leaves = handle.leaves().watch();
         self.tasks.spawn(membership::reconcile(handle.clone(), leaves, stop.clone()));
+        self.tasks.spawn(raft::time_reset::compact_after_resets(handle.clone(), stop.clone()));
         self.tasks.spawn(crate::alarms::tell(handle.clone(), stop.clone()));
         self.tasks.spawn(crate::timers::tell(handle.clone(), stop.clone()));
         self.tasks.spawn(crate::telemetry::count_samples(stop.clone()));

@@ -23,7 +23,7 @@ struct Reading {
 impl Reading {
     fn take(clock: &crate::clock::Clock) -> Self {
         let before = Instant::now();
-        let wall_ms = i128::from(clock.now_ms());
+        let wall_ms = i128::from(clock.wall_ms());
         Self { before, wall_ms, after: Instant::now() }
     }
 

@@ -49,12 +49,13 @@ pub struct ClockDoor {
     calm: watch::Sender<Option<Calm>>,
 }
 
-/// The leadership that was refused last, and the time it was refused for. Two words are enough: a
+/// The leadership that was refused last, and the entry it was refused for. Plain words are enough: a
 /// torn read refuses or admits one message more, and both are safe.
 #[derive(Debug, Default)]
 struct Refused {
     term: AtomicU64,
     time_ms: AtomicU64,
+    index: AtomicU64,
 }
 
 impl ClockDoor {
@@ -86,19 +87,25 @@ impl ClockDoor {
     pub fn admit(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), AheadOfClock> {
         let term = request.vote.leader_id().term;
         let newest = request.entries.iter().filter_map(|entry| match &entry.payload {
-            EntryPayload::Normal(proposed) => Some(proposed.command().time),
+            EntryPayload::Normal(proposed) => Some((proposed.command().time, entry.log_id.index)),
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         });
         let newest = newest.max();
-        if let Some(ahead) = newest.filter(|time| self.clock.is_ahead(*time)) {
+        if let Some((ahead, index)) = newest.filter(|(time, _)| self.clock.is_ahead(*time)) {
+            self.refused.index.store(index, Ordering::Relaxed);
             self.refused.time_ms.store(ahead.get(), Ordering::Relaxed);
             self.refused.term.store(term, Ordering::Relaxed);
             return Err(AheadOfClock { ahead });
         }
         if self.refused.term.load(Ordering::Relaxed) == term && term > 0 {
             let ahead = LogTime::new(self.refused.time_ms.load(Ordering::Relaxed));
+            // After a reset of the log's time, a snapshot takes this replica past the entry.
+            let refused = self.refused.index.load(Ordering::Relaxed);
+            let is_past = request.prev_log_id.is_some_and(|previous| previous.index >= refused);
             match ahead {
-                Ok(ahead) if self.clock.is_ahead(ahead) => return Err(AheadOfClock { ahead }),
+                Ok(ahead) if self.clock.is_ahead(ahead) && !is_past => {
+                    return Err(AheadOfClock { ahead });
+                }
                 Ok(_) | Err(_) => self.refused.term.store(0, Ordering::Relaxed),
             }
         }

@@ -23,6 +23,7 @@ pub(crate) mod roster;
 pub mod server;
 mod snapshot;
 mod stale_stream;
+pub(crate) mod time_reset;
 pub mod timer;
 pub mod view;
 

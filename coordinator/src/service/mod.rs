@@ -9,6 +9,7 @@ pub(crate) mod amendments;
 pub(crate) mod authority;
 mod automation;
 pub(crate) mod charters;
+mod clock_alarms;
 mod decisions;
 pub(crate) mod error;
 mod executors;

@@ -228,6 +228,7 @@ impl Context {
             };
             alarms.push(pb::Alarm { since: action.deadline, ..alarm("stuck", message) });
         }
+        alarms.extend(self.clock_alarms()?);
         alarms.extend(self.machine(escalations)?);
         alarms.extend(self.machine(unverified)?);
         alarms.extend(self.machine(unable_agents)?);

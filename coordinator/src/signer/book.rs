@@ -38,13 +38,16 @@ pub struct Book {
     foreign: Foreign,
     whole: Whole,
     certified: Option<Arc<Certified>>,
+    /// The latest date that counted at the last attempt to certify.
+    latest: CosignTime,
 }
 
 impl Book {
     /// An empty book under the charter a coordinator is started with.
     pub fn new(policy: HeadPolicy) -> Self {
         let (lines, foreign, whole) = Default::default();
-        Self { policies: Policies::new(policy), lines, foreign, whole, certified: None }
+        let (policies, latest) = (Policies::new(policy), CosignTime::MAX);
+        Self { policies, lines, foreign, whole, certified: None, latest }
     }
 
     /// From heads of `size` leaves on, another charter counts, up to the next one that is known.
@@ -161,7 +164,9 @@ impl Book {
                 note: note.to_bytes(),
             }));
         }
-        if known.is_some_and(|known| known.time() >= line.time()) {
+        // A line that counts now replaces one that is dated in the future.
+        let rank = |line: &VerifiedLine| (line.time() <= self.latest, line.time());
+        if known.is_some_and(|known| rank(known) >= rank(&line)) {
             return Taken::Nothing;
         }
         lines.insert(size, line);
@@ -201,6 +206,7 @@ impl Book {
         latest: CosignTime,
         own_root: impl Fn(u64) -> Option<Hash>,
     ) -> Option<Arc<Certified>> {
+        self.latest = latest;
         self.compare(&own_root);
         let from = self.certified_size();
         let sizes: BTreeSet<u64> = self

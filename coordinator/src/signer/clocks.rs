@@ -1,9 +1,8 @@
 //! Whether anybody would believe the date of a signature.
 //!
-//! A coordinator never signs an earlier date than it has signed (*sign-once*), and nobody believes a date
-//! ahead of their own clock. Whoever signed while its clock was an hour ahead would therefore be lost to
-//! every certificate for that hour, however soon the clock is right again. So a coordinator signs only
-//! what enough others would believe: each offer's answer says what the peer's clock says.
+//! No verifier accepts a date ahead of its own clock, and a coordinator goes back to an earlier date only
+//! after a wait (`dates`). So it signs only dates that enough others would accept. The answer to each offer
+//! carries the peer's clock.
 
 use std::collections::BTreeMap;
 
@@ -28,10 +27,13 @@ impl Said {
     /// Whether that peer takes `own_ms` for a time that can be. Its clock went on since it was read: by no
     /// more than has passed since it was asked.
     fn believes(&self, own_ms: u64, now: Instant) -> bool {
+        self.clock_ms == 0 || own_ms <= self.at(now).saturating_add(SKEW_MS_MAX)
+    }
+
+    /// Returns the latest time that the peer's clock can show at `now`.
+    fn at(&self, now: Instant) -> u64 {
         let passed = now.saturating_duration_since(self.asked).as_millis();
-        let passed = u64::try_from(passed).unwrap_or(u64::MAX);
-        let latest = self.clock_ms.saturating_add(passed).saturating_add(SKEW_MS_MAX);
-        self.clock_ms == 0 || own_ms <= latest
+        self.clock_ms.saturating_add(u64::try_from(passed).unwrap_or(u64::MAX))
     }
 }
 
@@ -39,6 +41,14 @@ impl PeerClocks {
     /// A peer has answered.
     pub(super) fn hear(&mut self, peer: u64, said: Said) {
         self.0.insert(peer, said);
+    }
+
+    /// Returns whether more peers' clocks are closer to `wall_ms` than to `held_ms`.
+    pub(super) fn prefer(&self, wall_ms: u64, held_ms: u64, now: Instant) -> bool {
+        let shown = self.0.values().filter(|said| said.clock_ms > 0).map(|said| said.at(now));
+        let (wall, held): (Vec<u64>, Vec<u64>) =
+            shown.partition(|ms| ms.abs_diff(wall_ms) < ms.abs_diff(held_ms));
+        wall.len() > held.len()
     }
 
     /// How many of `peers` have answered and would believe what is dated `own_ms`.
@@ -60,6 +70,18 @@ mod tests {
     use super::*;
 
     const NOW_MS: u64 = 1_790_000_000_000;
+
+    #[test]
+    fn a_step_is_confirmed_by_more_peers_than_contradict_it() {
+        let (asked, wall_ms) = (Instant::now(), NOW_MS + 3_600_000);
+        let mut clocks = PeerClocks::default();
+        assert!(!clocks.prefer(wall_ms, NOW_MS, asked));
+        clocks.hear(2, Said { clock_ms: wall_ms, asked });
+        clocks.hear(3, Said { clock_ms: NOW_MS, asked });
+        assert!(!clocks.prefer(wall_ms, NOW_MS, asked), "one peer restarted on the wrong time");
+        clocks.hear(3, Said { clock_ms: wall_ms - 900, asked });
+        assert!(clocks.prefer(wall_ms, NOW_MS, asked));
+    }
 
     #[test]
     fn whoever_is_ahead_of_the_others_is_believed_by_nobody() {

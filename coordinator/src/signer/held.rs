@@ -11,6 +11,7 @@ use quorate_attest::{
     history::{History, effect_of_veto},
     id::{KeyName, MemberId, ProposalId},
     leaf::Decision,
+    log_time::LogTime,
     signed::Signed,
     vote::Veto,
 };
@@ -98,6 +99,18 @@ impl Held {
         newer
     }
 
+    /// Forgets an agent's observations that are numbered beyond `latest`, if its `next` one is not.
+    /// Agents number by the certified time, so these were made while the clocks were ahead.
+    pub(super) fn forget_numbered_ahead(&mut self, next: &Observe, latest: LogTime) {
+        let is_ahead = |observe: &Observe| observe.sequence.get() > latest.get();
+        let newest = self.observations.get(&next.agent);
+        if !is_ahead(next) && newest.is_some_and(|held| is_ahead(&held.statement)) {
+            self.observations.remove(&next.agent);
+            self.alive
+                .retain(|_, held| held.statement.agent != next.agent || !is_ahead(&held.statement));
+        }
+    }
+
     /// Whether a held veto ends this decision: one that counts, or its proposer's own, who withdraws.
     /// Whoever could veto it when it was made still can: the charter of its own epoch says.
     ///
@@ -141,9 +154,7 @@ pub(super) fn charter_of<'a>(history: &'a History, decision: &Decision) -> &'a C
 
 #[cfg(test)]
 mod tests {
-    use quorate_attest::{
-        log_time::LogTime, number::Sequence, proposal::Proposal, remediation::Kind,
-    };
+    use quorate_attest::{number::Sequence, proposal::Proposal, remediation::Kind};
 
     use super::{
         super::fixture::{

@@ -5,7 +5,7 @@
 //! through the sign-once store, which makes it durable before it is released. Reading order:
 //! `verify` (the second judge, with `pinned`, `suspect` and `lie`), `held` (vetoes and facts a leader cannot
 //! withhold), `liveness` (a leader that dates back), `book` (whose line under which head, with `certified`, `taken`,
-//! `policies`, `whole` and `foreign`), `clocks` (a date that nobody believes is not signed), `cosign` (which size next, and
+//! `policies`, `whole` and `foreign`), `clocks` (a date that nobody believes is not signed), `dates` (after a clock step), `cosign` (which size next, and
 //! what stands against it), `exchange` (straight to the other coordinators).
 
 pub mod book;
@@ -13,6 +13,7 @@ mod cancels;
 mod certified;
 mod clocks;
 mod cosign;
+mod dates;
 pub mod exchange;
 #[cfg(test)]
 mod fixture;
@@ -40,7 +41,7 @@ use quorate_attest::{
     agent_statement::Observe,
     head::CosignedHead,
     id::{ClusterId, ProposalId},
-    log_time::LogTime,
+    log_time::{CosignTime, LogTime},
     refusal::Refusal,
     signed::Signed,
     vote::Veto,
@@ -114,6 +115,7 @@ pub struct SignerHandle {
     inbox: mpsc::Sender<Message>,
     certified: watch::Receiver<Option<Arc<Certified>>>,
     state: watch::Receiver<SignerState>,
+    signed_time: watch::Receiver<Option<CosignTime>>,
 }
 
 impl SignerHandle {
@@ -125,6 +127,11 @@ impl SignerHandle {
     /// Where the signer stands.
     pub fn state(&self) -> watch::Receiver<SignerState> {
         self.state.clone()
+    }
+
+    /// Returns the date of this coordinator's newest cosignature.
+    pub(crate) fn signed_time(&self) -> Option<CosignTime> {
+        *self.signed_time.borrow()
     }
 
     /// Keeps a veto, so that no decision against it is cosigned.

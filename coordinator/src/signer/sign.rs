@@ -137,7 +137,7 @@ impl Task {
         let signable = self.signable();
         let stale_after = self.charter.max_age.get() / 3 / 1_000;
         let now = self.handle.clock().cosign_time();
-        let age = self.signed_time.map_or(0, |time| now.get().saturating_sub(time.get()));
+        let age = self.signed_time.borrow().map_or(0, |time| now.get().saturating_sub(time.get()));
         let situation = Situation {
             signed: self.signed,
             signable,
@@ -145,7 +145,7 @@ impl Task {
             wanted: self.wanted(&view, signable),
             leads: self.handle.leads(),
             uncertified: self.uncertified_since.map_or(Duration::ZERO, |since| since.elapsed()),
-            stale: age >= stale_after.max(1),
+            stale: age >= stale_after.max(1) || self.may_sign_earlier(now),
         };
         let Some(size) = next_size(&situation) else { return };
         // A certificate then means k durable copies: nothing is signed that this disk has not got.
@@ -157,10 +157,7 @@ impl Task {
 
     /// Whether enough others would believe a signature dated now.
     pub(super) fn is_believed(&self) -> bool {
-        let others = self.charter.coordinator.iter().filter(|key| *key.name() != self.own);
-        let others = others.filter_map(|key| self.charter.node_id(key.name()));
-        let own_ms = self.handle.clock().now_ms();
-        let believers = self.clocks.believers(others, own_ms, Instant::now());
+        let believers = self.believers(self.handle.clock().now_ms());
         let needed = usize::try_from(self.charter.threshold).unwrap_or(usize::MAX);
         if believers + 1 >= needed {
             return true;
@@ -197,11 +194,18 @@ impl Task {
         let checkpoint = Checkpoint::new(self.charter.origin.clone(), head);
         let request =
             HeadRequest { checkpoint: checkpoint.clone(), time, resolved: self.resolved(size) };
-        match self.sign_once.cosign(request, view).await {
+        let signed = if self.may_sign_earlier(time) {
+            tracing::warn!(now = %time.utc(), "the last cosignature is dated ahead: signing anew");
+            self.sign_once.cosign_earlier(request, view).await
+        } else {
+            self.sign_once.cosign(request, view).await
+        };
+        match signed {
             Ok(cosignature) => {
                 counter!("quorate_cosignatures_total").increment(1);
                 self.signed = size;
-                self.signed_time = Some(cosignature.time);
+                self.signed_time.send_replace(Some(cosignature.time));
+                self.signed_at = Instant::now();
                 let own = CosignedHead { checkpoint, lines: vec![cosignature.to_line()] };
                 self.take(&own, Some(root));
                 self.send_out();

@@ -80,7 +80,13 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
     let (inbox, messages) = mpsc::channel(QUEUE_MAX);
     let certified = watch::Sender::new(None);
     let state = watch::Sender::new(SignerState::default());
-    let handle = SignerHandle { inbox, certified: certified.subscribe(), state: state.subscribe() };
+    let signed_time = watch::Sender::new(signed.as_ref().map(|head| head.cosignature.time));
+    let handle = SignerHandle {
+        inbox,
+        certified: certified.subscribe(),
+        state: state.subscribe(),
+        signed_time: signed_time.subscribe(),
+    };
     let signed_size = signed.as_ref().map_or(0, |head| head.size.get());
     let refused = Refusals::new(parts.own.clone());
     let restored = parts.handle.restored();
@@ -107,7 +113,8 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
         certified,
         state,
         signed: signed_size,
-        signed_time: signed.as_ref().map(|head| head.cosignature.time),
+        signed_time,
+        signed_at: Instant::now(),
         uncertified_since: None,
         unexamined_since: None,
         refused,
@@ -182,7 +189,9 @@ pub(super) struct Task {
     pub(super) certified: watch::Sender<Option<Arc<Certified>>>,
     pub(super) state: watch::Sender<SignerState>,
     pub(super) signed: u64,
-    pub(super) signed_time: Option<CosignTime>,
+    pub(super) signed_time: watch::Sender<Option<CosignTime>>,
+    /// The moment of the newest cosignature, or of the start of this process.
+    pub(super) signed_at: Instant,
     pub(super) uncertified_since: Option<Instant>,
     /// Since when all is judged, and decisions that were forgotten are not known to be certified.
     pub(super) unexamined_since: Option<Instant>,
@@ -231,6 +240,7 @@ impl Task {
 
     /// One round; answers whether more leaves wait to be judged.
     async fn step(&mut self) -> bool {
+        self.review_step();
         self.liveness.hear(*self.calm.borrow());
         // Before the view: what was applied by then is in it.
         let calm = self.liveness.due(self.handle.applied_index(), Instant::now());
@@ -283,6 +293,8 @@ impl Task {
                 }
             }
             Message::Observe(observe) => {
+                let latest = self.handle.clock().now().saturating_add(self.charter.skew);
+                self.held.forget_numbered_ahead(&observe.statement, latest);
                 let history = self.verifier.as_ref().and_then(Verifier::history);
                 let charter = history.map_or(&self.charter, |history| history.charter());
                 self.held.observe(observe, charter);

@@ -36,6 +36,11 @@ impl Agreement {
         }
     }
 
+    /// Forgets facts that are dated after `latest`: they would hide their agents' next ones.
+    pub(crate) fn forget_after(&mut self, latest: LogTime) {
+        self.facts.retain(|_, (_, observed)| *observed <= latest);
+    }
+
     /// How many agents other than `own` say, freshly, that `member` does not work.
     #[must_use]
     pub fn against(

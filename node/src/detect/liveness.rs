@@ -101,6 +101,11 @@ impl Liveness {
         }
     }
 
+    /// Returns every recorded time, to be moved when the clock steps.
+    pub(crate) fn times_mut(&mut self) -> impl Iterator<Item = &mut LogTime> {
+        self.members.values_mut().flat_map(|record| [&mut record.seen, &mut record.since])
+    }
+
     /// All suspicions now.
     pub fn suspicions(&self, now: LogTime) -> Vec<Suspicion> {
         self.members

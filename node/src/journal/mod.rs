@@ -43,6 +43,8 @@ use crate::fence::is_stale;
 
 /// How many numbers of observations are reserved with one fsync.
 const OBSERVE_BLOCK: u64 = 100;
+/// An observation number this far above the time in milliseconds came from a wrong clock.
+const OBSERVE_AHEAD_MAX: u64 = 10_000;
 
 /// Why a step of the journal did not happen.
 #[derive(Debug, thiserror::Error)]
@@ -314,6 +316,16 @@ impl Journal {
         }
         self.state.observe_next = number.saturating_add(1);
         Ok(number)
+    }
+
+    /// Numbers observations anew if the counter is far above `now_ms`. Coordinators take no number
+    /// above their time, and the counter follows the dates of certified heads.
+    pub(crate) fn forget_numbers_ahead(&mut self, now_ms: u64) -> Result<(), JournalFault> {
+        if self.state.observe_next > now_ms.saturating_add(OBSERVE_AHEAD_MAX) {
+            self.write(vec![Row::put(Table::Meta, state::OBSERVE, encode(&0_u64))])?;
+            self.state.observe_next = 0;
+        }
+        Ok(())
     }
 
     /// Forgets proposals and finished entries whose time is over, so that the journal stays small.

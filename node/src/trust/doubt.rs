@@ -29,7 +29,7 @@ const UNTIL_ACCOUNTED: &str = "nothing starts until a coordinator shows that it 
 pub(super) struct Doubt {
     pub(super) alarm: Alarm,
     head: Head,
-    since: LogTime,
+    pub(super) since: LogTime,
 }
 
 /// What a consistency proof has to lead from and to: what is believed, and the head in doubt.

@@ -33,6 +33,7 @@ use quorate_attest::id::Digest;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::merkle::Hash;
+use quorate_attest::mutant;
 use quorate_attest::number::TreeSize;
 
 use self::amendments::Amendments;
@@ -44,6 +45,7 @@ pub use self::refused::TrustRefused;
 use self::refused::refused_head;
 use self::source::Source;
 pub use self::view::{Alarm, Ordered, Standing, View};
+use crate::clock::Step;
 use crate::journal::Pinned;
 
 /// Sizes whose roots are remembered to compare late heads with.
@@ -202,6 +204,18 @@ impl Trust {
         self.pump(source, now)
     }
 
+    /// Adjusts to this machine's clock. After a head turns out to be dated in the future, enough
+    /// coordinators have to show their newest one again: it would look fresh when its date comes.
+    pub(crate) fn follow_clock(&mut self, now: LogTime, step: Option<Step>) {
+        if let Some((doubt, step)) = self.doubt.as_mut().zip(step) {
+            step.apply(&mut doubt.since);
+        }
+        let believed = self.believed.as_ref();
+        if believed.is_some_and(|it| is_dated_ahead(&it.history, &it.verified, now)) {
+            self.hearing = Hearing::default();
+        }
+    }
+
     /// A head no larger than what is believed: the same root, or a split view.
     fn compare(
         &mut self,
@@ -219,7 +233,8 @@ impl Trust {
         }
         let latest = latest(&believed.history, now);
         // Every coordinator shows the same one; it is verified once.
-        let verified = if head == believed.head {
+        let is_ahead = is_dated_ahead(&believed.history, &believed.verified, now);
+        let verified = if head == believed.head && !is_ahead {
             believed.verified.clone()
         } else {
             verify(&believed.history, &head, latest, source)?
@@ -236,7 +251,7 @@ impl Trust {
         if self.hearing.note(source, believed.history.charter()) {
             grew = Growth::Fresher;
         }
-        if verified.as_of() > believed.verified.as_of() {
+        if is_ahead || verified.as_of() > believed.verified.as_of() {
             believed.head = head;
             believed.verified = verified;
             grew = Growth::Fresher;
@@ -313,6 +328,11 @@ impl Trust {
 /// The latest time a cosignature may carry.
 fn latest(history: &History, now: LogTime) -> CosignTime {
     now.saturating_add(history.charter().skew).to_cosign_time()
+}
+
+/// Returns whether a head that was verified earlier is dated after `now`.
+fn is_dated_ahead(history: &History, head: &VerifiedHead, now: LogTime) -> bool {
+    head.as_of() > latest(history, now) && !mutant::is("gate-believes-dates-ahead")
 }
 
 fn check_root(history: &History, head: &CosignedHead, source_id: u64) -> Result<(), TrustRefused> {

@@ -14,7 +14,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::merkle::Hash;
 use quorate_attest::number::FencingToken;
 
-use super::{Amendments, Believed};
+use super::{Amendments, Believed, is_dated_ahead};
 use crate::journal::{Entry, Pinned};
 
 /// The rule that operators can lift for one proposal.
@@ -172,7 +172,12 @@ impl View {
     #[must_use]
     pub fn is_fresh(&self, now: LogTime) -> bool {
         let (Some(history), Some(head)) = (&self.history, &self.head) else { return false };
-        judge_freshness(history.charter(), head, now).is_ok()
+        judge_freshness(history.charter(), head, now).is_ok() && !self.is_dated_ahead(now)
+    }
+
+    /// Returns whether the newest head is dated after `now`: a clock is wrong, or was.
+    pub(crate) fn is_dated_ahead(&self, now: LogTime) -> bool {
+        self.history().zip(self.head()).is_some_and(|(log, head)| is_dated_ahead(log, head, now))
     }
 
     /// Whether a decision may still be *started* now, by the log.

@@ -26,6 +26,10 @@ impl Abstentions {
         }
     }
 
+    pub(super) fn times_mut(&mut self) -> impl Iterator<Item = &mut LogTime> {
+        self.0.values_mut().map(|(_, at)| at)
+    }
+
     pub(super) fn retain(&mut self, is_undecided: impl Fn(&ProposalId) -> bool) {
         self.0.retain(|proposal, _| is_undecided(proposal));
     }

@@ -29,7 +29,7 @@ const STAGGER: Span = Span::from_secs(5);
 #[derive(Debug)]
 pub(super) struct Found {
     finding: Finding,
-    since: LogTime,
+    pub(super) since: LogTime,
 }
 
 /// By the remedy and whom it concerns.

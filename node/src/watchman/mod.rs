@@ -10,6 +10,7 @@ mod ballots;
 mod found;
 mod guard_health;
 mod own;
+mod steps;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -27,11 +28,11 @@ use tokio_util::sync::CancellationToken;
 use self::found::AllFound;
 use self::guard_health::GuardHealth;
 use crate::adapters::{Adapters, Finding};
-use crate::clock::Clock;
+use crate::clock::{Clock, Steps};
 use crate::config::Automation;
 use crate::detect::{Agreement, Change, Liveness, PeerFact, Settings};
 use crate::hold::{Standstill, Told};
-use crate::journal::{JournalClosed, JournalFault, JournalHandle};
+use crate::journal::{Journal, JournalClosed, JournalFault, JournalHandle};
 use crate::observe::{Attention, Observer};
 use crate::offline::report_roster;
 use crate::playbook::Shelf;
@@ -172,6 +173,7 @@ struct Beliefs {
     looking: Asking,
     /// Not before this.
     look_at: LogTime,
+    steps: Steps,
 }
 
 /// Whether a call is under way; one of each kind at a time.
@@ -210,6 +212,7 @@ impl Watchman {
             found: AllFound::new(),
             looking: Asking::No,
             look_at: LogTime::MIN,
+            steps: Steps::default(),
         };
         let mut round = tokio::time::interval(self.interval);
         round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -222,18 +225,25 @@ impl Watchman {
                 () = stop.cancelled() => return Ok(()),
                 _ = guard_check.tick() => beliefs.guard.check(&self.guard, &tell),
                 _ = round.tick() => {
+                    self.follow_clock(&mut beliefs);
                     self.ask(&mut beliefs, &tell);
                     self.look_around(&mut beliefs, &tell);
                     self.publish(&mut beliefs, &tell).await?;
                 }
                 Some(Seen { member, reading, at }) = readings.recv() => {
+                    self.follow_clock(&mut beliefs);
+                    // The reading may be from before a step backward.
+                    let at = at.min(self.clock.now());
                     let change = beliefs.liveness.observe(&member, reading, at);
                     if change == Change::New {
                         tracing::info!(%member, reading = reading.word(), "seen");
                         self.publish(&mut beliefs, &tell).await?;
                     }
                 }
-                Some(news) = news.recv() => self.take(&mut beliefs, news, &tell).await?,
+                Some(news) = news.recv() => {
+                    self.follow_clock(&mut beliefs);
+                    self.take(&mut beliefs, news, &tell).await?;
+                }
             }
         }
     }
@@ -265,7 +275,10 @@ impl Watchman {
     ) -> Result<(), WatchmanHalt> {
         match news {
             News::Facts(Ok(facts)) => {
-                facts.into_iter().for_each(|fact| beliefs.agreement.take(fact))
+                let latest = self.clock.now().saturating_add(self.settings.freshness);
+                beliefs.agreement.forget_after(latest);
+                let current = facts.into_iter().filter(|fact| fact.observed <= latest);
+                current.for_each(|fact| beliefs.agreement.take(fact));
             }
             News::Facts(Err(asked)) => tracing::debug!(%asked, "no facts"),
             News::Proposals(answered) => {
@@ -363,7 +376,11 @@ impl Watchman {
         // others was this agent's number, they take none above the log's time, so that the next
         // head's time is above it.
         let from = view.head().map_or(0, |head| head.as_of().to_log_time().get());
-        let number = self.journal.with(move |journal| journal.next_observation(from)).await??;
+        let next = move |journal: &mut Journal| {
+            journal.forget_numbers_ahead(from.max(now.get()))?;
+            journal.next_observation(from)
+        };
+        let number = self.journal.with(next).await??;
         let Ok(sequence) = Sequence::new(number) else { return Ok(()) };
         let observe = self.signer.signed(Observe {
             origin: history.origin().clone(),

@@ -51,7 +51,7 @@ impl Assembly {
     #[must_use]
     pub fn play(mut self, trouble: impl Fn(&mut Self, u64)) -> Vec<String> {
         let mut watcher = Watcher::new(&self.stage);
-        while self.stage.phase() != Phase::Over && self.stage.now() < WITHIN {
+        while self.stage.phase() < Phase::Over && self.stage.now() < WITHIN {
             if let Err(error) = self.sim.step() {
                 self.stage.violated("no-panic", error);
             }
@@ -62,6 +62,9 @@ impl Assembly {
                 trouble(&mut self, leader);
                 self.stage.enter(Phase::Storm);
             }
+        }
+        if self.stage.phase() < Phase::Over {
+            self.stage.violated("progress", "the scene did not come to its end");
         }
         self.stage.violations.take()
     }

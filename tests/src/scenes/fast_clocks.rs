@@ -28,8 +28,8 @@ const LASTS: Duration = Duration::from_secs(12);
 pub(super) fn play(mut chance: Seed) -> Vec<String> {
     let mut assembly = Assembly::new(chance.number());
     let stage = Rc::clone(&assembly.stage);
-    let mut agent = AgentMachine::new(&stage, MEMBERS[0], Seed::fixed(chance.number()));
-    agent.ahead = AGENT_AHEAD;
+    let agent = AgentMachine::new(&stage, MEMBERS[0], Seed::fixed(chance.number()));
+    agent.ahead_ms.store(AGENT_AHEAD.get(), Ordering::Relaxed);
     agent.plug_in(&mut assembly.sim, &stage);
     assembly.sim.client("people", async move {
         let mut person =

@@ -30,6 +30,7 @@ mod gates;
 mod homecoming;
 mod lagging;
 mod late_undo;
+mod late_vote;
 mod lone_signer;
 mod no_show;
 mod offline;
@@ -39,6 +40,7 @@ mod rush;
 mod second_thoughts;
 mod shortcuts;
 mod twin;
+mod wrong_clocks;
 
 use crate::seed::Seed;
 
@@ -57,7 +59,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 28] = [
+pub const ALL: [Scene; 31] = [
     scene("debate", "everybody proposes, votes, vetoes and reports at once", debate::play),
     scene("rush", "everything is approved at once, and the budget alone says no", rush::play),
     scene("forgery", "a leader puts votes into the log that nobody signed", forgery::play),
@@ -91,6 +93,17 @@ pub const ALL: [Scene; 28] = [
     scene("power-loss", "a coordinator's power goes after an answer", disks::power_loss),
     scene("cut-off", "the leader is cut off from the others, and people ask it", cut_off::play),
     scene("fast-clocks", "the clocks of the leader and of an agent are ahead", fast_clocks::play),
+    scene(
+        "clock-step",
+        "all wall clocks step an hour or a year ahead, and back",
+        wrong_clocks::step,
+    ),
+    scene(
+        "time-reset",
+        "the log is dated ahead, and operators reset its time",
+        wrong_clocks::reset,
+    ),
+    scene("late-vote", "a voter equivocates while the audit runs", late_vote::play),
     scene("other-log", "a coordinator's log is replaced by another one", disks::other_log),
     scene("homecoming", "a readmitted member's first start command runs", homecoming::play),
     scene("gates", "every member starts again after a declaration", gates::play),

@@ -8,6 +8,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_attest::agent_statement::{Fact, Observe};
@@ -58,8 +59,8 @@ pub struct AgentMachine {
     pub folder: PathBuf,
     /// What it can change.
     pub guarded: Guarded,
-    /// By how much its clock is ahead.
-    pub ahead: Span,
+    /// By how many milliseconds its wall clock is ahead.
+    pub ahead_ms: Arc<AtomicU64>,
     /// Chance for all of its lives.
     chance: Rc<RefCell<Seed>>,
 }
@@ -86,7 +87,7 @@ impl AgentMachine {
         let owner = owner(stage, label);
         drop(Journal::create(&folder.join("journal.redb"), &owner, instance).expect("a journal"));
         let chance = Rc::new(RefCell::new(chance));
-        Self { label: label.to_owned(), folder, guarded, ahead: Span::ZERO, chance }
+        Self { label: label.to_owned(), folder, guarded, ahead_ms: Arc::default(), chance }
     }
 
     /// Puts it on the network. It runs its agent whenever it is switched on.
@@ -111,8 +112,10 @@ async fn run(machine: AgentMachine, stage: Rc<Stage>) -> turmoil::Result {
         Some(pinned) => Trust::resume(anchor, pinned)?,
         None => Trust::new(anchor),
     };
-    let ahead = machine.ahead;
-    let clock = Clock::new(move || log_time().saturating_add(ahead));
+    let ahead_ms = Arc::clone(&machine.ahead_ms);
+    let clock = Clock::wall(move || {
+        log_time().saturating_add(Span::from_millis(ahead_ms.load(Ordering::Relaxed)))
+    });
     let journal = JournalHandle::task(journal);
     let (keeper, inbox, view) = TrustKeeper::new(trust, cluster(), journal.clone(), clock.clone());
     let stop = CancellationToken::new();

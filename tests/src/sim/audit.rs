@@ -69,7 +69,7 @@ async fn certified(auditor: &Party, number: u64) {
 
 /// What the log says of a proposal; `None` only if it does not know it. Whoever lied is stopped by now and never
 /// answers: that a call ends in vain there says nothing.
-pub(super) async fn found(auditor: &Party, id: &ProposalId) -> Option<pb::Proposal> {
+pub(crate) async fn found(auditor: &Party, id: &ProposalId) -> Option<pb::Proposal> {
     let request = pb::GetProposalRequest {
         id: id.to_string(),
         view: View::Full.into(),
@@ -94,7 +94,9 @@ pub async fn level(stage: Rc<Stage>, chance: Seed) -> turmoil::Result {
         }
     };
     auditor.stage.see(&Event::States(&states));
-    nothing_open_is_lost(&auditor).await;
+    for act in lost(&auditor).await {
+        auditor.stage.violated("acknowledged-never-lost", format_args!("{act:?}"));
+    }
     auditor.stage.enter(Phase::Audited);
     Ok(())
 }
@@ -150,8 +152,9 @@ fn replayed(auditor: &Party) -> Option<String> {
     }
 }
 
-/// Proposals and votes that no leaf carries must be in the state.
-async fn nothing_open_is_lost(auditor: &Party) {
+/// Returns the acknowledged proposals and votes that are neither in a leaf nor in the state.
+pub(crate) async fn lost(auditor: &Party) -> Vec<Act> {
+    let mut lost = Vec::new();
     let (acknowledged, both) = {
         let history = auditor.stage.history.borrow();
         (history.acknowledged().cloned().collect::<Vec<_>>(), equivocations(&history))
@@ -174,10 +177,11 @@ async fn nothing_open_is_lost(auditor: &Party) {
             (Some(_), _) => true,
         };
         if !is_there {
-            auditor.stage.violated("acknowledged-never-lost", format_args!("{act:?}"));
+            lost.push(act);
         }
     }
     auditor.stage.note("auditor", format_args!("looked for {} proposals", known.len()));
+    lost
 }
 
 /// Who signed both verdicts on one proposal: neither counts any more.

@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::time::Duration;
 
 use quorate_coordinator::Coordinator;
@@ -25,8 +25,10 @@ pub struct Machine {
     pub id: u64,
     /// Its disk.
     pub disk: TornDisk,
-    /// By how much its wall clock is wrong.
+    /// By how much its wall clock is wrong, without a step that it could detect.
     pub shift_ms: Arc<AtomicI64>,
+    /// By how much its wall clock has stepped ahead of its monotonic clock.
+    pub step_ms: Arc<AtomicU64>,
     /// How long an fsync takes there.
     pub fsync: watch::Sender<Duration>,
     /// What its words pass, if it lies.
@@ -46,7 +48,7 @@ impl Machine {
         let simulated = Disk::Simulated(Arc::new(disk.clone()));
         Store::create(&simulated, origin, id, signer.vkey()).expect("a new store");
         let fsync = watch::Sender::new(fsync);
-        Self { id, disk, shift_ms: Arc::default(), fsync, mouth: None }
+        Self { id, disk, shift_ms: Arc::default(), step_ms: Arc::default(), fsync, mouth: None }
     }
 
     /// Puts it on the network. It runs its coordinator whenever it is switched on.
@@ -63,7 +65,8 @@ async fn run(machine: Machine, stage: Rc<Stage>) -> turmoil::Result {
         // Nobody has set it up yet.
         return Ok(());
     }
-    let ground = ground(&machine.disk, machine.fsync.subscribe(), Arc::clone(&machine.shift_ms));
+    let (shift_ms, step_ms) = (Arc::clone(&machine.shift_ms), Arc::clone(&machine.step_ms));
+    let ground = ground(&machine.disk, machine.fsync.subscribe(), shift_ms, step_ms);
     let ground = match &machine.mouth {
         Some(mouth) => mouth.before(ground),
         None => ground,

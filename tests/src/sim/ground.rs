@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::AtomicI64;
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -16,15 +16,17 @@ use turmoil::net::{TcpListener, TcpStream};
 /// When every simulation begins: the same for all, or two runs of one seed would differ.
 pub const EPOCH: Duration = Duration::from_secs(1_800_000_000);
 
-/// The ground of one coordinator.
+/// The ground of one coordinator. It can detect a change of `step_ms`, but not of `shift_ms`.
 #[must_use]
 pub fn ground(
     disk: &TornDisk,
     fsync: watch::Receiver<Duration>,
     shift_ms: Arc<AtomicI64>,
+    step_ms: Arc<AtomicU64>,
 ) -> Ground {
+    let wall = move || since_1970() + Duration::from_millis(step_ms.load(Ordering::Relaxed));
     Ground {
-        clock: Clock::of(Arc::new(since_1970), shift_ms),
+        clock: Clock::of(Arc::new(wall), shift_ms).with_holdover(since_1970),
         storage: Storage::Simulated { disk: Arc::new(disk.clone()), fsync },
         dial: dial(),
         listen: Arc::new(|address| Box::pin(listen(address))),

@@ -48,7 +48,6 @@ async fn clocks_that_jump_by_an_hour_open_no_budget_and_ask_nobody_twice() {
     let slow = jump(&deployment, &clocks, |clock| clock.behind(HOUR)).await;
     agents[1].behind(HOUR);
     let third = ended(3).await;
-    assert_ne!(fast, slow, "who is an hour ahead leads no more");
 
     for right in deployment.coordinators.keys().filter(|id| ![fast, slow].contains(id)) {
         let what = format!("coordinator {right} says that people are asked\n{}", deployment.logs());

@@ -3,6 +3,7 @@
 //! the leader and of an agent, and through clocks that jump by an hour.
 
 mod clocks;
+mod corrected;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

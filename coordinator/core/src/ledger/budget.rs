@@ -15,12 +15,12 @@ use std::fmt;
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, IncidentId, Word};
-use quorate_attest::log_time::LogTime;
+use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::mutant;
 use quorate_attest::remediation::Class;
 use quorate_attest::shared::Shared;
 
-use crate::ledger::gcra::{Rate, is_spent};
+use crate::ledger::gcra::{Rate, is_spent, set_back};
 use crate::ledger::limits::limit_of;
 use crate::outcome::BudgetLeft;
 use crate::rejection::Rejection;
@@ -182,6 +182,12 @@ impl Budgets {
                 *stored = new.rescale(*word, old, now).max(*stored);
             }
         }
+    }
+
+    /// Moves every recorded time `by` into the past.
+    pub(super) fn set_back(&mut self, by: Span) {
+        self.words.values_mut().for_each(|word| *word = set_back(*word, by));
+        self.paid.values_mut().for_each(|until| *until = until.saturating_sub(by));
     }
 
     /// What is left of every limit at `now`.

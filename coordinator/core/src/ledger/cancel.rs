@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::id::ClusterId;
 use quorate_attest::leaf::{CancelCause, Void};
-use quorate_attest::log_time::LogTime;
+use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::shared::Shared;
 
@@ -15,6 +15,13 @@ use super::{Ledger, Retries, Running};
 /// For each cluster, the attempts on the target of its newest action before that action.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(super) struct Retractions(Shared<BTreeMap<ClusterId, Retries>>);
+
+impl Retractions {
+    /// Moves every recorded time `by` into the past.
+    pub(super) fn set_back(&mut self, by: Span) {
+        self.0.values_mut().for_each(|retries| retries.set_back(by));
+    }
+}
 
 impl Ledger {
     /// Saves the attempt count of a target before a new action raises it.

@@ -57,6 +57,13 @@ struct Charge {
     before: Exemptions,
 }
 
+impl Account {
+    /// Returns the units that the newest action took.
+    pub(super) fn units_mut(&mut self) -> impl Iterator<Item = &mut (BudgetKey, LogTime)> {
+        self.newest.iter_mut().flat_map(|charge| &mut charge.units)
+    }
+}
+
 impl Ledger {
     /// Returns what a new action would take, or every budget and cooldown that refuses it.
     pub(super) fn price(

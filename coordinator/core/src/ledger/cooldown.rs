@@ -77,6 +77,11 @@ impl Cooldowns {
         }
     }
 
+    /// Moves every recorded time `by` into the past.
+    pub(super) fn set_back(&mut self, by: Span) {
+        self.of.values_mut().for_each(|it| it.until = it.until.saturating_sub(by));
+    }
+
     /// Drops what is over, while a leaf is recorded.
     pub(crate) fn forget(&mut self, now: LogTime) {
         self.of.keep(|_, cooldown| cooldown.until > now);

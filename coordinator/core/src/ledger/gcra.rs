@@ -144,6 +144,11 @@ pub(crate) fn is_spent(word: u64, now: LogTime) -> bool {
     word <= nanos(now)
 }
 
+/// Returns the word that has as many units in use on a clock that was set back `by`.
+pub(crate) fn set_back(word: u64, by: Span) -> u64 {
+    word.saturating_sub(by.get().saturating_mul(NANOS_PER_MS))
+}
+
 fn nanos(time: LogTime) -> u64 {
     time.get().saturating_mul(NANOS_PER_MS)
 }

@@ -124,6 +124,10 @@ pub enum NumberRefused {
 /// # Errors
 /// The first one that does not read.
 pub fn check_numbers(charter: &Charter) -> Result<(), NumberRefused> {
+    if let Some(line) = charter.invalid_reset_time() {
+        let (rule, word) = (line.rule.to_string(), line.value.to_string());
+        return Err(NumberRefused::Rule { rule, word });
+    }
     for line in &charter.budget {
         Rate::new(u64::from(line.limit.burst), line.limit.period).map_err(|error| {
             NumberRefused::Budget {

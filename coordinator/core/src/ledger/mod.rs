@@ -18,6 +18,7 @@ mod limits;
 mod operators;
 mod outage;
 mod overview;
+mod reset_time;
 mod retry;
 mod running;
 mod setback;
@@ -163,7 +164,11 @@ impl Ledger {
             | Leaf::Act(_)
             | Leaf::Incarnation(_) => {}
         }
+        let before = self.history.time();
         let recorded = self.history.append_canonical(leaf, signatures)?;
+        if self.history.time() < before {
+            self.set_back(before.since(self.history.time()));
+        }
         self.record(leaf, payment);
         self.forget();
         Ok(recorded.index)

@@ -110,6 +110,13 @@ pub struct Outages {
 }
 
 impl Outages {
+    /// Puts every outage with a time to live in doubt: its agent armed the undo by a wrong clock.
+    pub(super) fn doubt_timed(&mut self) {
+        for outage in self.of.values_mut().filter(|outage| outage.until().is_some()) {
+            *outage = Outage::InDoubt;
+        }
+    }
+
     /// An action has ended `now`, and may have changed its target. `newest` is the last of its chain.
     pub(super) fn note(&mut self, newest: &Decision, end: AttemptEnd, now: LogTime) {
         let proposal = &newest.proposal;

@@ -63,6 +63,13 @@ pub struct Retries {
 }
 
 impl Retries {
+    /// Moves every recorded time `by` into the past.
+    pub(super) fn set_back(&mut self, by: Span) {
+        for ended in self.on.values_mut().filter_map(|attempts| attempts.ended_well.as_mut()) {
+            *ended = ended.saturating_sub(by);
+        }
+    }
+
     /// Whether one more attempt is allowed.
     pub(crate) fn check(
         &self,

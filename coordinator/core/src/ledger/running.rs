@@ -11,7 +11,7 @@ use quorate_attest::agent_statement::{Effect, Report};
 use quorate_attest::history::Orders;
 use quorate_attest::id::ProposalId;
 use quorate_attest::leaf::{Decision, Leaf};
-use quorate_attest::log_time::LogTime;
+use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::number::{DecisionNumber, FencingToken};
 use quorate_attest::proposal::Proposal;
 
@@ -32,6 +32,14 @@ pub struct Running {
 }
 
 impl Running {
+    /// Moves every recorded time `by` into the past.
+    pub(super) fn set_back(&mut self, by: Span) {
+        let Decision { time, approved, not_before, expires, .. } = &mut self.head;
+        for time in [time, approved, not_before, expires, &mut self.since] {
+            *time = time.saturating_sub(by);
+        }
+    }
+
     pub(super) fn begin(decision: &Decision) -> Self {
         Self {
             head: decision.clone(),

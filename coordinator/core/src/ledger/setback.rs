@@ -19,6 +19,11 @@ pub(crate) struct Setbacks {
 }
 
 impl Setbacks {
+    /// Moves every recorded time `by` into the past.
+    pub(super) fn set_back(&mut self, by: Span) {
+        self.last.values_mut().for_each(|at| *at = at.saturating_sub(by));
+    }
+
     pub(crate) fn note(&mut self, proposal: &Proposal, now: LogTime) {
         self.last.insert((proposal.cluster.clone(), proposal.target.clone()), now);
     }

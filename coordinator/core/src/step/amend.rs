@@ -6,6 +6,7 @@
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ProposalId;
 use quorate_attest::leaf::{Leaf, VoidCause};
+use quorate_attest::log_time::LogTime;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
@@ -14,6 +15,7 @@ use crate::effect::Effect;
 use crate::ledger::Ledger;
 use crate::outcome::Outcome;
 use crate::rejection::Rejection;
+use crate::request::Requests;
 use crate::step::{Step, refused};
 
 impl Step<'_> {
@@ -46,8 +48,12 @@ impl Step<'_> {
             let want = in_force.epoch.next().unwrap_or(in_force.epoch);
             return Err(Rejection::EpochMismatch { have, want });
         }
+        let reset = charter.statement.resets_time_after(in_force);
         self.check_upgrade(&charter.statement)?;
         let index = self.append(&Leaf::Charter(charter))?;
+        if let Some(to) = reset.map(|to| to.max(self.stamp)).filter(|to| *to < self.now()) {
+            self.reset_time(to);
+        }
         let open: Vec<ProposalId> = self.state.open.keys().copied().collect();
         for id in open {
             let ended = self.end(id, VoidCause::Epoch, "-", None);
@@ -64,6 +70,16 @@ impl Step<'_> {
             state.versions.follow(charter);
         }
         Ok(Outcome::Chartered { epoch: have, index })
+    }
+
+    /// Sets the time back (R21), and drops what was recorded after `to` outside the ledger.
+    fn reset_time(&mut self, to: LogTime) {
+        let state = &mut *self.state;
+        state.v2.former_ages.set_back(state.time.since(to));
+        state.time = to;
+        state.observations.reset_time(to);
+        state.requests = Requests::default();
+        state.v2.preflights.positions.keep(|_, position| position.statement.observed <= to);
     }
 }
 

@@ -39,11 +39,13 @@ use crate::state::State;
 pub(crate) struct Step<'a> {
     pub(crate) state: &'a mut State,
     pub(crate) effects: Vec<Effect>,
+    /// The leader's clock at this entry. It is behind the log's time if that ran ahead.
+    stamp: LogTime,
 }
 
 impl<'a> Step<'a> {
-    pub(crate) fn new(state: &'a mut State) -> Self {
-        Self { state, effects: Vec::new() }
+    pub(crate) fn new(state: &'a mut State, stamp: LogTime) -> Self {
+        Self { state, effects: Vec::new(), stamp }
     }
 
     pub(crate) fn check_version(&self, have: MachineVersion) -> Result<(), Rejection> {

@@ -21,7 +21,7 @@ use redb::{
 
 use super::HeadRequest;
 use super::record::{ForkEvidence, RefusedLeaf, SignedHead};
-use super::rules::{Ruling, SignRefused, rule};
+use super::rules::{Dates, Ruling, SignRefused, rule};
 use crate::codec::{self, Record};
 use crate::disk::StoreFile;
 use crate::fault::Fault;
@@ -77,6 +77,15 @@ impl SignOnceFile {
         request: &HeadRequest,
         tree: &impl HashReader,
     ) -> Result<Cosignature, SignOnceError> {
+        self.cosign_dated(request, Dates::Rising, tree)
+    }
+
+    pub(super) fn cosign_dated(
+        &mut self,
+        request: &HeadRequest,
+        dates: Dates,
+        tree: &impl HashReader,
+    ) -> Result<Cosignature, SignOnceError> {
         if request.checkpoint.origin != self.origin {
             return Err(SignRefused::ForeignOrigin.into());
         }
@@ -85,7 +94,7 @@ impl SignOnceFile {
         let record = self.head_in(&transaction)?;
         let refused = self.refusals_in(&transaction)?;
         let own_root = |size| root_at(tree, size).ok();
-        match rule(record.as_ref(), &refused, request, own_root) {
+        match rule(record.as_ref(), &refused, (request, dates), own_root) {
             Ruling::Sign { settled } => {
                 let signed = self.sign(&request.checkpoint, request.time);
                 self.settle(&transaction, &refused, &settled, &signed)?;

@@ -32,6 +32,7 @@ pub use file::{SignOnceError, SignOnceFile};
 pub use record::{ForkEvidence, RefusedLeaf, SignedHead};
 pub use rules::SignRefused;
 
+use self::rules::Dates;
 use crate::disk::StoreFile;
 use crate::fault::{Fault, FaultCell};
 use crate::leaves::LeavesView;
@@ -60,11 +61,26 @@ pub struct SignOnce {
 const QUEUE_MAX: usize = 64;
 
 enum Request {
-    Cosign { request: HeadRequest, tree: Box<LeavesView>, answer: Answer<Cosignature> },
-    Refuse { refusal: Refusal, time: CosignTime, answer: Answer<Signed<Refusal>> },
-    Head { answer: Answer<Option<SignedHead>> },
-    Refusals { answer: Answer<Vec<RefusedLeaf>> },
-    Evidence { answer: Answer<Vec<ForkEvidence>> },
+    Cosign {
+        request: HeadRequest,
+        dates: Dates,
+        tree: Box<LeavesView>,
+        answer: Answer<Cosignature>,
+    },
+    Refuse {
+        refusal: Refusal,
+        time: CosignTime,
+        answer: Answer<Signed<Refusal>>,
+    },
+    Head {
+        answer: Answer<Option<SignedHead>>,
+    },
+    Refusals {
+        answer: Answer<Vec<RefusedLeaf>>,
+    },
+    Evidence {
+        answer: Answer<Vec<ForkEvidence>>,
+    },
     Stop,
 }
 
@@ -82,7 +98,22 @@ impl SignOnce {
         tree: LeavesView,
     ) -> Result<Cosignature, SignRefused> {
         let tree = Box::new(tree);
-        self.ask(|answer| Request::Cosign { request, tree, answer }).await
+        self.ask(|answer| Request::Cosign { request, dates: Dates::Rising, tree, answer }).await
+    }
+
+    /// Cosigns like [`cosign`](Self::cosign), but also with an earlier date than the recorded one.
+    /// The caller must have found that date to be in the future, and must have signed nothing for
+    /// as long as a head stays fresh.
+    ///
+    /// # Errors
+    /// As [`cosign`](Self::cosign), except [`SignRefused::ClockFellBack`].
+    pub async fn cosign_earlier(
+        &self,
+        request: HeadRequest,
+        tree: LeavesView,
+    ) -> Result<Cosignature, SignRefused> {
+        let tree = Box::new(tree);
+        self.ask(|answer| Request::Cosign { request, dates: Dates::Any, tree, answer }).await
     }
 
     /// Signs the refusal of one decision, or returns the refusal of that leaf which was signed
@@ -209,8 +240,8 @@ struct Owner {
 impl Owner {
     fn serve(&mut self, request: Request) -> std::ops::ControlFlow<()> {
         match request {
-            Request::Cosign { request, tree, answer } => {
-                let signed = self.guarded(|file| file.cosign(&request, &*tree));
+            Request::Cosign { request, dates, tree, answer } => {
+                let signed = self.guarded(|file| file.cosign_dated(&request, dates, &*tree));
                 // A caller that went away has lost nothing: the signature is stored.
                 drop(answer.send(signed));
             }

@@ -7,7 +7,8 @@
 //! | same size, same root, same time | release the stored signature |
 //! | same size, same root, later time | sign |
 //! | same size, other root | fork: refuse, keep the evidence |
-//! | smaller size, or earlier time | refuse |
+//! | smaller size | refuse |
+//! | earlier time | refuse, unless the caller corrects a date in the future |
 //! | a head with a decision this coordinator refused, not voided or abandoned in it | refuse |
 //! | anything, a refusal too, after a request that diverged | refuse |
 
@@ -92,6 +93,15 @@ pub enum SignRefused {
     Closed,
 }
 
+/// The dates that a request may carry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Dates {
+    /// No earlier one than the recorded date.
+    Rising,
+    /// Any date. Sizes and roots are checked as always.
+    Any,
+}
+
 /// What follows from a request.
 #[derive(Debug)]
 pub(super) enum Ruling<'r> {
@@ -111,7 +121,7 @@ pub(super) enum Ruling<'r> {
 pub(super) fn rule<'r>(
     record: Option<&'r SignedHead>,
     refused: &[RefusedLeaf],
-    request: &HeadRequest,
+    (request, dates): (&HeadRequest, Dates),
     own_root: impl Fn(TreeSize) -> Option<Hash>,
 ) -> Ruling<'r> {
     let size = request.checkpoint.size;
@@ -135,7 +145,7 @@ pub(super) fn rule<'r>(
     }
     if let Some(record) = record {
         let signed = record.cosignature.time;
-        if request.time < signed {
+        if request.time < signed && dates == Dates::Rising {
             return Ruling::Refuse(SignRefused::ClockFellBack { now: request.time, signed });
         }
         if size == record.size && request.time == signed {

@@ -276,3 +276,22 @@ async fn a_released_signature_survives_power_loss_and_no_second_root_follows() {
     }
     assert!(released_total > 100 && crashes > 30, "{released_total} released, {crashes} crashes");
 }
+
+#[tokio::test]
+async fn a_corrected_date_permits_no_smaller_size_and_no_other_root() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = with_leaves(directory.path(), 7).await;
+    cosign(&store, own_head(&store, 5), 3_600).await.unwrap();
+    let refused = cosign(&store, own_head(&store, 5), 10).await;
+    assert!(matches!(refused, Err(SignRefused::ClockFellBack { .. })), "{refused:?}");
+    let earlier = async |checkpoint| {
+        let request = HeadRequest { checkpoint, time: time(10), resolved: BTreeSet::new() };
+        store.sign_once.cosign_earlier(request, store.leaves.view().unwrap()).await
+    };
+    let smaller = earlier(own_head(&store, 4)).await;
+    assert!(matches!(smaller, Err(SignRefused::Behind { .. })), "{smaller:?}");
+    let other = earlier(Checkpoint { root: own_head(&store, 4).root, ..own_head(&store, 5) }).await;
+    assert!(matches!(other, Err(SignRefused::Fork { .. })), "{other:?}");
+    assert_eq!(earlier(own_head(&store, 5)).await.unwrap().time, time(10));
+    assert_eq!(cosign(&store, own_head(&store, 7), 11).await.unwrap().time, time(11));
+}

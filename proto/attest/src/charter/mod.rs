@@ -8,6 +8,7 @@
 mod capacity;
 mod line;
 mod reach;
+mod reset_time;
 mod roster;
 mod timing;
 mod validate;

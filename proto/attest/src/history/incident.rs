@@ -36,7 +36,7 @@ use crate::agent_statement::Effect;
 use crate::id::{ClusterId, Digest, IncidentId, PlaybookId, ProposalId, Word};
 use crate::ladder::{OnFailure, Rto, Rung, Severity};
 use crate::leaf::{Decision, Leaf, Outcome};
-use crate::log_time::LogTime;
+use crate::log_time::{LogTime, Span};
 use crate::number::DecisionNumber;
 use crate::operator_statement::Subject;
 use crate::proposal::Proposal;
@@ -196,6 +196,22 @@ pub(super) struct Incidents {
 }
 
 impl Incidents {
+    /// Moves every recorded time `by` into the past.
+    pub(super) fn set_back(&mut self, by: Span) {
+        for incident in self.of.values_mut() {
+            let mut times = vec![&mut incident.since];
+            times.extend(incident.escalated.as_mut().map(|it| &mut it.since));
+            times.extend(incident.unverified.as_mut().map(|it| &mut it.since));
+            for attempt in incident.before.as_deref_mut().into_iter().chain([&mut incident.last]) {
+                times.push(&mut attempt.decided);
+                times.extend(attempt.ended.as_mut().map(|(at, _)| at));
+            }
+            for time in times {
+                *time = time.saturating_sub(by);
+            }
+        }
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = (&ClusterId, &IncidentId, &Incident)> {
         self.of.iter().map(|((cluster, id), incident)| (cluster, id, incident))
     }

@@ -27,6 +27,7 @@ mod pause;
 mod read;
 mod refused;
 mod refusers;
+mod reset_time;
 mod response;
 mod roster;
 mod stored;
@@ -339,6 +340,7 @@ impl History {
         match change {
             Change::Charter(charter) => {
                 self.note_former_ages(&charter);
+                self.reset_time(&charter);
                 self.charter_id = charter.id();
                 self.outdated = std::mem::take(&mut self.outdated).take(&charter);
                 self.previous = Some(std::mem::replace(&mut self.charter, charter.into()));

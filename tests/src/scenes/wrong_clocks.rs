@@ -1,0 +1,193 @@
+//! All clocks are an hour or a year ahead for a while, and are corrected.
+//!
+//! Besides the guarantees, these scenes check that nothing expires early, that a gate accepts no
+//! head from the future, and that decisions are carried out again afterwards.
+
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use quorate_attest::charter::{Charter, Version};
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
+use quorate_attest::vote::Verdict;
+use quorate_node::clock::Clock;
+use quorate_node::gate::{Gate, Means};
+use quorate_proto::identity::Role;
+use quorate_proto::pb::v1::{self as pb, ProposalState};
+use tokio::time::sleep;
+
+use super::assembly::Assembly;
+use crate::seed::Seed;
+use crate::sim::agent::AgentMachine;
+use crate::sim::audit::found;
+use crate::sim::founding::{CLUSTER, Founding, MEMBERS, OPERATORS, host};
+use crate::sim::gates::configure;
+use crate::sim::ground::EPOCH;
+use crate::sim::party::Party;
+use crate::sim::stage::{Phase, Stage, log_time};
+
+const HOUR: Span = Span::from_secs(3_600);
+const YEAR: Span = Span::from_secs(365 * 86_400);
+/// The time for which the clocks stay wrong. Heads are signed anew within it.
+const WRONG_FOR: Duration = Duration::from_secs(6);
+/// The time of the reset, after the start of the scene and before its submission.
+const RESET_AT: Duration = Duration::from_secs(8);
+/// The interval between two looks.
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+
+/// The wall clocks step while all processes run. Operators with wrong clocks keep proposing.
+pub(super) fn step(mut chance: Seed) -> Vec<String> {
+    let by = [HOUR, YEAR][usize::from(chance.below(2) == 0)];
+    let mut assembly = Assembly::new(chance.number());
+    let stage = Rc::clone(&assembly.stage);
+    let mut clocks: Vec<_> = assembly.machines.iter().map(|it| Arc::clone(&it.step_ms)).collect();
+    let agent = AgentMachine::new(&stage, MEMBERS[0], Seed::fixed(chance.number()));
+    agent.plug_in(&mut assembly.sim, &stage);
+    clocks.push(agent.ahead_ms);
+    assembly.sim.client("people", async move {
+        let people = operators(&stage, &mut chance).await;
+        let set = |ms| clocks.iter().for_each(|clock| clock.store(ms, Ordering::Relaxed));
+        let mut waiting = people[0].draft(Kind::Halt, "service:s2", &MEMBERS[..1], &[]);
+        waiting.expires = log_time().saturating_add(Span::from_secs(600));
+        let is_open = people[0].open(waiting.clone()).await;
+        // The agent does not hear of it, so it gets no votes.
+        stage.board.borrow_mut().clear();
+        set(by.get());
+        let end = stage.now() + WRONG_FOR;
+        while stage.now() < end {
+            approve(&people, &halt(&people[1], by)).await;
+            people[0].rest(500, 1_500).await;
+        }
+        set(0);
+        let state = found(&people[0], &waiting.id()).await.map(|found| found.state());
+        if !is_open || state != Some(ProposalState::Open) {
+            stage.violated("progress", format_args!("a proposal with time left is {state:?}"));
+        }
+        carried_out(&people).await;
+        stage.enter(Phase::Over);
+        Ok(())
+    });
+    assembly.play(|_, _| {})
+}
+
+/// The clocks are wrong without a step that anybody could detect, as after a boot. Heads and leaves
+/// are dated ahead, one follower misses them, and the operators reset the log's time.
+pub(super) fn reset(mut chance: Seed) -> Vec<String> {
+    let by = [HOUR, YEAR][usize::from(chance.below(2) == 0)];
+    let mut founding = Founding::with_charter(3, 0, None, |it| it.set_version(Version::V2));
+    let amendment = amendment(&founding);
+    founding.successor = Some(amendment.clone());
+    let mut assembly = Assembly::of(chance.number(), founding);
+    let stage = Rc::clone(&assembly.stage);
+    let shifts: Vec<_> = assembly.machines.iter().map(|it| Arc::clone(&it.shift_ms)).collect();
+    let agent = AgentMachine::new(&stage, MEMBERS[0], Seed::fixed(chance.number()));
+    agent.plug_in(&mut assembly.sim, &stage);
+    assembly.sim.client("people", async move {
+        let people = operators(&stage, &mut chance).await;
+        let set = |ms: u64| {
+            agent.ahead_ms.store(ms, Ordering::Relaxed);
+            shifts.iter().for_each(|shift| shift.store(ms.cast_signed(), Ordering::Relaxed));
+        };
+        let vetoed = halt(&people[1], Span::from_secs(600));
+        end_by_veto(&people, &vetoed).await;
+        let follower = |id: &u64| !stage.live.borrow()[id].handle.leads();
+        let absent = stage.founding.ids().find(follower).expect("a follower");
+        let others = || stage.founding.ids().filter(|id| *id != absent);
+        others().for_each(|id| turmoil::partition(host(id), host(absent)));
+        set(by.get());
+        // This leaf makes the log forget the veto, which has expired by the wrong time.
+        end_by_veto(&people, &halt(&people[1], by)).await;
+        sleep(WRONG_FOR).await;
+        set(0);
+        others().for_each(|id| turmoil::repair(host(id), host(absent)));
+        if gate_opens(&stage) {
+            stage.violated("dead-stays-dead", "a gate opens on a head from the future");
+        }
+        while stage.charter().statement.epoch != amendment.statement.epoch {
+            let (note, request_id) = (amendment.to_bytes(), people[0].request_id());
+            let request = pb::AmendCharterRequest { note, request_id, ..Default::default() };
+            drop(people[0].client.amend_charter(request).await);
+            sleep(LOOK_EVERY).await;
+        }
+        approve(&people, &vetoed).await;
+        let size = |id: u64| stage.live.borrow()[&id].handle.leaves().size();
+        while !gate_opens(&stage) || others().any(|id| size(id) != size(absent)) {
+            sleep(LOOK_EVERY).await;
+        }
+        carried_out(&people).await;
+        stage.enter(Phase::Over);
+        Ok(())
+    });
+    assembly.play(|_, _| {})
+}
+
+/// Returns the signed amendment that resets the log's time.
+fn amendment(founding: &Founding) -> Signed<Charter> {
+    let first = &founding.charter.statement;
+    let epoch = first.epoch.next().expect("a second epoch");
+    let mut next = Charter { epoch, previous: Some(first.id()), ..first.clone() };
+    next.set_reset_time(LogTime::new((EPOCH + RESET_AT).as_secs() * 1_000).expect("a time"));
+    let lines = OPERATORS.iter().map(|label| founding.signers[*label].sign(&next)).collect();
+    Signed::new(next, lines)
+}
+
+/// Returns the operators once the coordinators have a leader.
+async fn operators(stage: &Rc<Stage>, chance: &mut Seed) -> [Party; 3] {
+    while stage.phase() == Phase::Start {
+        sleep(LOOK_EVERY).await;
+    }
+    OPERATORS.map(|label| Party::new(stage, Role::Operator, label, Seed::fixed(chance.number())))
+}
+
+/// Drafts a halt that expires `later` than usual.
+fn halt(proposer: &Party, later: Span) -> Proposal {
+    let mut halt = proposer.draft(Kind::Halt, "service:s1", &MEMBERS[..1], &[]);
+    halt.expires = halt.expires.saturating_add(later);
+    halt
+}
+
+/// Opens a proposal of the second operator, and has all of them approve it.
+async fn approve(people: &[Party; 3], proposal: &Proposal) {
+    if people[1].open(proposal.clone()).await {
+        for person in people {
+            person.vote(proposal, Verdict::Approve).await;
+        }
+    }
+}
+
+/// Opens a proposal of the second operator and vetoes it.
+async fn end_by_veto(people: &[Party; 3], proposal: &Proposal) {
+    while !people[1].open(proposal.clone()).await {
+        sleep(LOOK_EVERY).await;
+    }
+    people[0].veto(proposal).await;
+}
+
+/// Returns once a new decision has been carried out.
+async fn carried_out(people: &[Party; 3]) {
+    loop {
+        let halt = halt(&people[1], Span::ZERO);
+        approve(people, &halt).await;
+        for _ in 0..40 {
+            sleep(LOOK_EVERY).await;
+            let Some(found) = found(&people[0], &halt.id()).await else { break };
+            let of = pb::DecisionRef { cluster: CLUSTER.to_owned(), number: found.decision_number };
+            let request = pb::GetDecisionRequest { decision: Some(of), ..Default::default() };
+            let decision = people[0].client.get_decision(request).await.ok();
+            let state = decision.and_then(|answer| Some(answer.decision?.state()));
+            if state == Some(pb::DecisionState::Effective) {
+                return;
+            }
+        }
+    }
+}
+
+/// Asks the first member's gate, on a clock that is right.
+fn gate_opens(stage: &Stage) -> bool {
+    let config = configure(&stage.founding, MEMBERS[0]);
+    Gate::of(&config, Clock::new(log_time)).expect("a gate").decide(Means::Ordinary).is_ok()
+}
