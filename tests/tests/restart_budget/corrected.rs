@@ -58,7 +58,7 @@ async fn a_step_of_all_clocks_leaves_no_trace_in_the_log() {
     // Not quite a year: new connections need TLS certificates that have not expired.
     clocks.iter().for_each(|clock| clock.ahead(Span::from_millis(YEAR.get() - DAY.get())));
     alarm(&deployment, "keeps time by its monotonic clock").await;
-    deployment.stdout("o1", &["automation", "pause", "--reason", "a test"]);
+    deployment.stdout("o1", &["automation", "pause", "--reason", "a test", "--for", "10m"]);
     deployment.stdout("o1", &["automation", "resume", "--reason", "a test"]);
     deployment.certified(3).await;
     clocks.iter().for_each(WallClock::right);
