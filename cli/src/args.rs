@@ -1,10 +1,12 @@
 //! What can be typed: the options every command knows, and the groups that several share.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::error::ErrorKind;
-use clap::{Args, Parser};
+use clap::error::{ContextValue, ErrorKind};
+use clap::{Args, CommandFactory, Parser};
+use quorate_attest::{redact, terminal};
 use quorate_proto::pb::v1::Expectations;
 
 use crate::command::Command;
@@ -44,7 +46,7 @@ impl Cli {
         let is_json = matches!(&self.command, Command::Demo(demo) if demo.is_json());
         let printer =
             Printer::new(if is_json { Format::Jsonl } else { output }, color, time_format);
-        printer.asked(format_typed(std::env::args().skip(1)).is_some())
+        printer.asked(format_typed(typed_words()).is_some())
     }
 }
 
@@ -216,15 +218,79 @@ impl Wait {
     }
 }
 
+/// Returns the process's arguments, with each reason that begins with a dash joined to its flag.
+///
+/// clap's `allow_hyphen_values` would take `--reason --dry-run` for a reason, and carry the command
+/// out. Here a value that is exactly one of the program's flags stays a flag.
+pub(crate) fn typed() -> Vec<OsString> {
+    join_reasons(std::env::args_os())
+}
+
+fn typed_words() -> impl Iterator<Item = String> {
+    typed().into_iter().skip(1).map(|word| word.to_string_lossy().into_owned())
+}
+
+fn join_reasons(words: impl Iterator<Item = OsString>) -> Vec<OsString> {
+    let mut words = words.peekable();
+    let mut joined = Vec::new();
+    let is_dashed_text =
+        |word: &OsString| word.to_str().is_some_and(|it| it.starts_with('-') && !is_flag(it));
+    while let Some(mut word) = words.next_if(|word| word != "--") {
+        if (word == "--reason" || word == "--comment")
+            && let Some(text) = words.next_if(is_dashed_text)
+        {
+            word.push("=");
+            word.push(text);
+        }
+        joined.push(word);
+    }
+    joined.extend(words);
+    joined
+}
+
+/// Returns whether `word` is a flag of any command, with or without an attached value.
+fn is_flag(word: &str) -> bool {
+    fn has_long(command: &clap::Command, name: &str) -> bool {
+        command.get_arguments().any(|argument| argument.get_long() == Some(name))
+            || command.get_subcommands().any(|verb| has_long(verb, name))
+    }
+    if word.contains(char::is_whitespace) {
+        return false;
+    }
+    let is_format = |value: &str| {
+        <Format as clap::ValueEnum>::from_str(value.trim_start_matches('='), false).is_ok()
+    };
+    let long = word.strip_prefix("--").and_then(|rest| rest.split('=').next());
+    matches!(word, "--" | "-h" | "--help" | "-V" | "--version" | "-o")
+        || word.strip_prefix("-o").is_some_and(is_format)
+        || long.is_some_and(|name| has_long(&Cli::command(), name))
+}
+
+/// Escapes and masks the arguments that `error` quotes. Returns whether any needed it.
+fn sanitise(error: &mut clap::Error) -> bool {
+    let changed = error.context().filter_map(|(kind, value)| {
+        let ContextValue::String(typed) = value else { return None };
+        let safe = terminal::escape(&redact::private_keys(typed)).into_owned();
+        (safe != *typed).then_some((kind, safe))
+    });
+    let changed: Vec<_> = changed.collect();
+    for (kind, safe) in &changed {
+        error.insert(*kind, ContextValue::String(safe.clone()));
+    }
+    !changed.is_empty()
+}
+
 /// Prints why the command line is refused, or the help that was asked for.
-pub(crate) fn refused(error: &clap::Error) -> Exit {
+pub(crate) fn refused(mut error: clap::Error) -> Exit {
     let is_help = matches!(
         error.kind(),
         ErrorKind::DisplayHelp
             | ErrorKind::DisplayVersion
             | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
     );
-    match format_typed(std::env::args().skip(1)).filter(|format| *format != Format::Table) {
+    // clap's tips and the value parsers repeat an argument too, so only our printer may show it.
+    let own_format = sanitise(&mut error).then_some(Format::Table);
+    match format_typed(typed_words()).filter(|format| *format != Format::Table).or(own_format) {
         Some(format) if !is_help => {
             let message = error.to_string();
             // What follows the first empty line is the usage, which a program does not read.
@@ -264,8 +330,6 @@ fn format_typed(arguments: impl Iterator<Item = String>) -> Option<Format> {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
-
     use super::*;
 
     #[test]

@@ -9,6 +9,8 @@
 
 use std::io::{BufRead, IsTerminal, Write};
 
+use quorate_attest::terminal::escape;
+
 use crate::args::Confirmation;
 use crate::failure::{Failure, LocalReason};
 use crate::output::Printer;
@@ -125,7 +127,7 @@ impl Question {
 fn ask(question: &str) -> Result<String, Failure> {
     let failed = |error| Failure::local(LocalReason::NotConfirmed, format!("no answer: {error}"));
     let mut stderr = std::io::stderr().lock();
-    write!(stderr, "{question}").and_then(|()| stderr.flush()).map_err(failed)?;
+    write!(stderr, "{}", escape(question)).and_then(|()| stderr.flush()).map_err(failed)?;
     let mut line = String::new();
     std::io::stdin().lock().read_line(&mut line).map_err(failed)?;
     Ok(line.trim().to_owned())

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
+use quorate_attest::redact;
 use quorate_attest::signed::Signed;
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
 use quorate_proto::identity::Identity;
@@ -127,7 +128,8 @@ fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context,
         };
     }
     let text = files::read_edited(path)?;
-    let file: ClientFile = toml::from_str(&text).map_err(|error| wrong(error.to_string()))?;
+    let file: ClientFile =
+        toml::from_str(&text).map_err(|error| wrong(redact::parser_message(&error)))?;
     let Some(name) = name.or(file.default.as_deref()) else { return Ok(Context::default()) };
     let entry = file.context.get(name).ok_or_else(|| {
         let known: Vec<&str> = file.context.keys().map(String::as_str).collect();

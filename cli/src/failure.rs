@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::Path;
 
+use quorate_attest::redact;
 use quorate_proto::error_code::ErrorCode;
 use serde::Serialize;
 
@@ -180,6 +181,16 @@ impl Failure {
     pub(crate) fn with(mut self, key: &str, value: impl Display) -> Self {
         self.metadata.insert(key.to_owned(), value.to_string());
         self
+    }
+
+    /// Returns the same failure with private keys masked, such as one given in place of a path.
+    pub(crate) fn without_keys(&self) -> Self {
+        let mut masked = self.clone();
+        let Facts { message, metadata, help, .. } = &mut *masked;
+        for text in metadata.values_mut().chain(help).chain([message]) {
+            *text = redact::private_keys(text);
+        }
+        masked
     }
 
     /// Adds the command or the page that helps.

@@ -40,9 +40,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     #[cfg(debug_assertions)]
     failpoint::listen();
-    let cli = match Cli::try_parse() {
+    let cli = match Cli::try_parse_from(args::typed()) {
         Ok(cli) => cli,
-        Err(error) => return args::refused(&error).into(),
+        Err(error) => return args::refused(error).into(),
     };
     let printer = cli.printer();
     match command::run(cli, printer) {

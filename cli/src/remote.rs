@@ -2,6 +2,7 @@
 
 use std::io;
 
+use quorate_attest::shell;
 use quorate_proto::client::{Attempt, Attempts, CallError};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::exit_code::ExitCode;
@@ -103,17 +104,25 @@ fn plainly(attempt: &Attempt) -> String {
 
 /// The command as typed, with the request id that makes a repetition harmless.
 fn again(request_id: &str) -> String {
-    let mut words: Vec<String> = vec!["quorate".to_owned()];
-    let mut arguments = std::env::args().skip(1);
-    while let Some(word) = arguments.next() {
-        if word == "--request-id" {
-            arguments.next();
+    let typed = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+    with_request_id(typed, request_id)
+}
+
+fn with_request_id(mut typed: impl Iterator<Item = String>, request_id: &str) -> String {
+    let mut words = vec!["quorate".to_owned()];
+    let mut separator = None;
+    while let Some(word) = typed.next() {
+        if word == "--" {
+            separator = Some(word);
+            break;
+        } else if word == "--request-id" {
+            typed.next();
         } else if !word.starts_with("--request-id=") {
-            words.push(if word.contains(' ') { format!("'{word}'") } else { word });
+            words.push(word);
         }
     }
     words.extend(["--request-id".to_owned(), request_id.to_owned()]);
-    words.join(" ")
+    shell::command(words.into_iter().chain(separator).chain(typed))
 }
 
 /// Ctrl-C, or the reason why it cannot be listened for.
@@ -131,6 +140,15 @@ mod tests {
     fn attempt(id: u64, why: &str, answered: bool) -> Attempt {
         let address = format!("127.0.0.1:77{id:02}");
         Attempt { id, why: why.replace("ADDRESS", &address), address, answered }
+    }
+
+    #[test]
+    fn the_command_to_repeat_is_quoted_and_keeps_its_positional_arguments_last() {
+        let typed = ["budget", "reset", "--request-id", "old", "--reason", "it's", "--", "-$(id)"];
+        assert_eq!(
+            with_request_id(typed.map(String::from).into_iter(), "new"),
+            r"quorate budget reset --reason 'it'\''s' --request-id new -- '-$(id)'"
+        );
     }
 
     #[test]

@@ -3,7 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_attest::id::{KeyName, Nonce, Sentence};
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{IdError, KeyName, Nonce, Sentence};
 use quorate_attest::key::{KeyType, NoteSigner};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
@@ -92,12 +93,36 @@ pub(crate) fn nonce() -> Result<Nonce, Failure> {
     Ok(Nonce::from_bytes(bytes))
 }
 
-/// A sentence of a person, in the one form that may be signed.
+/// Encodes a person's reason for signing under `charter`.
 ///
 /// # Errors
-/// It is empty, too long, or has other letters than printable ASCII.
-pub(crate) fn sentence(flag: &str, text: &str) -> Result<Sentence, Failure> {
-    text.trim()
-        .parse()
-        .map_err(|error| Failure::usage(format!("{flag}: {error}")).with("field", flag))
+/// It is blank, or longer than the charter's version allows.
+pub(crate) fn sentence(flag: &str, text: &str, charter: &Charter) -> Result<Sentence, Failure> {
+    let reason = reason(flag, text)?;
+    if charter.check_reason(&reason).is_ok() {
+        return Ok(reason);
+    }
+    let help = "shorten it, or upgrade to version 2 with `quorate charter next --upgrade`";
+    Err(too_long(flag, reason.as_str().len(), charter.reason_bytes_max()).help(help))
+}
+
+/// Encodes a person's reason where no charter is at hand.
+///
+/// # Errors
+/// It is blank, or longer than any version allows.
+pub(crate) fn reason(flag: &str, text: &str) -> Result<Sentence, Failure> {
+    Sentence::from_text(text).map_err(|error| {
+        if let IdError::TooLong { len, max, .. } = error {
+            return too_long(flag, len, max).help("shorten it; any 1,000 characters fit");
+        }
+        Failure::usage(format!("{flag}: {error}")).with("field", flag)
+    })
+}
+
+fn too_long(flag: &str, length: usize, max: usize) -> Failure {
+    let message = format!(
+        "{flag}: the text has {length} bytes as it is signed, and the limit is {max}; a line break \
+         or a character outside ASCII takes up to 10 bytes"
+    );
+    Failure::usage(message).with("field", flag)
 }

@@ -3,6 +3,7 @@
 //! is exact.
 
 mod support;
+mod user_text;
 
 use std::fs;
 use std::net::TcpListener;

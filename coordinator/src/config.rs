@@ -3,6 +3,7 @@
 //! Unknown keys are refused by name, relative paths are relative to the file, and relations between
 //! numbers are checked here, once: nothing below this module meets an inconsistent configuration.
 
+use quorate_attest::redact;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -242,9 +243,10 @@ impl Config {
     /// Reads `path`, then `QUORATE__…` variables over it (two underscores between the parts of a
     /// key, because Kubernetes injects `QUORATE_PORT` and the like), and checks every relation.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
-        let read = |source| {
+        let read = |source: config::ConfigError| {
             let path = path.to_owned();
             if path.exists() {
+                let source = config::ConfigError::Message(redact::parser_message(&source));
                 ConfigError::Read { path, source: Box::new(source) }
             } else {
                 ConfigError::Missing { path }

@@ -2,6 +2,7 @@
 
 use std::{fmt::Write as _, time::Duration};
 
+use quorate_attest::id::Sentence;
 use quorate_core::{OPEN_PER_CLUSTER, OPEN_PER_PROPOSER};
 use quorate_proto::page;
 use quorate_store::codec;
@@ -120,6 +121,12 @@ fn messages() -> Section {
         row("every other request", bytes(service::REQUEST_BYTES_MAX), "`OUT_OF_RANGE`"),
         row("an answer", bytes(service::ANSWER_BYTES_MAX), "never made: lists have pages"),
         row("the text of a proposal", bytes(service::proposals::TEXT_BYTES_MAX), "`MALFORMED`"),
+        row(
+            "a reason or comment as signed, version 2; any 1,000 characters fit",
+            format!("{} bytes", Sentence::REASON_BYTES_MAX),
+            "`MALFORMED`",
+        ),
+        row("the same under version 1", format!("{} bytes", Sentence::BYTES_MAX), "`MALFORMED`"),
         row("a signed text", bytes(service::verify::NOTE_BYTES_MAX), "`MALFORMED`"),
         row("a signed charter", bytes(service::charters::NOTE_BYTES_MAX), "`MALFORMED`"),
         row("a command of the Raft log", bytes(codec::COMMAND_BYTES_MAX), "`MALFORMED`"),

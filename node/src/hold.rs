@@ -92,7 +92,7 @@ impl Hold {
                 token => Some(token.parse().ok()?),
             },
             since: LogTime::new(line("since")?.parse().ok()?).ok()?,
-            reason: line("reason")?.parse().ok()?,
+            reason: Sentence::parse_reason(line("reason")?).ok()?,
             nonce: line("nonce")?.parse().ok()?,
             stage: Stage::Holding,
         };

@@ -76,7 +76,8 @@ impl Authority {
     /// # Errors
     /// The texts are no certificate of ours and its key.
     pub fn from_pem(certificate: &str, key: &str) -> Result<Self, AuthorityError> {
-        let key = KeyPair::from_pem(key)?;
+        // The parser's own error may quote the key.
+        let key = KeyPair::from_pem(key).map_err(|_| rcgen::Error::CouldNotParseKeyPair)?;
         let der = CertificateDer::from_pem_slice(certificate.as_bytes())
             .map_err(|_| AuthorityError::NotAnAuthority)?;
         let name = {

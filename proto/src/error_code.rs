@@ -199,7 +199,7 @@ error_codes! {
         "Sign the exact text again.";
     SlotBusy = "SLOT_BUSY", FailedPrecondition, Precondition, Never, ["decision", "token", "since"],
         "Another remediation of this cluster is under way.",
-        "Wait for its outcome; for a stuck one there are `quorate action reissue` and `quorate action abandon`.";
+        "`quorate action current` shows why it has not ended and, if it is stuck, the command that frees the slot.";
     SnapshotInvalid = "SNAPSHOT_INVALID", InvalidArgument, Negative, Never, ["why"],
         "The snapshot is truncated, damaged or too large.",
         "The sender makes another one.";

@@ -36,8 +36,9 @@ pub mod page;
 pub mod pb;
 pub mod problem;
 pub mod record;
-pub mod shell;
 #[cfg(feature = "grpc")]
 mod status;
 pub mod tls;
 pub mod wkt;
+
+pub use quorate_attest::shell;

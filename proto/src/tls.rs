@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use rustls::crypto::CryptoProvider;
-use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::TLS13;
@@ -180,14 +180,24 @@ fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
+/// Replaces a PEM error that quotes the file, which may hold a private key.
+fn without_content(error: pem::Error) -> pem::Error {
+    if matches!(error, pem::Error::Io(_) | pem::Error::NoItemsFound) {
+        return error;
+    }
+    let why = "a PEM section is malformed; its BEGIN and END markers need lines of their own";
+    pem::Error::Io(std::io::Error::new(std::io::ErrorKind::InvalidData, why))
+}
+
 /// Reads every certificate of a PEM file.
 ///
 /// # Errors
 /// The file is unreadable or too large, or holds no certificate.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let all: Vec<_> = file::read(path, file::PEM_BYTES_MAX)
-        .map_err(rustls::pki_types::pem::Error::Io)
+        .map_err(pem::Error::Io)
         .and_then(|pem| CertificateDer::pem_slice_iter(&file::without_mark(pem)).collect())
+        .map_err(without_content)
         .map_err(|source| TlsError::Certificates { path: path.to_owned(), source })?;
     if all.is_empty() { Err(TlsError::NoCertificate { path: path.to_owned() }) } else { Ok(all) }
 }

@@ -1,14 +1,15 @@
 //! What an operator signs off by name.
 
+use quorate_attest::id::Sentence;
+use quorate_attest::shell;
+
 use super::{Checked, Standing};
 use crate::failure::{Failure, LocalReason};
 
-/// Longest sentence that is signed.
-const SENTENCE_MAX: usize = 256;
 /// `--sign-off all`.
 const ALL: &str = "all";
 
-/// The reason to sign: with the checks that an operator signs off, by name.
+/// The reason to sign: with the checks that an operator signs off, by name if that fits `bytes_max`.
 ///
 /// # Errors
 /// A check did not pass by machine and is not signed off, or a name is none of them.
@@ -16,6 +17,7 @@ pub(crate) fn sign_off(
     reason: &str,
     checks: &[Checked],
     signed: &[String],
+    bytes_max: usize,
 ) -> Result<String, Failure> {
     if let Some(unknown) =
         signed.iter().find(|name| *name != ALL && !checks.iter().any(|one| one.check == **name))
@@ -30,12 +32,10 @@ pub(crate) fn sign_off(
     let names =
         |some: &[&Checked]| some.iter().map(|one| one.check.as_str()).collect::<Vec<_>>().join(" ");
     if !left.is_empty() {
+        let flags = shell::command(left.iter().flat_map(|one| ["--sign-off", one.check.as_str()]));
         let left = names(&left);
         let why = format!("not passed by machine, and signed off by nobody: {left}");
-        let help = format!(
-            "--sign-off {}, once you have looked yourself",
-            left.replace(' ', " --sign-off ")
-        );
+        let help = format!("{flags}, once you have looked yourself");
         return Err(Failure::local(LocalReason::ChecklistOpen, why)
             .with("checks", left)
             .help(help));
@@ -44,7 +44,7 @@ pub(crate) fn sign_off(
         return Ok(reason.to_owned());
     }
     let whole = format!("{reason} (signed off: {})", names(&by_person));
-    if whole.len() <= SENTENCE_MAX {
+    if Sentence::from_text(&whole).is_ok_and(|it| it.as_str().len() <= bytes_max) {
         return Ok(whole);
     }
     let passed: Vec<_> = checks.iter().filter(|one| one.standing == Standing::Passed).collect();
@@ -78,23 +78,23 @@ mod tests {
     #[test]
     fn what_no_machine_measured_is_closed_only_by_name_and_the_names_are_signed() {
         let checks = list(&["write-succeeds", "height-grows"]);
-        let refused = sign_off("done", &checks, &[]).unwrap_err();
+        let refused = sign_off("done", &checks, &[], 256).unwrap_err();
         assert_eq!((refused.exit, refused.reason.as_str()), (Exit::Precondition, "CHECKLIST_OPEN"));
         assert!(refused.message.contains("write-succeeds height-grows"), "{}", refused.message);
-        let refused = sign_off("done", &checks, &names(&["height-grows"])).unwrap_err();
+        let refused = sign_off("done", &checks, &names(&["height-grows"]), 256).unwrap_err();
         assert_eq!(refused.metadata["checks"], "write-succeeds");
-        let refused = sign_off("done", &checks, &names(&["looks-fine"])).unwrap_err();
+        let refused = sign_off("done", &checks, &names(&["looks-fine"]), 256).unwrap_err();
         assert_eq!(refused.exit, Exit::Usage);
         let both = "done (signed off: write-succeeds height-grows)";
         let signed = names(&["height-grows", "write-succeeds"]);
-        assert_eq!(sign_off("done", &checks, &signed).unwrap(), both);
-        assert_eq!(sign_off("done", &checks, &names(&["all"])).unwrap(), both);
+        assert_eq!(sign_off("done", &checks, &signed, 256).unwrap(), both);
+        assert_eq!(sign_off("done", &checks, &names(&["all"]), 256).unwrap(), both);
         // Nothing to sign off, and no list at all.
-        assert_eq!(sign_off("done", &list(&[]), &[]).unwrap(), "done");
-        assert_eq!(sign_off("done", &[], &[]).unwrap(), "done");
+        assert_eq!(sign_off("done", &list(&[]), &[], 256).unwrap(), "done");
+        assert_eq!(sign_off("done", &[], &[], 256).unwrap(), "done");
         // Too long for one sentence: what the machine passed is named instead.
         let reason = "r".repeat(215);
-        let signed = sign_off(&reason, &checks, &names(&["all"])).unwrap();
+        let signed = sign_off(&reason, &checks, &names(&["all"]), 256).unwrap();
         assert!(signed.ends_with("(signed off: all but members-healthy)"), "{signed}");
     }
 }

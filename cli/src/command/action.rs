@@ -86,7 +86,7 @@ pub(crate) struct AbandonArgs {
     /// How the executor was stopped, in one word
     #[arg(long, value_name = "WORD")]
     stopped: String,
-    /// Why, in one sentence
+    /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE")]
     reason: String,
     #[command(flatten)]
@@ -169,7 +169,7 @@ async fn abandon(args: AbandonArgs, env: &Env) -> Done {
         kind: Kind::Abandon,
         target: word("decision", &format!("decision:{}", of.number))?,
         cluster: cluster.clone(),
-        reason: sentence("--reason", &args.reason)?,
+        reason: sentence("--reason", &args.reason, &charter)?,
         incident: None,
         params: vec![Param::new(stopped, word("--stopped", &args.stopped)?)],
         executors: Vec::new(),

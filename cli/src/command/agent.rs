@@ -177,6 +177,7 @@ pub(super) async fn send_act(
         .map(ClusterId::new)
         .transpose()
         .map_err(|error| Failure::usage(error.to_string()))?;
+    let flag = if of.act == ActKind::Ack { "--comment" } else { "--reason" };
     let act = Act {
         origin: charter.origin.clone(),
         epoch: charter.epoch,
@@ -187,7 +188,7 @@ pub(super) async fn send_act(
             .parse()
             .map_err(|error| Failure::usage(format!("{}: {error}", of.subject)))?,
         evidence: of.evidence,
-        reason: sentence("--reason", &of.reason)?,
+        reason: sentence(flag, &of.reason, &charter)?,
         expires: clock::in_span(ACT_VALIDITY)?,
         nonce: nonce()?,
     };

@@ -44,7 +44,7 @@ Examples:
 /// Arguments of `automation pause`.
 #[derive(Debug, Args)]
 pub(crate) struct PauseArgs {
-    /// Why, in one sentence
+    /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE")]
     reason: String,
     /// How long; it ends by itself
@@ -57,7 +57,7 @@ pub(crate) struct PauseArgs {
 /// Arguments of `automation resume`.
 #[derive(Debug, Args)]
 pub(crate) struct ResumeArgs {
-    /// Why, in one sentence
+    /// The reason, in any language, up to 1,000 characters
     #[arg(
         long,
         value_name = "SENTENCE",
@@ -134,7 +134,7 @@ async fn begin(
         cluster: common.cluster.clone().map_or(Scope::All, Scope::Cluster),
         automation,
         until,
-        reason: sentence("--reason", reason)?,
+        reason: sentence("--reason", reason, &charter)?,
         expires: clock::in_span(VALIDITY)?,
         nonce: nonce()?,
     })

@@ -43,7 +43,7 @@ pub(crate) struct ResetArgs {
     /// Its cluster; may be left out where there is one
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
-    /// Why, in one sentence
+    /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE")]
     reason: String,
     /// The key to sign with [default: key.pem of the identity]

@@ -215,10 +215,10 @@ async fn show(args: &ShowArgs, env: &Env) -> Done {
     }
     let bytes = response.charter.unwrap_or_default().note;
     if args.note {
-        env.printer.raw(&bytes)?;
+        env.printer.document(&bytes)?;
     } else {
         let note = Note::parse(&bytes).map_err(|error| Failure::unverified(error.to_string()))?;
-        env.printer.raw(note.text.as_bytes())?;
+        env.printer.document(note.text.as_bytes())?;
     }
     Ok(Exit::Ok)
 }

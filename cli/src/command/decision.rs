@@ -4,6 +4,7 @@ use clap::{Args, Subcommand};
 use quorate_attest::id::ClusterId;
 use quorate_attest::number::FencingToken;
 use quorate_attest::operator_statement::ActKind;
+use quorate_attest::shell;
 use quorate_proto::pb::v1::get_certificate_request::Of;
 use quorate_proto::pb::v1::watch_decisions_response::Event;
 use quorate_proto::pb::v1::{
@@ -227,7 +228,8 @@ async fn watch(args: &WatchArgs, env: &Env) -> Done {
             event = watch.next() => event?,
             stopped = tokio::signal::ctrl_c() => {
                 let from = watch.position().from_index;
-                env.printer.say(format!("resume with: quorate decision watch --from {from}"));
+                let resume = shell::quorate("decision watch").option("--from", from);
+                env.printer.say(format!("resume with: {resume}"));
                 return Err(crate::remote::interrupted(stopped.err()));
             }
         };
@@ -273,7 +275,7 @@ async fn certificate(args: &CertificateArgs, env: &Env) -> Done {
         .await?;
     match env.printer.format() {
         // The file itself is the answer; programs that want JSON get it with its context.
-        Format::Table => env.printer.raw(&response.certificate)?,
+        Format::Table => env.printer.document(&response.certificate)?,
         Format::Json | Format::Jsonl | Format::Yaml => env.printer.print(&Plain(&response))?,
     }
     Ok(Exit::Ok)

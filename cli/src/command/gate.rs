@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_attest::failpoint::Failpoint;
+use quorate_attest::shell;
 use quorate_node::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::gate::{Allowed, Gate, Means, Refusal, Start, join_only};
 use quorate_node::launch::{FORCE_NEW_CLUSTER, Launch, LaunchError};
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::shell;
 use serde::Serialize;
 
 use super::{Env, permit, service};
@@ -211,10 +211,11 @@ fn answer(allowed: &Allowed) -> Answer {
 }
 
 fn rejoin(config: &Config) -> String {
-    let (member, cluster) = (&config.member, &config.cluster);
-    format!(
-        "quorate proposal create rejoin member:{member} --cluster {cluster} --reason 'back again'"
-    )
+    shell::quorate("proposal create rejoin")
+        .argument(format_args!("member:{}", config.member))
+        .option("--cluster", &config.cluster)
+        .option("--reason", "back again")
+        .into()
 }
 
 /// Returns the steps that bring a dead member, or one on an old disk, back.
@@ -227,10 +228,13 @@ fn way_back(config: &Config) -> String {
                 "move the contents of {directory} elsewhere, keep its agent running, then: {rejoin}"
             )
         }
-        Some(_) | None => format!(
-            "quorate proposal create readmit member:{member} --param member={member} \
-             --param host=HOST --param directory=EMPTY_DIRECTORY --reason '…'"
-        ),
+        Some(_) | None => shell::quorate("proposal create readmit")
+            .argument(format_args!("member:{member}"))
+            .option("--param", format_args!("member={member}"))
+            .option("--param", "host=HOST")
+            .option("--param", "directory=EMPTY_DIRECTORY")
+            .option("--reason", "…")
+            .into(),
     }
 }
 
@@ -291,10 +295,10 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
             closed("agent", &words).help("look at the agent's log and its disk")
         }
         Refusal::Held { hold: None, .. } => {
-            let file = config.file.display().to_string();
-            let hold = ["quorate", "agent", "hold", "--config", &file, "--reason", "damaged hold"];
-            let release = ["quorate", "agent", "release", "--config", &file, "--wait"];
-            let (hold, release) = (shell::command(hold), shell::command(release));
+            let hold = shell::quorate("agent hold").option("--config", config.file.display());
+            let hold = hold.option("--reason", "damaged hold");
+            let release = shell::quorate("agent release").option("--config", config.file.display());
+            let release = release.flag("--wait");
             closed("held", &words).help(format!(
                 "do not delete the file; with the agent running, renew the hold and end it: \
                  {hold} && {release}"
@@ -303,7 +307,7 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
         Refusal::Held { hold: Some(hold), .. } => {
             let failure =
                 closed("held", &words).with("since", hold.since.utc()).with("digest", hold.digest());
-            failure.help(format!("quorate agent release --config {}", config.file.display()))
+            failure.help(shell::quorate("agent release").option("--config", config.file.display()))
         }
         Refusal::Reserved { token, .. } => closed("reserved", &words)
             .with("token", token)

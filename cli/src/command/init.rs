@@ -317,17 +317,17 @@ fn member(args: &InitArgs, name: &MemberId, address: &str) -> Member {
 
 fn next_steps(dir: &Path, deployment: &Deployment) -> Vec<String> {
     let dir = dir.display();
-    let command = |noun: &str, verb: &str, id: &dyn std::fmt::Display| {
-        let config = format!("{dir}/{noun}-{id}/{noun}.toml");
-        shell::command(["quorate", noun, verb, "--config", &config])
+    let command = |subcommand, role: &str, id: &dyn std::fmt::Display| {
+        let config = format!("{dir}/{role}-{id}/{role}.toml");
+        shell::quorate(subcommand).option("--config", config).to_string()
     };
     let coordinators = 1..=deployment.coordinators.len();
     let mut steps: Vec<String> =
-        coordinators.map(|id| command("coordinator", "run", &id)).collect();
-    steps.extend(deployment.members.iter().map(|member| command("agent", "run", &member.name)));
+        coordinators.map(|id| command("coordinator run", "coordinator", &id)).collect();
+    steps.extend(deployment.members.iter().map(|one| command("agent run", "agent", &one.name)));
     steps.extend(deployment.members.iter().filter_map(|member| {
         let include = member.include.as_ref()?;
-        let start = command("agent", "start-member", &member.name);
+        let start = command("agent start-member", "agent", &member.name);
         Some(match &include.unit {
             Some(unit) => {
                 format!("{}  # on {}", shell::command(["systemctl", "start", unit]), member.name)

@@ -170,7 +170,7 @@ async fn checkpoint(args: &CheckpointArgs, env: &Env) -> Done {
     let request = GetCheckpointRequest { size: args.size, consistency: session.consistency };
     let response = session.client.get_checkpoint(request).await?;
     if args.note {
-        env.printer.raw(&response.head.unwrap_or_default().note)?;
+        env.printer.document(&response.head.unwrap_or_default().note)?;
     } else {
         env.printer.print(&response)?;
     }
@@ -221,7 +221,7 @@ async fn prove(args: &ProveArgs, env: &Env) -> Done {
     };
     let response = session.client.get_certificate(request).await?;
     match env.printer.format() {
-        Format::Table => env.printer.raw(&response.certificate)?,
+        Format::Table => env.printer.document(&response.certificate)?,
         Format::Json | Format::Jsonl | Format::Yaml => env.printer.print(&Plain(&response))?,
     }
     Ok(Exit::Ok)

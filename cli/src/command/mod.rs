@@ -14,6 +14,7 @@ mod incident;
 mod init;
 mod key;
 mod log;
+mod log_format;
 mod overrides;
 mod permit;
 mod playbook;
@@ -83,7 +84,7 @@ pub(crate) enum Command {
     /// What is left of the budgets, and when more is allowed
     #[command(subcommand)]
     Budget(budget::Verb),
-    /// What is being recovered from, how far, and whether people are asked
+    /// List, inspect and close incidents
     #[command(subcommand)]
     Incident(incident::Verb),
     /// Read playbooks and say what is wrong with them; works without a network

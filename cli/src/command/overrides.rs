@@ -9,7 +9,7 @@ use quorate_attest::id::RuleName;
 use quorate_attest::operator_statement::{OVERRIDE_MAX, Override};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{ListOverridesRequest, SubmitOverrideRequest};
-use quorate_proto::shell::command;
+use quorate_proto::shell;
 
 use super::proposal::successor::{self, Successor};
 use super::{Env, proposal};
@@ -58,7 +58,7 @@ pub(crate) struct SignArgs {
     /// How long, at most an hour
     #[arg(long = "for", value_name = "SPAN", default_value = "30m", value_parser = parse_span)]
     span: Duration,
-    /// Why, in one sentence
+    /// The reason, in any language, up to 1,000 characters
     #[arg(
         long,
         value_name = "SENTENCE",
@@ -128,14 +128,16 @@ async fn sign(args: SignArgs, env: &Env) -> Done {
     if args.print {
         env.printer.raw(&signed.to_bytes())?;
         env.printer.say("Next, another operator signs and submits the printed note:");
-        env.printer.say(format!("  {}", command(["quorate", "override", "sign", "--note", NOTE])));
+        env.printer.say(format!("  {}", shell::quorate("override sign").option("--note", NOTE)));
         return Ok(Exit::Ok);
     }
     if signed.lines.len() < needed {
         let scope = scope.to_string();
-        let words =
-            ["--rule", rule.as_str(), "--proposal", short(&scope), "--reason", reason.as_str()];
-        let first = command([&["quorate", "override", "sign"][..], &words, &["--print"]].concat());
+        let first = shell::quorate("override sign")
+            .option("--rule", rule)
+            .option("--proposal", short(&scope))
+            .option("--reason", reason.to_text())
+            .flag("--print");
         let why =
             format!("an override of {rule} needs {needed} operators, and only you have signed");
         return Err(
@@ -184,7 +186,8 @@ async fn begin(args: &SignArgs, session: &Session, env: &Env) -> Result<Override
     }
     let id = proposal::resolve(session, typed).await?;
     let statement = successor::newest(session, id, env).await?;
-    if !session.charter().await?.is_v2() {
+    let charter = session.charter().await?;
+    if !charter.is_v2() {
         let (_, shown) = proposal::statement(session, &statement.id().to_string()).await?;
         let refused = |why: &str, otherwise: &str| {
             let failure = Failure::known(
@@ -212,7 +215,7 @@ async fn begin(args: &SignArgs, session: &Session, env: &Env) -> Result<Override
         cluster: statement.cluster.clone(),
         rule: rule.clone(),
         scope: statement.id(),
-        reason: sentence("--reason", reason)?,
+        reason: sentence("--reason", reason, &charter)?,
         expires: clock::in_span(args.span)?,
         nonce: nonce()?,
     })

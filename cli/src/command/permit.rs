@@ -254,7 +254,7 @@ pub(super) fn wait(
     let request = gate.request_permit()?;
     let path = absolute_path(config);
     let apply = ["quorate", "permit", "apply", "--config", &path];
-    env.printer.say(format!(
+    env.printer.say_lines(format!(
         "gate: {} waits up to {} s for the coordinators, for peer statements or for a permit.\n\
          Two operators each run, with --context NAME or --key FILE, and save the output:\n  {}\n\
          Then, on this host:\n  {} {NOTES}",

@@ -16,6 +16,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use quorate_attest::id::Sentence;
 use quorate_attest::id::{ClusterId, IncidentId};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::remediation::Kind;
@@ -35,7 +36,7 @@ use crate::connect::Session;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::time::parse_span;
-use crate::signing::{Signer, sentence};
+use crate::signing::{self, Signer};
 
 pub(super) use build::check_time_to_live;
 pub(crate) use build::{Draft, open_draft};
@@ -94,11 +95,11 @@ pub(crate) struct CreateArgs {
     /// The guarded cluster; may be left out where there is one
     #[arg(long, value_name = "NAME")]
     pub(super) cluster: Option<ClusterId>,
-    /// Why, in one sentence
+    /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE")]
     pub(super) reason: String,
-    /// What is being recovered from; the steps of its playbook share a budget unit [default:
-    /// KIND-TIME]
+    /// The incident that this proposal belongs to; one incident's playbook steps share a budget unit
+    /// [default: KIND-TIME]
     #[arg(long, value_name = "NAME")]
     pub(super) incident: Option<IncidentId>,
     /// A parameter: KEY=VALUE, or KEY='VALUE MORE'
@@ -166,7 +167,7 @@ pub(crate) struct ShowArgs {
 pub(crate) struct EndArgs {
     /// The proposal: its id, or the beginning of it
     id: String,
-    /// Why, in one sentence
+    /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE")]
     reason: String,
     /// The key to sign with [default: key.pem of the identity]
@@ -202,7 +203,7 @@ async fn show(args: &ShowArgs, env: &Env) -> Done {
         .await?;
     if args.text {
         let text = response.proposal.unwrap_or_default().text;
-        env.printer.raw(&text)?;
+        env.printer.document(&text)?;
     } else {
         env.printer.print(&response)?;
         if let Some(proposal) = &response.proposal {
@@ -273,11 +274,16 @@ async fn end(args: &EndArgs, env: &Env) -> Done {
     let id = resolve(&session, &args.id).await?;
     // An objection to a proposal is one to its successor too.
     let proposal = successor::newest(&session, id, env).await?;
+    // A veto is urgent: only a long reason costs the further call for the charter's version.
+    let mut reason = signing::reason("--reason", &args.reason)?;
+    if reason.as_str().len() > Sentence::BYTES_MAX {
+        reason = signing::sentence("--reason", &args.reason, &session.charter().await?)?;
+    }
     let veto: Signed<Veto> = signer.sign(Veto {
         origin: proposal.origin.clone(),
         epoch: proposal.epoch,
         proposal: proposal.id(),
-        reason: sentence("--reason", &args.reason)?,
+        reason,
     });
     let request = VetoProposalRequest {
         note: veto.to_bytes(),

@@ -8,6 +8,7 @@ use quorate_coordinator::Coordinator;
 use quorate_coordinator::raft::LOG_FILTER;
 use tracing_subscriber::EnvFilter;
 
+use super::log_format::{EscapedFields, EscapedJson};
 use crate::Done;
 use crate::exit::Exit;
 use crate::failure::{Failure, LocalReason, chain};
@@ -38,9 +39,13 @@ pub(crate) fn log_to_stderr(format: Option<LogFormat>) {
         None => std::io::stderr().is_terminal(),
     };
     let filter = EnvFilter::try_from_env("QUORATE_LOG").unwrap_or_else(|_| LOG_FILTER.into());
-    let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
+    let lines = tracing_subscriber::fmt().with_env_filter(filter);
     // A second subscriber in one process is refused; the first one goes on.
-    drop(if is_pretty { lines.try_init() } else { lines.json().try_init() });
+    drop(if is_pretty {
+        lines.fmt_fields(EscapedFields).with_writer(std::io::stderr).try_init()
+    } else {
+        lines.json().with_writer(|| EscapedJson).try_init()
+    });
 }
 
 fn runtime() -> Result<tokio::runtime::Runtime, Failure> {

@@ -210,7 +210,7 @@ fn confirm(
         danger,
         cluster: statement.cluster.to_string(),
         act: format!("approve {} {}", statement.kind, statement.target),
-        impact: vec![format!("reason      {}", statement.reason)],
+        impact: vec![format!("reason      {}", statement.reason.to_text())],
         answering: None,
     };
     question.settle(&args.confirmation, args.expect.expect_answering, &env.printer).map(drop)

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{AdapterName, ClusterId, IdError, MemberId, NetworkName};
+use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_node::adapters::process_marker;
 use quorate_proto::file;
@@ -109,6 +110,12 @@ impl Cluster {
     /// Where everything lies.
     pub(super) fn path(&self) -> &Path {
         &self.directory.path
+    }
+
+    /// Returns the command that shows this cluster's status from another shell.
+    pub(super) fn status_command(&self) -> String {
+        let config = shell::command([self.contexts().to_string_lossy()]);
+        format!("QUORATE_CONFIG={config} quorate status")
     }
 
     /// The client's configuration file for this demo.

@@ -192,12 +192,9 @@ async fn linger(
     let rest = match wishes.duration {
         Some(duration) => duration.saturating_sub(began.elapsed()),
         None if std::io::stdin().is_terminal() && std::io::stdout().is_terminal() => {
-            let config = cluster.contexts();
-            let text = format!(
-                "the cluster stays up; press Enter to end it. Try, elsewhere: \
-                 QUORATE_CONFIG={} quorate status",
-                config.display()
-            );
+            let status = cluster.status_command();
+            let text =
+                format!("the cluster stays up; press Enter to end it. Try, elsewhere: {status}");
             screen.tell(Beat::Stays, text)?;
             return enter_or_end().await;
         }

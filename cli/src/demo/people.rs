@@ -17,7 +17,7 @@ use super::cluster::{CLUSTER, Cluster};
 use crate::command::{Draft, open_draft};
 use crate::connect::Session;
 use crate::failure::{Failure, LocalReason};
-use crate::signing::{Signer, sentence};
+use crate::signing::{self, Signer};
 
 /// An operator, with the key and the TLS identity that `init` made.
 pub(super) struct Person {
@@ -49,7 +49,7 @@ impl Person {
             kind: Kind::BanPeer,
             target: target.parse().map_err(|error| wrong("target", error))?,
             cluster: CLUSTER.parse().map_err(|error| wrong("cluster", error))?,
-            reason: sentence("reason", reason)?,
+            reason: signing::reason("reason", reason)?,
             incident: None,
             params: vec!["ttl-ms 600000".parse().map_err(|error| wrong("param", error))?],
             executors: Vec::new(),
@@ -79,7 +79,7 @@ impl Person {
             origin: proposal.origin.clone(),
             epoch: proposal.epoch,
             proposal: proposal.id(),
-            reason: sentence("reason", reason)?,
+            reason: signing::reason("reason", reason)?,
         });
         let request =
             VetoProposalRequest { note: veto.to_bytes(), ..VetoProposalRequest::default() };

@@ -1,5 +1,6 @@
 //! The story on the screen, or as JSON events. Logs go to files, never in between.
 
+use quorate_attest::terminal::escape;
 use std::cell::Cell;
 use std::io::{IsTerminal, Write};
 use std::rc::Rc;
@@ -102,7 +103,7 @@ impl Screen {
         let (at_ms, text) = (self.elapsed_ms(), text.as_ref());
         if self.printer.format() == Format::Table {
             let seconds = at_ms / 1_000;
-            let line = format!(" {:02}:{:02}  {text}\n", seconds / 60, seconds % 60);
+            let line = format!(" {:02}:{:02}  {}\n", seconds / 60, seconds % 60, escape(text));
             return self.printer.raw(line.as_bytes());
         }
         self.printer.event(&Event { at_ms, event, text, facts })
@@ -138,7 +139,7 @@ impl Screen {
                 ),
             ),
             ("  mutual TLS", endpoints.join(" ")),
-            ("  try", format!("QUORATE_CONFIG={} quorate status", cluster.contexts().display())),
+            ("  try", cluster.status_command()),
             ("  coordinators", format!("{n}, k = {k}: {safety}")),
             (
                 "  guarded",

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_attest::id::Digest;
 use quorate_attest::proof::TlogProof;
+use quorate_attest::redact;
 use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
@@ -156,10 +157,14 @@ impl File {
     /// Another format, an unknown or missing field, or another spelling of the same.
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, Failure> {
         let refused = |why: String| Failure::unverified(why).with("where", "the whole file");
-        let file: Self = serde_json::from_slice(bytes)
-            .map_err(|error| refused(format!("it is no evidence file: {error}")))?;
+        let file: Self = serde_json::from_slice(bytes).map_err(|error| {
+            refused(format!("it is no evidence file: {}", redact::parser_message(&error)))
+        })?;
         if file.format != FORMAT {
-            return Err(refused(format!("it is {:?}, this version reads {FORMAT}", file.format)));
+            return Err(refused(format!(
+                "it is {:?}, this version reads {FORMAT}",
+                redact::value(&file.format)
+            )));
         }
         if file.to_bytes()? != bytes {
             return Err(refused("it is not in its one form, byte for byte".to_owned()));

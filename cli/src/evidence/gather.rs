@@ -8,6 +8,7 @@ use quorate_attest::agent_statement::Report;
 use quorate_attest::id::{ClusterId, Digest, IncidentId, KeyName};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::number::{DecisionNumber, LeafIndex};
+use quorate_attest::shell;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::GetCertificateRequest;
 use quorate_proto::pb::v1::get_certificate_request::Of;
@@ -121,7 +122,7 @@ fn check_ended(known: &Known, wanted: &Wanted) -> Result<(), Failure> {
     Err(Failure::known(ErrorCode::SlotBusy, what)
         .with("decision", slot.token.number)
         .with("token", slot.token)
-        .help(format!("quorate action current --cluster {}", wanted.cluster)))
+        .help(shell::quorate("action current").option("--cluster", &wanted.cluster)))
 }
 
 async fn proof_of(session: &Session, index: LeafIndex) -> Result<String, Failure> {

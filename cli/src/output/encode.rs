@@ -1,5 +1,6 @@
 //! Answers and failures as JSON and YAML.
 
+use quorate_attest::terminal::{escape_json, is_unsafe};
 use serde::Serialize;
 
 use super::Format;
@@ -11,18 +12,24 @@ fn refused(error: impl std::fmt::Display) -> Failure {
 
 /// One JSON document, indented, with a last line end.
 pub(super) fn json<T: Serialize + ?Sized>(value: &T) -> Result<String, Failure> {
-    serde_json::to_string_pretty(value).map(|text| text + "\n").map_err(refused)
+    serde_json::to_string_pretty(value)
+        .map(|text| format!("{}\n", escape_json(&text)))
+        .map_err(refused)
 }
 
 /// One JSON object on one line.
 pub(super) fn line<T: Serialize + ?Sized>(value: &T) -> Result<String, Failure> {
-    serde_json::to_string(value).map(|text| text + "\n").map_err(refused)
+    serde_json::to_string(value).map(|text| format!("{}\n", escape_json(&text))).map_err(refused)
 }
 
 /// The same data in YAML. Ambiguous words come out quoted.
 pub(super) fn yaml<T: Serialize + ?Sized>(value: &T) -> Result<String, Failure> {
     let value = serde_json::to_value(value).map_err(refused)?;
     let mut text = serde_saphyr::to_string(&value).map_err(refused)?;
+    if text.contains(|c| c != '\n' && is_unsafe(c)) {
+        // The YAML writer leaves some of them unescaped. JSON is YAML too.
+        return json(&value);
+    }
     if !text.ends_with('\n') {
         text.push('\n');
     }

@@ -11,6 +11,7 @@ pub(crate) mod value;
 use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
+use quorate_attest::terminal::escape;
 use serde::Serialize;
 
 pub(crate) use paper::{Paper, Tone};
@@ -172,30 +173,63 @@ impl Printer {
         }
     }
 
-    /// Says something beside the data: progress, warnings, next steps. Goes to standard error.
+    /// Prints a server's note, proof or export: exactly into a file or pipe, escaped on a terminal.
+    ///
+    /// # Errors
+    /// As [`Printer::print`].
+    pub(crate) fn document(&self, bytes: &[u8]) -> Result<(), Failure> {
+        if !io::stdout().is_terminal() {
+            return self.raw(bytes);
+        }
+        let text = String::from_utf8_lossy(bytes);
+        self.raw(text.split('\n').map(escape).collect::<Vec<_>>().join("\n").as_bytes())
+    }
+
+    /// Prints one escaped line on standard error: progress, a warning or a next step.
     pub(crate) fn say(&self, words: impl AsRef<str>) {
-        let mut stderr = io::stderr().lock();
-        // Nobody is left to tell when standard error is gone; the answer itself still counts.
-        drop(writeln!(stderr, "{}", words.as_ref()));
+        to_stderr(&escape(words.as_ref()));
+    }
+
+    /// Prints several lines on standard error. Foreign text in them must have been escaped.
+    pub(crate) fn say_lines(&self, lines: impl AsRef<str>) {
+        lines.as_ref().lines().for_each(|line| self.say(line));
     }
 
     /// Prints context for a person on standard error. A script that asked for JSON or YAML gets none,
     /// because it parses standard error for the failure.
     pub(crate) fn explain(&self, words: impl AsRef<str>) {
-        if self.format == Format::Table || io::stderr().is_terminal() {
+        if self.explains() {
             self.say(words);
         }
     }
 
+    /// Prints a page from [`Printer::aside`] as context, like [`Printer::explain`].
+    pub(crate) fn explain_page(&self, paper: Paper) {
+        if self.explains() {
+            to_stderr(&paper.into_text());
+        }
+    }
+
+    fn explains(&self) -> bool {
+        self.format == Format::Table || io::stderr().is_terminal()
+    }
+
     /// Prints a failure on standard error.
     pub(crate) fn fail(&self, failure: &Failure) {
+        let failure = &failure.without_keys();
         match encode::failure(failure, self.format) {
-            Some(text) => self.say(text.trim_end()),
+            Some(text) => to_stderr(text.trim_end()),
             None => {
                 let mut paper = self.aside();
                 paper::failure(&mut paper, failure);
-                self.say(paper.into_text().trim_end());
+                to_stderr(paper.into_text().trim_end());
             }
         }
     }
+}
+
+/// Writes text that is already escaped, and a line feed.
+fn to_stderr(text: &str) {
+    // A closed standard error does not fail the command.
+    drop(writeln!(io::stderr().lock(), "{text}"));
 }

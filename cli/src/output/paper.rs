@@ -1,8 +1,11 @@
 //! A page for eyes: lines, aligned facts, tables. Every colour stands beside a word or a sign.
+//!
+//! All text is escaped as it is put on the page, so a view may pass on anything that it was given.
 
-use std::fmt::{Display, Write};
+use std::fmt::Display;
 
 use comfy_table::{ContentArrangement, Table, presets};
+use quorate_attest::terminal::escape;
 
 use super::{TimeFormat, time};
 use crate::failure::Failure;
@@ -22,17 +25,17 @@ pub(crate) enum Tone {
     Strong,
 }
 
-impl Tone {
-    const fn code(self) -> &'static str {
-        match self {
-            Tone::Good => "\u{1b}[32m",
-            Tone::Warn => "\u{1b}[33m",
-            Tone::Bad => "\u{1b}[31m",
-            Tone::Dim => "\u{1b}[2m",
-            Tone::Strong => "\u{1b}[1m",
-        }
-    }
-}
+/// Stand-ins for the escape sequences of each [`Tone`], in order, and for the reset. They pass
+/// through escaping and take no room in a table, being unassigned code points of zero width.
+const COLORS: [(char, &str); 6] = [
+    ('\u{e0010}', "\u{1b}[32m"),
+    ('\u{e0011}', "\u{1b}[33m"),
+    ('\u{e0012}', "\u{1b}[31m"),
+    ('\u{e0013}', "\u{1b}[2m"),
+    ('\u{e0014}', "\u{1b}[1m"),
+    (RESET, "\u{1b}[0m"),
+];
+const RESET: char = '\u{e0015}';
 
 /// A page under construction.
 #[derive(Debug)]
@@ -56,7 +59,8 @@ impl Paper {
 
     /// Text in a tone.
     pub(crate) fn tone(&self, tone: Tone, text: impl Display) -> String {
-        if self.is_colored { format!("{}{text}\u{1b}[0m", tone.code()) } else { text.to_string() }
+        let (start, _) = COLORS[tone as usize];
+        if self.is_colored { format!("{start}{text}{RESET}") } else { text.to_string() }
     }
 
     /// A time beside now.
@@ -64,10 +68,15 @@ impl Paper {
         time::shown(ms, self.now, self.time)
     }
 
-    /// One line.
+    /// Adds exactly one line: a line feed in `text` is escaped like every control character.
     pub(crate) fn line(&mut self, text: impl Display) {
-        // Writing to a String cannot fail.
-        let _ = writeln!(self.text, "{text}");
+        for c in escape(&text.to_string()).chars() {
+            match COLORS.iter().find(|(stand_in, _)| self.is_colored && *stand_in == c) {
+                Some((_, sequence)) => self.text.push_str(sequence),
+                None => self.text.push(c),
+            }
+        }
+        self.text.push('\n');
     }
 
     /// A heading, after an empty line where something stands above.
@@ -81,9 +90,19 @@ impl Paper {
 
     /// Aligned facts, one a line. A fact without a value is left out.
     pub(crate) fn facts(&mut self, facts: &[(&str, String)]) {
+        self.facts_with_prose(facts, "");
+    }
+
+    /// Aligned facts, of which the one called `prose` is a person's text. Its further lines are
+    /// indented behind a bar, so that they cannot pass for other facts.
+    pub(crate) fn facts_with_prose(&mut self, facts: &[(&str, String)], prose: &str) {
         let width = facts.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
         for (name, value) in facts.iter().filter(|(_, value)| !value.is_empty()) {
-            self.line(format_args!("{name:width$}  {value}"));
+            let mut lines = value.lines().filter(|_| !prose.is_empty() && *name == prose);
+            self.line(format_args!("{name:width$}  {}", lines.next().unwrap_or(value)));
+            for line in lines {
+                self.line(format!("{:width$}  | {line}", "").trim_end());
+            }
         }
     }
 
@@ -94,12 +113,15 @@ impl Paper {
             self.line(none);
             return;
         }
+        let escaped = |row: Vec<String>| -> Vec<String> {
+            row.iter().map(|cell| escape(cell).into_owned()).collect()
+        };
         let mut table = Table::new();
         table
             .load_style(presets::NOTHING)
             .set_content_arrangement(ContentArrangement::Disabled)
             .set_header(header.iter().map(|name| name.to_uppercase()))
-            .add_rows(rows);
+            .add_rows(rows.into_iter().map(escaped));
         for column in table.column_iter_mut() {
             column.set_padding((0, 2));
         }

@@ -25,6 +25,7 @@ pub(super) fn draw_action(paper: &mut Paper, action: &Action) {
         ("  since", at(paper, action.since.as_ref())),
         ("  deadline", at(paper, action.deadline.as_ref())),
         ("  awaited", lasts(&action.awaited)),
+        ("  cause", decision.cause.clone()),
         ("  command", action.command.clone()),
         ("  last resort", action.last_resort.clone()),
     ]);

@@ -5,13 +5,13 @@ use quorate_proto::pb::v1::{
     Decision, DecisionState, Execution, GetDecisionResponse, ListDecisionsResponse,
 };
 
-use super::{at, escaped, last, lasts, read_line, short, word};
+use super::{at, last, lasts, read_line, short, word};
 use crate::output::{Paper, Tone, View, items};
 
 /// Returns the state of a decision in words, with the harm and rollback of its action.
 pub(crate) fn outcome(decision: &Decision) -> String {
     if !decision.outcome.is_empty() {
-        escaped(&decision.outcome)
+        decision.outcome.clone()
     } else if decision.state() == DecisionState::None {
         "no effect".to_owned()
     } else {
@@ -77,11 +77,11 @@ impl View for Decision {
             "no".to_owned()
         };
         let number = |number: u64| if number == 0 { String::new() } else { number.to_string() };
-        paper.facts(&[
+        let facts = [
             ("decision", format!("{}/{}", self.cluster, self.number)),
             ("token", self.token.clone()),
             ("state", state(paper, self)),
-            ("cause", escaped(&self.cause)),
+            ("cause", self.cause.clone()),
             ("act", act(self)),
             ("incident", self.incident.clone()),
             ("proposal", self.proposal_id.clone()),
@@ -94,7 +94,8 @@ impl View for Decision {
             ("expires", at(paper, self.expires.as_ref())),
             ("leaf", self.leaf_index.to_string()),
             ("acknowledged", acknowledged),
-        ]);
+        ];
+        paper.facts_with_prose(&facts, "acknowledged");
         if !self.executions.is_empty() {
             let rows = self.executions.iter().map(|one| execution(paper, one)).collect();
             paper.table(&["executor", "says", "journal", "started", "finished"], rows);

@@ -15,7 +15,7 @@ pub(crate) mod status;
 mod tally;
 
 pub(crate) use decision::outcome as decision_outcome;
-pub(crate) use preflight::{draw as draw_preflight, escaped};
+pub(crate) use preflight::draw as draw_preflight;
 pub(crate) use proposal::next_votes;
 pub(crate) use tally::{progress, tally_lines};
 
@@ -119,7 +119,7 @@ impl<T: serde::Serialize> serde::Serialize for Plain<'_, T> {
 impl<T: serde::Serialize> crate::output::View for Plain<'_, T> {
     fn draw(&self, paper: &mut Paper) {
         if let Ok(text) = serde_json::to_string_pretty(self) {
-            paper.line(text);
+            text.lines().for_each(|line| paper.line(line));
         }
     }
 }

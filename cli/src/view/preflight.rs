@@ -1,25 +1,20 @@
 //! An executor's preflight: the data loss first, then the positions and the checks.
 
-use quorate_attest::preflight::{Loss, printable};
+use quorate_attest::preflight::Loss;
 use quorate_proto::pb::v1::{MemberPosition, Preflight};
 
 use super::{at, last, span_ms};
 use crate::output::time::span;
 use crate::output::{Paper, Tone};
 
-/// Escapes text that an adapter wrote and a coordinator passed on.
-pub(crate) fn escaped(text: &str) -> String {
-    if text.is_empty() { String::new() } else { printable(text, 16 * 1_024) }
-}
-
 /// Draws one preflight under its own heading.
 pub(crate) fn draw(paper: &mut Paper, preflight: &Preflight) {
     let occasion = if preflight.dry_run { " (dry run)" } else { "" };
-    paper.heading(format_args!("Preflight by {}{occasion}", escaped(last(&preflight.agent))));
+    paper.heading(format_args!("Preflight by {}{occasion}", last(&preflight.agent)));
     let result = if preflight.passed {
         paper.tone(Tone::Good, "✔ passed")
     } else {
-        paper.tone(Tone::Bad, format!("✖ failed: {}", escaped(&preflight.failure)))
+        paper.tone(Tone::Bad, format!("✖ failed: {}", preflight.failure))
     };
     let space = [(preflight.free_bytes, "free"), (preflight.needed_bytes, "needed")];
     let space =
@@ -34,7 +29,7 @@ pub(crate) fn draw(paper: &mut Paper, preflight: &Preflight) {
     if !preflight.positions.is_empty() {
         let row = |line: &MemberPosition| {
             let position = line.position.map_or("unknown".to_owned(), |it| it.to_string());
-            vec![escaped(&line.member), position, at(paper, line.observed.as_ref())]
+            vec![line.member.clone(), position, at(paper, line.observed.as_ref())]
         };
         let rows = preflight.positions.iter().map(row).collect();
         paper.table(&["member", "last known position", "measured"], rows);
@@ -46,10 +41,10 @@ pub(crate) fn draw(paper: &mut Paper, preflight: &Preflight) {
             _ => ("?", Tone::Warn),
         };
         let sign = paper.tone(tone, sign);
-        paper.line(format_args!("{sign} {}: {}", escaped(&check.name), escaped(&check.fact)));
+        paper.line(format_args!("{sign} {}: {}", check.name, check.fact));
     }
     for warning in &preflight.warnings {
-        let line = paper.tone(Tone::Warn, format!("warning: {}", escaped(warning)));
+        let line = paper.tone(Tone::Warn, format!("warning: {warning}"));
         paper.line(line);
     }
     if preflight.omitted > 0 {

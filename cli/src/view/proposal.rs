@@ -1,5 +1,6 @@
 //! Proposals: one, a list, what opening one would mean, what a vote did.
 
+use quorate_attest::shell;
 use quorate_proto::pb::v1::{
     ActionClass, Assessment, Budget, GetProposalResponse, ListProposalsResponse,
     OpenProposalResponse, Proposal, ProposalState, Refusal, SubmitVoteResponse, ValidatorRole,
@@ -54,10 +55,11 @@ pub(crate) fn next_votes(proposal: &Proposal, contexts: &[String]) -> Vec<String
         .filter(|voter| voter.role == i32::from(ValidatorRole::Operator))
         .map(|voter| {
             let (id, name) = (short(&proposal.id), last(&voter.name));
+            let approve = shell::quorate("vote approve").argument(id);
             if contexts.iter().any(|context| context == name) {
-                format!("quorate vote approve {id} --context {name}")
+                approve.option("--context", name).into()
             } else {
-                format!("quorate vote approve {id} --key {name}.pem")
+                approve.option("--key", format_args!("{name}.pem")).into()
             }
         })
         .collect()
@@ -74,10 +76,10 @@ fn draw(paper: &mut Paper, proposal: &Proposal) {
         token => format!("{token} ({}/{})", proposal.cluster, proposal.decision_number),
     };
     let class = word!(ActionClass, proposal.class, "ACTION_CLASS_");
-    paper.facts(&[
+    let facts = [
         ("proposal", proposal.id.clone()),
         ("state", state(paper, proposal.state)),
-        ("because", super::escaped(&proposal.end_detail)),
+        ("because", proposal.end_detail.clone()),
         ("act", format!("{} {} in {}", proposal.kind, proposal.target, proposal.cluster)),
         ("class", class),
         ("incident", proposal.incident.clone()),
@@ -93,7 +95,8 @@ fn draw(paper: &mut Paper, proposal: &Proposal) {
         ("expires", at(paper, proposal.expires.as_ref())),
         ("token", token),
         ("leaf", proposal.leaf_index.map(|index| index.to_string()).unwrap_or_default()),
-    ]);
+    ];
+    paper.facts_with_prose(&facts, "reason");
     if let Some(tally) = &proposal.tally {
         tally_lines(paper, tally);
     }

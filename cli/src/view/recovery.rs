@@ -101,7 +101,7 @@ impl Recovery {
         for step in &self.next {
             if step.why != said {
                 said = &step.why;
-                paper.line(said);
+                said.lines().for_each(|line| paper.line(line));
             }
             paper.line(format_args!("  {}", step.command));
         }

@@ -116,6 +116,12 @@ impl Site {
         command.spawn().expect("it starts")
     }
 
+    /// Starts one agent with these arguments. Its log is `agent-NAME.log`.
+    pub(crate) fn start_agent(&mut self, name: &str, arguments: &[&str]) {
+        let agent = self.start(&format!("agent-{name}"), &[&["agent", "run"], arguments].concat());
+        self.agents.push(agent);
+    }
+
     /// Ends the agents: from here on nothing is observed, voted or carried out.
     pub(crate) fn end_agents(&mut self) {
         end(self.agents.iter_mut());

@@ -227,8 +227,8 @@ impl Display for Alarm {
 impl Display for RuleRefused {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "rule {}", self.rule)?;
-        for (name, value) in &self.facts {
-            write!(f, " {name}={value}")?;
+        for fact in self.readable_facts() {
+            write!(f, " {fact}")?;
         }
         match self.lifted_by {
             Lift::Override(1) => f.write_str(" (an operator may override)"),

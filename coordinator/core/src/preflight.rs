@@ -13,6 +13,7 @@ use quorate_attest::position::Position;
 use quorate_attest::preflight::{self, AcceptedLoss, Preflight, PreflightFailure};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::shared::Shared;
+use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 
 use crate::ledger::{Ledger, Running};
@@ -126,15 +127,19 @@ pub(crate) fn refusal_by_signatures(
 pub(crate) fn remedy(proposal: ProposalId, state: Option<&str>, loss: Option<&str>) -> String {
     match (state, loss) {
         (_, Some(loss)) => format!(
-            "quorate proposal withdraw {proposal} --reason 'larger loss'; then create it again with \
-             another survivor, or with --accept-loss {loss}"
+            "{}; then create it again with another survivor, or with {}",
+            shell::quorate("proposal withdraw")
+                .argument(proposal)
+                .option("--reason", "larger loss"),
+            shell::command(["--accept-loss", loss])
         ),
         (Some("pending"), None) => {
             "wait for the executor's agent; if `quorate status` shows it silent, start it"
                 .to_owned()
         }
         (_, None) => format!(
-            "quorate proposal show {proposal}; fix the cause, and the agent repeats its preflight"
+            "{}; fix the cause, and the agent repeats its preflight",
+            shell::quorate("proposal show").argument(proposal)
         ),
     }
 }

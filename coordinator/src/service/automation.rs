@@ -1,5 +1,6 @@
 //! Automation: operators' acts, pauses and overrides; budgets; the actions under way; incidents.
 
+use quorate_attest::shell;
 use quorate_attest::{
     id::{ClusterId, ProposalId},
     leaf::{Leaf, LeafKind as Kind},
@@ -243,7 +244,7 @@ fn overridden(statement: &Override, leaf_index: u64, operators: Vec<String>) -> 
         rule: statement.rule.to_string(),
         proposal_id: statement.scope.to_string(),
         operators,
-        reason: statement.reason.to_string(),
+        reason: statement.reason.to_text(),
         expires: Some(statement.expires.into()),
         leaf_index,
     }
@@ -355,17 +356,17 @@ fn held(
         let stuck = deadline.is_some_and(|deadline| deadline <= now);
         // R8: an action of an older epoch cannot go on, only be given up.
         let can_go_on = running.head().epoch == ledger.charter().epoch;
-        let command = |verb, flags, helps| match helps {
-            true => format!("quorate action {verb} {cluster}/{}{flags}", slot.token.number),
-            false => String::new(),
-        };
+        let decision = format!("{cluster}/{}", slot.token.number);
+        let reissue = shell::quorate("action reissue").argument(&decision);
+        let abandon = shell::quorate("action abandon").argument(&decision);
+        let abandon = abandon.option("--stopped", "HOW").option("--reason", "WHY");
         let shown = pb::Action {
             since: Some(running.since().into()),
             deadline: deadline.map(Into::into),
             stuck,
             awaited: slot.awaited.iter().map(ToString::to_string).collect(),
-            command: command("reissue", "", stuck && can_go_on),
-            last_resort: command("abandon", " --stopped HOW --reason WHY", stuck),
+            command: if stuck && can_go_on { reissue.into() } else { String::new() },
+            last_resort: if stuck { abandon.into() } else { String::new() },
             ..free
         };
         (shown, Some(slot.token.number.get()))

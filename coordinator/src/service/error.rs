@@ -158,8 +158,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 fn rule_facts(refused: &RuleRefused, problem: Problem) -> Problem {
-    let facts: Vec<String> =
-        refused.facts.iter().map(|(name, value)| format!("{name}={value}")).collect();
+    let facts = refused.readable_facts();
     problem
         .with("rule", &refused.rule)
         .with("cluster", &refused.cluster)

@@ -91,6 +91,7 @@ impl Executors for Context {
         let proposal = read_text(&request.get_ref().proposal)?;
         own_text(&caller, &proposal.proposer)?;
         authority::check_operator(&self.handle, Some(&proposal.proposer)).map_err(|no| *no)?;
+        verify::proposal_reason(&self.handle, &proposal)?;
         let is_v2 = verify::in_force(&self.handle)?.charter.is_v2();
         let results = self.presence.dry_run(&proposal);
         let accepted = AcceptedLoss::of(&proposal);

@@ -38,6 +38,7 @@ pub(crate) async fn verify(
                 return Err(verify::wrong_origin(&proposal.origin, &in_force.charter.origin).into());
             }
             of_caller(caller, &proposal.proposer)?;
+            verify::proposal_reason(handle, &proposal)?;
             Body::Open(proposal)
         }
         Body::Vote(vote) => Body::Vote(verify::verified_text(handle, verifiers, vote).await?),

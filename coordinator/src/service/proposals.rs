@@ -48,6 +48,7 @@ impl Proposals for Context {
         {
             return Err(verify::wrong_origin(&proposal.origin, &in_force.charter.origin).into());
         }
+        verify::proposal_reason(&self.handle, &proposal)?;
         // Who gives an action up makes room.
         if proposal.kind != Kind::Abandon {
             self.store.admit_new().map_err(|problem| Status::from(*problem))?;

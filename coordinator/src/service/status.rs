@@ -1,5 +1,6 @@
 //! Status: everything a person looks at first, as the asked coordinator sees it.
 
+use quorate_attest::shell;
 use quorate_attest::{
     agent_statement::UNABLE_FACT,
     history::Incident,
@@ -139,8 +140,9 @@ fn escalations(machine: &Machine) -> Vec<pb::Alarm> {
             name: "escalated".to_owned(),
             message: format!(
                 "{cluster}: {severity} {id}: {} attempts on {target} have failed; close it with \
-                 `quorate incident close {id}` once it is solved",
-                incident.attempts
+                 `{}` once it is solved",
+                incident.attempts,
+                shell::quorate("incident close").argument(id)
             ),
             since: Some(escalation.since.into()),
         })
@@ -174,7 +176,8 @@ fn unverified(machine: &Machine) -> Vec<pb::Alarm> {
             name: "unverified".to_owned(),
             message: format!(
                 "{cluster}: {id}: decision {number} on {target} worked, and its agent kept no record; \
-                 close it with `quorate incident close {id}` once you have looked"
+                 close it with `{}` once you have looked",
+                shell::quorate("incident close").argument(id)
             ),
             since: Some(unverified.since.into()),
         })

@@ -122,7 +122,7 @@ impl Story {
             && statement.subject() == Some(Subject::Decision(decision.token()))
         {
             let by = act.lines.iter().map(|line| line.name.as_str()).collect::<Vec<_>>().join(" ");
-            self.acknowledged = Some((by, statement.reason.to_string()));
+            self.acknowledged = Some((by, statement.reason.to_text()));
         }
     }
 }

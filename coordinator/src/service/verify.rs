@@ -6,7 +6,7 @@ use metrics::counter;
 use quorate_attest::{
     agent_statement::{Claim, Observe, Report},
     charter::{Charter, CharterError},
-    id::{ClusterId, KeyName, Origin},
+    id::{ClusterId, KeyName, Origin, Sentence},
     key::{KeyError, VerifierKey},
     note::{KeyRing, NoteError, SignatureLine},
     number::Epoch,
@@ -14,6 +14,7 @@ use quorate_attest::{
     operator_statement::{Act, Override, Pause},
     position::Position,
     preflight::Preflight,
+    proposal::Proposal,
     signed::{Signed, SignedError},
     text::{Statement, TextError},
     vote::{Veto, Vote},
@@ -84,7 +85,7 @@ macro_rules! bound {
 }
 
 bound!(
-    Vote: in_force, Veto: in_force, Act: in_force, Pause: in_force,
+    Vote: in_force, Veto: in_force, Act: in_force, Pause: in_force, Proposal: in_force,
     Observe: in_force by agent, Preflight: in_force by agent,
     Claim: of_decision by agent, Report: of_decision by agent, Position: of_decision by agent
 );
@@ -173,8 +174,24 @@ fn belongs<S: Bound>(statement: &S, charter: &Charter) -> Result<(), Box<Problem
             let problem = Problem::new(ErrorCode::EpochMismatch, what);
             Err(Box::new(problem.with("have", have).with("want", want)))
         }
-        Some(_) | None => Ok(()),
+        Some(_) | None => reason_fits(statement, charter),
     }
+}
+
+/// Keeps a long reason out of the Raft log under version 1, where a replica may be unable to read it.
+fn reason_fits(statement: &impl Statement, charter: &Charter) -> Result<(), Box<Problem>> {
+    statement.reason().map_or(Ok(()), |reason| charter.check_reason(reason)).map_err(|error| {
+        Box::new(Problem::new(ErrorCode::Malformed, error.to_string()).with("field", "reason"))
+    })
+}
+
+/// Refuses a proposal whose reason is too long for the version in force.
+pub(crate) fn proposal_reason(handle: &Handle, proposal: &Proposal) -> Result<(), Status> {
+    if proposal.reason.as_str().len() <= Sentence::BYTES_MAX {
+        return Ok(());
+    }
+    let charter = &in_force(handle)?.charter;
+    belongs(proposal, charter).map_err(|no| unless_behind(handle, *no).into())
 }
 
 /// A text of another log; a drill's or demo's is told apart.

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::redact;
 use quorate_attest::remediation::{Class, Kind};
 use serde::de::DeserializeOwned;
 use thiserror::Error;
@@ -123,8 +124,8 @@ impl Table {
     /// [`AdapterConfigError::Read`] for an unknown key or a value of another type.
     pub fn read<T: DeserializeOwned>(self) -> Result<T, AdapterConfigError> {
         let Self { name: adapter, file, value, .. } = self;
-        let refused = |source| {
-            let source = Box::new(source);
+        let refused = |source: config::ConfigError| {
+            let source = Box::new(config::ConfigError::Message(redact::parser_message(&source)));
             AdapterConfigError::Read { adapter, file, source }
         };
         value.try_deserialize().map_err(refused)

@@ -6,6 +6,7 @@
 use std::path::Path;
 
 use config::{ConfigBuilder, Format as _, Map, Source, Value, builder::DefaultState};
+use quorate_attest::redact;
 use quorate_proto::file;
 
 use super::ConfigError;
@@ -32,6 +33,7 @@ pub(super) fn read(path: &Path) -> Result<ConfigBuilder<DefaultState>, ConfigErr
     let failed = |error| unreadable(&included, error);
     for (key, value) in parse(&included).map_err(failed)? {
         if !TABLES.contains(&key.as_str()) {
+            let key = redact::value(&key);
             return Err(refused(format!(
                 "it sets {key}, but may hold only [member_process], [gate] and [adapter.NAME]; \
                  move {key} to {}",
@@ -80,6 +82,7 @@ impl Source for Parsed {
 pub(super) fn unreadable(path: &Path, source: config::ConfigError) -> ConfigError {
     let path = path.to_owned();
     if path.exists() {
+        let source = config::ConfigError::Message(redact::parser_message(&source));
         ConfigError::Read { path, source: Box::new(source) }
     } else {
         ConfigError::Missing { path }

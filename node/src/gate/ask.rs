@@ -85,7 +85,7 @@ pub enum AskFailed {
     },
 }
 
-/// Asks the running agent of `data_dir` to keep its member stopped.
+/// Asks the running agent of `data_dir` to keep its member stopped. `reason` is in its signed form.
 ///
 /// # Errors
 /// [`AskFailed`].

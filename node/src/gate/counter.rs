@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 
 use quorate_attest::id::Nonce;
+use quorate_attest::id::Sentence;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -61,9 +62,14 @@ impl Counter<'_> {
             return Ok(self.cannot());
         };
         let failed = |why: String| Ok(Answer::Failed { why });
-        let Ok(reason) = reason.parse() else {
-            return failed("the reason is one line of at most 256 characters".into());
+        let reason = match Sentence::parse_reason(reason) {
+            Ok(reason) => reason,
+            Err(error) => return failed(error.to_string()),
         };
+        let checked = self.view.borrow().history().map(|log| log.charter().check_reason(&reason));
+        if let Some(Err(error)) = checked {
+            return failed(error.to_string());
+        }
         let mut bytes = [0; 16];
         if let Err(failure) = getrandom::fill(&mut bytes) {
             return failed(format!("cannot draw a nonce: {failure}"));
@@ -93,7 +99,7 @@ impl Counter<'_> {
         if let Err(failure) = held::write(&holding.data_dir, &hold) {
             return failed(format!("gate.held cannot be written: {failure}"));
         }
-        tracing::warn!(member = %hold.member, reason = %hold.reason, "it is held stopped");
+        tracing::warn!(member = %hold.member, reason = %hold.reason.to_text(), "it is held stopped");
         self.standing().await
     }
 

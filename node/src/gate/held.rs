@@ -15,7 +15,7 @@ use super::durable;
 use crate::hold::Hold;
 
 /// More than a hold's text has.
-const BYTES_MAX: u64 = 2_048;
+const BYTES_MAX: u64 = 16 << 10;
 
 /// What the file says.
 #[derive(Debug, Clone, PartialEq, Eq)]

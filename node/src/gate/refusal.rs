@@ -286,7 +286,9 @@ impl AloneRefused {
 
 fn held(hold: Option<&Hold>) -> String {
     let damaged = || " by a file gate.held that is empty or damaged".to_owned();
-    hold.map_or_else(damaged, |hold| format!(" since {}, {}", hold.since.utc(), hold.reason))
+    hold.map_or_else(damaged, |hold| {
+        format!(" since {}, {}", hold.since.utc(), hold.reason.to_text())
+    })
 }
 
 fn since(known: Option<LogTime>) -> String {

@@ -24,7 +24,7 @@ use serde::{Deserialize, Serialize};
 use super::counter::Progress;
 
 /// The longest question.
-pub(super) const QUESTION_BYTES_MAX: u64 = 4_096;
+pub(super) const QUESTION_BYTES_MAX: u64 = 32 << 10;
 /// The longest answer: a certificate with its leaf, escaped, and some words.
 pub(super) const ANSWER_BYTES_MAX: u64 = 8 << 20;
 /// How long a whole conversation may take, on either side.

@@ -8,6 +8,7 @@ use std::str::FromStr;
 use quorate_attest::id::Digest;
 use quorate_attest::ladder::{Rto, Severity};
 use quorate_attest::log_time::Span;
+use quorate_attest::redact;
 use quorate_attest::terms::{PEOPLE_MAX, RISES_MAX};
 use toml::Spanned;
 
@@ -51,18 +52,23 @@ impl Paper<'_> {
         let before = self.0.get(..span.start).unwrap_or_default();
         let value = self.0.get(span).unwrap_or_default();
         let line = before.matches('\n').count() + 1;
-        let value = value.split('\n').next().unwrap_or_default().chars().take(80).collect();
+        let value = redact::value(value.split('\n').next().unwrap_or_default());
+        let value = value.chars().take(80).collect();
         PlaybookRefused { at: Box::new(Place { line, key: key.to_owned(), value }), why }
     }
 
-    /// What TOML itself refuses: the key is the one of that line.
+    /// Turns TOML's own error into a refusal. The line is quoted only if the file names a schema:
+    /// any other file may be a key.
     fn toml(&self, error: &toml::de::Error) -> PlaybookRefused {
         let span = error.span().unwrap_or(0..0);
         let from = self.0.get(..span.start).unwrap_or_default().rfind('\n').map_or(0, |at| at + 1);
         let line = self.0.get(from..).unwrap_or_default().lines().next().unwrap_or_default();
-        let (key, value) = line.split_once('=').unwrap_or((line, ""));
-        let mut refused = self.refuse(key.trim(), span, Why::Toml(error.message().to_owned()));
-        refused.at.value = value.trim().chars().take(80).collect();
+        let is_playbook = self.0.lines().any(|line| line.trim_start().starts_with("schema"));
+        let quoted = is_playbook.then(|| line.split_once('=').unwrap_or((line, "")));
+        let (key, value) = quoted.unwrap_or_default();
+        let why = Why::Toml(redact::parser_message(&error.message()));
+        let mut refused = self.refuse(&redact::value(key.trim()), span, why);
+        refused.at.value = redact::value(value.trim()).chars().take(80).collect();
         refused
     }
 

@@ -11,7 +11,7 @@ use thiserror::Error;
 pub struct Place {
     /// Line, from 1.
     pub line: usize,
-    /// The key with its tables, such as `step.2.kind`.
+    /// The key with its tables, such as `step.2.kind`. Empty if the file is no playbook at all.
     pub key: String,
     /// The value as it is written there, cut to 80 characters.
     pub value: String,
@@ -19,6 +19,9 @@ pub struct Place {
 
 impl fmt::Display for Place {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.key.is_empty() {
+            return write!(formatter, "line {}", self.line);
+        }
         write!(formatter, "line {}, {} = {}", self.line, self.key, self.value)
     }
 }

@@ -36,7 +36,10 @@ pub enum CheckpointError {
     #[error("the checkpoint has an empty line")]
     EmptyLine,
     /// A line after the root.
-    #[error("the checkpoint has an extension line, which is not accepted: {line:?}")]
+    #[error(
+        "the checkpoint has an extension line, which is not accepted: {:?}",
+        crate::redact::value(line)
+    )]
     ExtensionLine {
         /// The line, cut at 64 characters.
         line: String,

@@ -50,7 +50,7 @@ pub enum Root {
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ExportRefused {
     /// The first line.
-    #[error("an export begins with {HEADER:?}, not with {found:?}")]
+    #[error("an export begins with {HEADER:?}, not with {}", crate::redact::first_line(found))]
     Header {
         /// The line found, cut to 64 characters.
         found: String,

@@ -25,7 +25,8 @@
 //! and [`policy`]. What people and agents sign: [`text`], [`signed`], [`charter`], [`proposal`],
 //! [`vote`], [`agent_statement`], [`operator_statement`], [`offline_start`], [`refusal`]. Who must agree: [`remediation`],
 //! [`quorum`], [`ladder`]. What the log holds and what may follow: [`leaf`], [`declaration`], [`evidence`],
-//! [`history`]. How it is kept: [`shared`]. What anyone checks: [`certificate`], [`export`]. For tests:
+//! [`history`]. How it is kept: [`shared`]. What anyone checks: [`certificate`], [`export`]. Text from and
+//! for people: [`reason`], [`shell`], [`terminal`], [`redact`]. For tests:
 //! [`failpoint`], and [`mutant`] for tests of the tests.
 
 #![deny(clippy::float_arithmetic)] // A verdict must not depend on rounding.
@@ -59,11 +60,15 @@ pub mod preflight;
 pub mod proof;
 pub mod proposal;
 pub mod quorum;
+pub mod reason;
+pub mod redact;
 pub mod refusal;
 pub mod remediation;
 mod scan;
 pub mod shared;
+pub mod shell;
 pub mod signed;
+pub mod terminal;
 pub mod terms;
 pub mod text;
 pub mod tiles;

@@ -5,7 +5,7 @@
 //! Text form: decimal without sign, blank or leading zero; one number has one spelling.
 
 use std::fmt;
-use std::io::{Error, ErrorKind, Read, Result as IoResult};
+use std::io::{Error, ErrorKind};
 use std::str::FromStr;
 
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -42,7 +42,10 @@ pub enum NumberError {
         value: u64,
     },
     /// Not the one decimal spelling of a u63.
-    #[error("{what} is no canonical decimal number up to 2^63 - 1: {text:?}")]
+    #[error(
+        "{what} is no canonical decimal number up to 2^63 - 1: {:?}",
+        crate::redact::value(text)
+    )]
     NotCanonical {
         /// The kind of number.
         what: &'static str,
@@ -240,15 +243,6 @@ impl FromStr for FencingToken {
 /// Turns a refusal into what borsh reports for bytes that hold no such value.
 pub(crate) fn invalid_data<E: Into<Box<dyn std::error::Error + Send + Sync>>>(refused: E) -> Error {
     Error::new(ErrorKind::InvalidData, refused)
-}
-
-/// Reads a borsh string and validates it by parsing.
-pub(crate) fn read_parsed<T, R>(reader: &mut R) -> IoResult<T>
-where
-    T: FromStr<Err: Into<Box<dyn std::error::Error + Send + Sync>>>,
-    R: Read,
-{
-    String::deserialize_reader(reader)?.parse().map_err(invalid_data)
 }
 
 #[cfg(test)]

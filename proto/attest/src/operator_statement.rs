@@ -56,6 +56,11 @@ impl Override {
 
 impl Statement for Override {
     const FIRST_LINE: &'static str = "quorate-override/v1";
+    const BYTES_MAX: usize = crate::text::WITH_REASON_BYTES_MAX;
+
+    fn reason(&self) -> Option<&Sentence> {
+        Some(&self.reason)
+    }
 
     fn write(&self, writer: &mut TextWriter) {
         writer
@@ -76,7 +81,7 @@ impl Statement for Override {
             cluster: reader.value("cluster")?,
             rule: reader.value("rule")?,
             scope: reader.value("scope")?,
-            reason: reader.value("reason")?,
+            reason: reader.reason()?,
             expires: reader.value("expires")?,
             nonce: reader.value("nonce")?,
         })
@@ -176,6 +181,11 @@ impl Act {
 
 impl Statement for Act {
     const FIRST_LINE: &'static str = "quorate-act/v1";
+    const BYTES_MAX: usize = crate::text::WITH_REASON_BYTES_MAX;
+
+    fn reason(&self) -> Option<&Sentence> {
+        Some(&self.reason)
+    }
 
     fn write(&self, writer: &mut TextWriter) {
         writer
@@ -198,7 +208,7 @@ impl Statement for Act {
             act: reader.value("act")?,
             subject: reader.value("subject")?,
             evidence: reader.values("evidence", Repeat::FEW)?,
-            reason: reader.value("reason")?,
+            reason: reader.reason()?,
             expires: reader.value("expires")?,
             nonce: reader.value("nonce")?,
         };
@@ -270,6 +280,11 @@ pub struct Pause {
 
 impl Statement for Pause {
     const FIRST_LINE: &'static str = "quorate-pause/v1";
+    const BYTES_MAX: usize = crate::text::WITH_REASON_BYTES_MAX;
+
+    fn reason(&self) -> Option<&Sentence> {
+        Some(&self.reason)
+    }
 
     fn write(&self, writer: &mut TextWriter) {
         writer
@@ -290,7 +305,7 @@ impl Statement for Pause {
             cluster: reader.value_with("cluster", Scope::read)?,
             automation: reader.value("automation")?,
             until: reader.value_with("until", zero_or)?,
-            reason: reader.value("reason")?,
+            reason: reader.reason()?,
             expires: reader.value("expires")?,
             nonce: reader.value("nonce")?,
         })

@@ -135,7 +135,7 @@ impl Statement for Proposal {
             executor: reader.values("executor", Repeat::up_to(LIST_MAX))?,
             param: reader.values("param", Repeat::up_to(LIST_MAX))?,
             plan: reader.value("plan")?,
-            reason: reader.value("reason")?,
+            reason: reader.reason()?,
             evidence: reader.values("evidence", Repeat::FEW)?,
             expires: reader.value("expires")?,
             nonce: reader.value("nonce")?,
@@ -149,6 +149,10 @@ impl Statement for Proposal {
             });
         }
         Ok(proposal)
+    }
+
+    fn reason(&self) -> Option<&Sentence> {
+        Some(&self.reason)
     }
 }
 

@@ -90,6 +90,11 @@ pub struct Veto {
 
 impl Statement for Veto {
     const FIRST_LINE: &'static str = "quorate-veto/v1";
+    const BYTES_MAX: usize = crate::text::WITH_REASON_BYTES_MAX;
+
+    fn reason(&self) -> Option<&Sentence> {
+        Some(&self.reason)
+    }
 
     fn write(&self, writer: &mut TextWriter) {
         writer
@@ -104,7 +109,7 @@ impl Statement for Veto {
             origin: reader.value("origin")?,
             epoch: reader.value("epoch")?,
             proposal: reader.value("proposal")?,
-            reason: reader.value("reason")?,
+            reason: reader.reason()?,
         })
     }
 }

@@ -17,6 +17,7 @@ use quorate_attest::agent_statement::{Answer, Effect, Report};
 use quorate_attest::id::{ClusterId, Digest, IncidentId, KeyName, PlaybookId, ProposalId, Word};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::FencingToken;
+use quorate_attest::redact;
 use quorate_attest::remediation::Kind;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
@@ -143,7 +144,7 @@ pub enum RecordRefused {
         len: usize,
     },
     /// Another format, perhaps of a later version.
-    #[error("the record's format is {found:?}, this version reads {FORMAT}")]
+    #[error("the record's format is {:?}, this version reads {FORMAT}", redact::value(found))]
     UnknownFormat {
         /// What it says, cut at 64 characters.
         found: String,
@@ -174,7 +175,7 @@ impl Record {
         if len > NOTES_BYTES_MAX {
             return Err(RecordRefused::NotesTooLong { len });
         }
-        let mut bytes = serde_json::to_vec_pretty(self).map_err(RecordRefused::Json)?;
+        let mut bytes = serde_json::to_vec_pretty(self).map_err(unreadable)?;
         bytes.push(b'\n');
         if bytes.len() > RECORD_BYTES_MAX {
             return Err(RecordRefused::TooLarge { len: bytes.len() });
@@ -190,7 +191,7 @@ impl Record {
         if bytes.len() > RECORD_BYTES_MAX {
             return Err(RecordRefused::TooLarge { len: bytes.len() });
         }
-        let Stamp { format } = serde_json::from_slice(bytes).map_err(RecordRefused::Json)?;
+        let Stamp { format } = serde_json::from_slice(bytes).map_err(unreadable)?;
         if format != FORMAT {
             let found = format.chars().take(64).collect();
             return Err(RecordRefused::UnknownFormat { found });
@@ -281,4 +282,9 @@ impl<'de> Deserialize<'de> for Format {
         let found = String::deserialize(deserializer)?;
         if found == FORMAT { Ok(Self) } else { Err(serde::de::Error::custom("another format")) }
     }
+}
+
+/// Refuses bytes that are no record, without quoting a secret from them.
+fn unreadable(error: serde_json::Error) -> RecordRefused {
+    RecordRefused::Json(serde::de::Error::custom(redact::parser_message(&error)))
 }

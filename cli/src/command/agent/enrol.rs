@@ -34,7 +34,7 @@ pub(crate) struct EnrolArgs {
     /// The instance of its new journal, 32 hex digits
     #[arg(long, value_name = "HEX", required_unless_present = "new_journal")]
     instance: Option<JournalInstance>,
-    /// Why, in one sentence
+    /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE", required_unless_present = "new_journal")]
     reason: Option<String>,
     /// The key to sign with [default: key.pem of the identity]
@@ -94,7 +94,7 @@ pub(super) async fn run(args: EnrolArgs, env: &Env) -> Done {
         (Some(config), None) => {
             // Leave the old journal in place unless the act can be signed.
             Signer::of(args.key.as_deref(), &session.context)?;
-            sentence("--reason", reason)?;
+            sentence("--reason", reason, &charter)?;
             create(config, &args)?
         }
         (None, Some(instance)) => instance,
@@ -110,9 +110,8 @@ pub(super) async fn run(args: EnrolArgs, env: &Env) -> Done {
     };
     let exit = submit_act(&session, act, &args.mutation, env).await?;
     if let Some(config) = config.filter(|_| !args.mutation.dry_run) {
-        let file = config.file.display().to_string();
-        let start = shell::command(["quorate", "agent", "run", "--config", &file]);
-        env.printer.say(format!("Next, start the agent:\n  {start}"));
+        let start = shell::quorate("agent run").option("--config", config.file.display());
+        env.printer.say_lines(format!("Next, start the agent:\n  {start}"));
     }
     Ok(exit)
 }
@@ -121,12 +120,12 @@ pub(super) async fn run(args: EnrolArgs, env: &Env) -> Done {
 fn create_only(config: &Config, args: &EnrolArgs, env: &Env) -> Done {
     let instance = create(config, args)?;
     let agent = crate::view::last(config.name.as_str());
-    let step = format!("quorate agent enrol {agent} --instance {instance} --reason 'new journal'");
+    let step = shell::quorate("agent enrol").argument(agent).option("--instance", instance);
     env.printer.print(&NewJournal {
         agent: config.name.to_string(),
         instance: instance.to_string(),
         journal: config.journal(),
-        next_steps: vec![step],
+        next_steps: vec![step.option("--reason", "new journal").into()],
     })?;
     Ok(Exit::Ok)
 }

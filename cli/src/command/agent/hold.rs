@@ -9,13 +9,13 @@ use quorate_node::config::Config;
 use quorate_node::gate::{Answered, AskFailed, Progress, ask_hold, ask_release, ask_standing};
 use serde::Serialize;
 
-use crate::Done;
 use crate::args::Wait;
 use crate::command::{Env, service};
 use crate::exit::Exit;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files::AGENT_CONFIG;
 use crate::output::{Paper, View};
+use crate::{Done, signing};
 
 /// How often a hold is looked at.
 const LOOK: Duration = Duration::from_millis(200);
@@ -26,7 +26,7 @@ pub(crate) struct HoldArgs {
     /// The configuration of the agent beside the member, which runs on this host
     #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
     config: PathBuf,
-    /// Why, in one sentence
+    /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE")]
     reason: String,
     #[command(flatten)]
@@ -66,13 +66,14 @@ impl View for Standing {
             Progress::Signed => "it does not run, and its agent has signed so",
             Progress::Releasing => "it is held until the coordinators know that the stop is over",
         };
-        paper.facts(&[
+        let facts = [
             ("member", self.member.clone()),
             ("progress", says.to_owned()),
             ("digest", or_none(&self.digest)),
             ("since", or_none(&self.since)),
             ("reason", or_none(&self.reason)),
-        ]);
+        ];
+        paper.facts_with_prose(&facts, "reason");
         if self.progress == Progress::Signed {
             let member = &self.member;
             paper.line(format_args!("a declaration may say --dead {member}=stop of it"));
@@ -83,7 +84,8 @@ impl View for Standing {
 /// Holds the member.
 pub(super) fn hold(args: &HoldArgs, env: &Env) -> Done {
     let config = load(&args.config)?;
-    let answered = ask_hold(&config.data_dir, &args.reason);
+    let reason = signing::reason("--reason", &args.reason)?;
+    let answered = ask_hold(&config.data_dir, reason.as_str());
     settle(&config, answered, Progress::Signed, &args.wait, env)
 }
 
@@ -133,7 +135,7 @@ fn standing(config: &Config, answered: &Answered) -> Standing {
         progress: answered.progress,
         digest: hold.map(|hold| hold.digest().to_string()),
         since: hold.map(|hold| hold.since.utc().to_string()),
-        reason: hold.map(|hold| hold.reason.to_string()),
+        reason: hold.map(|hold| hold.reason.to_text()),
     }
 }
 

@@ -92,7 +92,7 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> Done {
         return Err(failed("its process ended at once".to_owned()));
     }
     if let Some(log) = log {
-        env.printer.say(log.request().await);
+        env.printer.say_lines(log.request().await);
     }
     env.printer.print(&Started { member, pid: running.pid, already_running: false })?;
     Ok(Exit::Ok)

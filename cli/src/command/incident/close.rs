@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use quorate_attest::id::{ClusterId, IncidentId};
 use quorate_attest::operator_statement::ActKind;
+use quorate_attest::shell;
 use quorate_proto::pb::v1::SubmitActResponse;
 use serde::Serialize;
 
@@ -50,7 +51,7 @@ pub(crate) struct FileArgs {
 pub(crate) struct CloseArgs {
     #[command(flatten)]
     file: FileArgs,
-    /// Why, in one sentence
+    /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE")]
     reason: String,
     /// A closing check that you sign off, because no machine passed it; `all` for each of them
@@ -131,7 +132,12 @@ fn written(checked: &Checked, path: &Path, leaf_index: Option<u64>) -> Written {
         decisions: checked.file.decisions.len(),
         without_records: missing.map(|one| one.agent.clone()).collect(),
         leaf_index: leaf_index.map(|leaf| leaf.to_string()),
-        next_steps: vec![format!("quorate log verify {} --charter charter.leaf", path.display())],
+        next_steps: vec![
+            shell::quorate("log verify")
+                .argument(path.display())
+                .option("--charter", "charter.leaf")
+                .into(),
+        ],
     }
 }
 
@@ -145,8 +151,8 @@ pub(super) async fn evidence(args: &FileArgs, env: &Env) -> Done {
     let found = gathered(&session, args, signer.as_ref()).await?;
     let checked = write(&found.path, &found.file, &found.trust, clock::now()?)?;
     let mut view = written(&checked, &found.path, None);
-    let incident = &args.incident;
-    view.next_steps.push(format!("quorate incident close {incident} --reason '…'"));
+    let close = shell::quorate("incident close").argument(&args.incident);
+    view.next_steps.push(close.option("--reason", "…").into());
     env.printer.print(&view)?;
     Ok(Exit::Ok)
 }
@@ -169,7 +175,8 @@ async fn signed_reason(
         }
         Trust::Charter(_) => Vec::new(),
     };
-    checks::sign_off(&args.reason, &checks, &args.sign_off)
+    let bytes_max = session.charter().await?.reason_bytes_max();
+    checks::sign_off(&args.reason, &checks, &args.sign_off, bytes_max)
 }
 
 /// `incident close`. A crash before the act is sent leaves the file and an open incident: the same

@@ -33,7 +33,7 @@ pub(super) async fn run(args: &ExportArgs, env: &Env) -> Done {
         env.printer.raw(write_policy(&policy, None).as_bytes())?;
         return Ok(Exit::Ok);
     }
-    let size = write(&session, &mut |bytes| env.printer.raw(bytes)).await?;
+    let size = write(&session, &mut |bytes| env.printer.document(bytes)).await?;
     env.printer.say(format!(
         "{size} leaves; check them with: quorate log verify FILE --charter charter.leaf"
     ));

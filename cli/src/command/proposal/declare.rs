@@ -89,9 +89,12 @@ pub(in crate::command) fn warn_of_attestations(
     if !members.is_empty() {
         env.printer.explain(format!(
             "You attest that these members are stopped: {}. That must stay true until the survivor \
-             has started.\nA paused member or host is not stopped: it resumes without passing its gate.",
+             has started.",
             members.join(", ")
         ));
+        env.printer.explain(
+            "A paused member or host is not stopped: it resumes without passing its gate.",
+        );
     }
 }
 

@@ -5,6 +5,7 @@ use quorate_attest::id::KeyName;
 use quorate_attest::preflight::{self, ACCEPT_LOSS_PARAM, AcceptedLoss};
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Class;
+use quorate_attest::shell;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::Verdict;
 use quorate_node::adapters::carrier_of;
@@ -217,12 +218,7 @@ async fn approve(
         Err(mut failure) => {
             failure.message =
                 format!("the proposal is open, but your vote failed: {}", failure.message);
-            return Err(failure.help(quorate_proto::shell::command([
-                "quorate",
-                "vote",
-                "approve",
-                short(&id),
-            ])));
+            return Err(failure.help(shell::quorate("vote approve").argument(short(&id))));
         }
     }
     Ok(())
@@ -297,7 +293,7 @@ fn draft(
             .parse()
             .map_err(|error| Failure::usage(format!("target {target}: {error}")))?,
         cluster,
-        reason: sentence("--reason", &args.reason)?,
+        reason: sentence("--reason", &args.reason, charter)?,
         incident: args.incident.clone(),
         params,
         executors: args.executors.clone(),

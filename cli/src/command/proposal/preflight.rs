@@ -154,7 +154,7 @@ impl DryRun {
 }
 
 fn why_missing(run: &pb::DryRun) -> String {
-    let agent = view::escaped(last(&run.agent));
+    let agent = last(&run.agent);
     let why = match run.agent_state() {
         AgentState::Live => "it did not answer in time; read its log",
         AgentState::Silent => "it is silent; start it with `quorate agent run`",
@@ -237,6 +237,6 @@ pub(super) fn show(preflights: &[pb::Preflight], env: &Env) {
     for preflight in preflights {
         let mut paper = env.printer.aside();
         view::draw_preflight(&mut paper, preflight);
-        env.printer.explain(paper.into_text());
+        env.printer.explain_page(paper);
     }
 }

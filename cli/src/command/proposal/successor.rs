@@ -4,6 +4,7 @@ use quorate_attest::key::VerifierKey;
 use quorate_attest::leaf::Leaf;
 use quorate_attest::operator_statement::Override;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::shell;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
 use quorate_proto::error_code::ErrorCode;
@@ -50,7 +51,10 @@ impl Successor {
         let Override { scope, rule, reason, .. } = &self.lifted.statement;
         let scope = scope.to_string();
         let (old, new) = (short(&scope), short(&self.id));
-        format!("proposal {old} is superseded by {new}, which overrides {rule}: {reason}")
+        format!(
+            "proposal {old} is superseded by {new}, which overrides {rule}: {}",
+            reason.to_text()
+        )
     }
 
     fn is_signed_by(&self, key: &VerifierKey) -> bool {
@@ -84,7 +88,7 @@ pub(in crate::command) async fn to_vote_on(
 ) -> Result<String, Failure> {
     while let Some(successor) = Successor::of(session, &proposal).await? {
         if !successor.is_signed_by(voter) {
-            let help = format!("quorate proposal show {}", short(&successor.id));
+            let help = shell::quorate("proposal show").argument(short(&successor.id));
             let closed = Failure::known(ErrorCode::ProposalClosed, successor.describe());
             return Err(closed.with("successor", &successor.id).help(help));
         }

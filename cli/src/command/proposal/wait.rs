@@ -3,6 +3,8 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use quorate_attest::shell;
+use quorate_attest::terminal::escape;
 use quorate_proto::client::CallError;
 use quorate_proto::pb::v1::watch_proposals_response::Event;
 use quorate_proto::pb::v1::{
@@ -18,7 +20,7 @@ use crate::connect::Session;
 use crate::exit::Exit;
 use crate::failure::{Failure, LocalReason};
 use crate::output::time::{now_ms, span};
-use crate::view::{decision_outcome, escaped, ms, progress, short, word};
+use crate::view::{decision_outcome, ms, progress, short, word};
 
 /// The interval between two looks at a decision.
 const LOOK: Duration = Duration::from_millis(300);
@@ -63,7 +65,7 @@ pub(in crate::command) async fn wait_for(
             | ProposalState::Unspecified => Ok(Exit::Negative),
         }
     };
-    within(limit, waited, || format!("quorate proposal show {}", short(id))).await
+    within(limit, waited, || shell::quorate("proposal show").argument(short(id)).into()).await
 }
 
 /// Waits until the decision has an outcome.
@@ -73,8 +75,8 @@ pub(in crate::command) async fn wait_for_outcome(
     limit: Duration,
     env: &Env,
 ) -> Done {
-    let help = format!("quorate decision show {}/{}", of.cluster, of.number);
-    within(limit, until_outcome(session, of, View::Full, env), || help).await
+    let help = shell::quorate("decision show").argument(format!("{}/{}", of.cluster, of.number));
+    within(limit, until_outcome(session, of, View::Full, env), || help.into()).await
 }
 
 async fn within(
@@ -101,7 +103,7 @@ impl Ticker {
         let is_recent =
             |(last, at): &(String, Instant)| *last == key && at.elapsed() < REPEAT_AFTER;
         if !self.0.as_ref().is_some_and(is_recent) {
-            env.printer.say(format!("{stage}  {wait}").trim_end());
+            env.printer.say_lines(format!("{stage}  {wait}").trim_end());
             self.0 = Some((key, Instant::now()));
         }
     }
@@ -154,7 +156,7 @@ fn proposal_wait(proposal: &Proposal, now: u64) -> String {
         return format!("→ decision {}, token {}", proposal.decision_number, proposal.token);
     }
     if !is_undecided(proposal) {
-        return escaped(&proposal.end_detail);
+        return escape(&proposal.end_detail).into_owned();
     }
     let left = |time| ms(time).map(|time| span(time.saturating_sub(now)));
     let mut line = left(proposal.expires.as_ref())
@@ -163,11 +165,11 @@ fn proposal_wait(proposal: &Proposal, now: u64) -> String {
         line += "\n  waiting: more votes";
     }
     for refusal in &proposal.waiting_for {
-        line += &format!("\n  waiting: {}: {}", refusal.reason, escaped(&refusal.message));
+        line += &format!("\n  waiting: {}: {}", escape(&refusal.reason), escape(&refusal.message));
         match left(refusal.next_allowed.as_ref()) {
             Some(left) => line += &format!(", {left} left"),
             None if refusal.command.is_empty() => {}
-            None => line += &format!("\n    {}", refusal.command),
+            None => line += &format!("\n    {}", escape(&refusal.command)),
         }
     }
     line
@@ -239,7 +241,7 @@ fn exit_of(decision: &Decision) -> Option<Exit> {
 
 /// Returns the current wait of a decision with the time left, or the cause of its outcome.
 fn decision_wait(decision: &Decision, now: u64) -> String {
-    let cause = escaped(&decision.cause);
+    let cause = escape(&decision.cause).into_owned();
     let left = |time| ms(time).and_then(|time| time.checked_sub(now)).map(span);
     let state = decision.state();
     if state == DecisionState::Decided {

@@ -121,7 +121,12 @@ impl<'a> Situation<'a> {
         if self.names_cluster && matches!(action, Action::Declare | Action::Rejoin) {
             words.extend(["--cluster", &self.cluster.name]);
         }
-        words.extend(self.context.into_iter().flat_map(|context| ["--context", context]));
+        let attached =
+            self.context.filter(|it| it.starts_with('-')).map(|it| format!("--context={it}"));
+        match &attached {
+            Some(flag) => words.push(flag),
+            None => words.extend(self.context.into_iter().flat_map(|it| ["--context", it])),
+        }
         step(action, member, why, &words)
     }
 
@@ -282,8 +287,8 @@ impl<'a> Situation<'a> {
         let (summary, can_restart) = match self.failed_declaration() {
             Some(Decision { number, .. }) => (
                 format!(
-                    "has lost quorum: decision {number} did not recover it (`quorate decision show \
-                     {number}` gives the cause)"
+                    "has lost quorum: decision {number} did not recover it (`{}` gives the cause)",
+                    shell::quorate("decision show").argument(number)
                 ),
                 false,
             ),

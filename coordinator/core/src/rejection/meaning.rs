@@ -2,8 +2,9 @@
 //! that would change the answer. Every table is exhaustive: a new variant has to say all three.
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::{ProposalId, RuleName};
+use quorate_attest::id::{ClusterId, ProposalId, RuleName, Sentence};
 use quorate_attest::log_time::LogTime;
+use quorate_attest::shell;
 
 use crate::ledger::BudgetKey;
 use crate::proposal::OpenProposal;
@@ -118,40 +119,36 @@ impl Rejection {
     /// The command that would change the answer, as the person who may would type it.
     #[must_use]
     pub fn remedy(&self) -> Option<String> {
-        match self {
-            Self::Rule(refused) => refused.remedy(),
-            Self::BreakerOpen { cluster, target, .. } => {
-                Some(format!("quorate budget reset {target} --cluster {cluster} --reason WHY"))
-            }
-            Self::Cooldown { key, by, .. } => {
-                let decision = match key {
-                    BudgetKey::Class { cluster: Some(cluster), .. }
-                    | BudgetKey::Target { cluster, .. } => format!("{cluster}/{}", by.number),
-                    BudgetKey::Global | BudgetKey::Class { .. } => by.to_string(),
-                };
-                Some(format!("quorate decision ack {decision} --comment WHY"))
-            }
-            Self::JournalRolledBack { agent, instance, .. } => {
-                Some(format!("quorate agent enrol {agent} --instance {instance} --reason WHY"))
-            }
-            Self::DeclaredDead { cluster, member, .. } => Some(format!(
-                "quorate proposal create rejoin member:{member} --cluster {cluster} --reason WHY"
-            )),
-            // What to do with it depends on whether it is stuck, which this shows.
+        let command = match self {
+            Self::Rule(refused) => return refused.remedy(),
+            Self::BreakerOpen { cluster, target, .. } => reset_command(target.as_str(), cluster),
+            Self::Cooldown { key, by, .. } => ack_command(match key {
+                BudgetKey::Class { cluster: Some(cluster), .. }
+                | BudgetKey::Target { cluster, .. } => format!("{cluster}/{}", by.number),
+                BudgetKey::Global | BudgetKey::Class { .. } => by.to_string(),
+            }),
+            Self::JournalRolledBack { agent, instance, .. } => shell::quorate("agent enrol")
+                .argument(agent)
+                .option("--instance", instance)
+                .option("--reason", "WHY"),
+            Self::DeclaredDead { cluster, member, .. } => rejoin_command(member.as_str())
+                .option("--cluster", cluster)
+                .option("--reason", "WHY"),
+            // It shows why the holder has not ended, and the next command if it is stuck.
             Self::SlotBusy { cluster, .. } => {
-                Some(format!("quorate action current --cluster {cluster}"))
+                shell::quorate("action current").option("--cluster", cluster)
             }
             Self::EvidenceRequired { incident, .. } => {
-                Some(format!("quorate incident close {incident} --reason WHY"))
+                shell::quorate("incident close").argument(incident).option("--reason", "WHY")
             }
-            Self::UnknownProposal { .. } => Some("quorate proposal list".to_owned()),
+            Self::UnknownProposal { .. } => shell::quorate("proposal list"),
             Self::UnknownDecision { cluster, .. } | Self::SlotFree { cluster } => {
-                Some(format!("quorate decision list --cluster {cluster}"))
+                shell::quorate("decision list").option("--cluster", cluster)
             }
             Self::UnknownTarget { .. }
             | Self::UnknownValidator { .. }
             | Self::EpochMismatch { .. }
-            | Self::CharterMismatch { .. } => Some("quorate charter show".to_owned()),
+            | Self::CharterMismatch { .. } => shell::quorate("charter show"),
             Self::NotFounded
             | Self::AlreadyFounded
             | Self::VersionNotInForce { .. }
@@ -174,15 +171,30 @@ impl Rejection {
             | Self::BudgetExhausted { .. }
             | Self::Superseded { .. }
             | Self::RequestIdReused { .. }
-            | Self::LeafRefused { .. } => None,
-        }
+            | Self::LeafRefused { .. } => return None,
+        };
+        Some(command.into())
     }
+}
+
+fn reset_command(target: &str, cluster: &ClusterId) -> shell::Command {
+    let reset = shell::quorate("budget reset").argument(target);
+    reset.option("--cluster", cluster).option("--reason", "WHY")
+}
+
+fn ack_command(subject: impl std::fmt::Display) -> shell::Command {
+    shell::quorate("decision ack").argument(subject).option("--comment", "WHY")
+}
+
+fn rejoin_command(member: &str) -> shell::Command {
+    shell::quorate("proposal create rejoin").argument(format_args!("member:{member}"))
 }
 
 /// Returns the command by which the first of `operators` signs an override; it names the next step.
 fn override_command(rule: &str, proposal: ProposalId, operators: u32) -> String {
-    let pass_on = if operators > 1 { " --print > override.note" } else { "" };
-    format!("quorate override sign --rule {rule} --proposal {proposal} --reason WHY{pass_on}")
+    let sign = shell::quorate("override sign").option("--rule", rule);
+    let sign = sign.option("--proposal", proposal).option("--reason", "WHY");
+    if operators > 1 { format!("{} > override.note", sign.flag("--print")) } else { sign.into() }
 }
 
 impl From<RuleRefused> for Rejection {
@@ -192,6 +204,26 @@ impl From<RuleRefused> for Rejection {
 }
 
 impl RuleRefused {
+    /// Returns the facts as `name=value` for a message. A pause's reason is decoded, and shortened
+    /// if it is longer than a sentence.
+    #[must_use]
+    pub fn readable_facts(&self) -> Vec<String> {
+        let readable = |(name, value): &(String, String)| {
+            let Some(reason) = Sentence::parse_reason(value).ok().filter(|_| name == "reason")
+            else {
+                return format!("{name}={value}");
+            };
+            let mut text = reason.to_text();
+            if text.len() > Sentence::BYTES_MAX {
+                let end = (0..=Sentence::BYTES_MAX).rfind(|at| text.is_char_boundary(*at));
+                text.truncate(end.unwrap_or(0));
+                text.push_str("... (see `quorate status` for the rest)");
+            }
+            format!("{name}={text}")
+        };
+        self.facts.iter().map(readable).collect()
+    }
+
     fn remedy(&self) -> Option<String> {
         let proposal = self.proposal?;
         match self.rule.as_str() {
@@ -200,8 +232,8 @@ impl RuleRefused {
                 let who = self.fact("who").unwrap_or("the executor");
                 return Some(format!(
                     "quorate agent run, on the host of {who}; if that host is lost, propose the \
-                     action again with another --executor, or replace the host with `quorate \
-                     proposal create rejoin member:{who}`"
+                     action again with another --executor, or replace the host with `{}`",
+                    rejoin_command(who)
                 ));
             }
             "partition-not-death" if self.fact("seen_up_by").is_some() => {
@@ -210,13 +242,12 @@ impl RuleRefused {
             }
             "left-alone" => {
                 let target = self.fact("target").unwrap_or("TARGET");
-                return Some(format!(
-                    "quorate budget reset {target} --cluster {} --reason WHY",
-                    self.cluster
-                ));
+                return Some(reset_command(target, &self.cluster).into());
             }
             "operators-first" => {
-                return Some(format!("quorate proposal show {}", self.fact("proposal")?));
+                return Some(
+                    shell::quorate("proposal show").argument(self.fact("proposal")?).into(),
+                );
             }
             crate::preflight::RULE => {
                 let (state, loss) = (self.fact("state"), self.fact("loss"));
@@ -228,7 +259,7 @@ impl RuleRefused {
             }
             // They hold back only what no operator has approved.
             "storm" | "hold" if self.lifted_by != Lift::Nothing => {
-                return Some(format!("quorate vote approve {proposal}"));
+                return Some(shell::quorate("vote approve").argument(proposal).into());
             }
             _ => {}
         }
@@ -236,7 +267,7 @@ impl RuleRefused {
             Lift::Override(operators) => {
                 Some(override_command(self.rule.as_str(), proposal, operators))
             }
-            Lift::Acknowledgement => Some(format!("quorate decision ack {proposal} --comment WHY")),
+            Lift::Acknowledgement => Some(ack_command(proposal).into()),
             Lift::Nothing => None,
         }
     }
@@ -251,8 +282,9 @@ impl RuleRefused {
         match self.fact("missing") {
             Some("stop") => format!("quorate agent hold --reason WHY, on the host of {who}"),
             _ => format!(
-                "quorate proposal create declare-dead --cluster {} … --dead {who}=attest:HOW",
-                self.cluster
+                "{} … {}",
+                shell::quorate("proposal create declare-dead").option("--cluster", &self.cluster),
+                shell::command(["--dead", &format!("{who}=attest:HOW")])
             ),
         }
     }

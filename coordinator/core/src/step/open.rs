@@ -11,6 +11,7 @@ use quorate_attest::leaf::{Leaf, VoidCause};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
+use quorate_attest::shell;
 use quorate_attest::text::Statement;
 
 use crate::judge;
@@ -287,10 +288,8 @@ fn check_readmission(ledger: &crate::ledger::Ledger, proposal: &Proposal) -> Res
     if !ledger.is_v2() || is_dead || Readmission::joins(charter, proposal) {
         return Ok(());
     }
-    let why = format!(
-        "{member} is not declared dead; to replace its host, run `quorate proposal create rejoin \
-         member:{member}`"
-    );
+    let rejoin = shell::quorate("proposal create rejoin").argument(format_args!("member:{member}"));
+    let why = format!("{member} is not declared dead; to replace its host, run `{rejoin}`");
     Err(Rejection::LeafRefused { rule: "NotDead".to_owned(), why })
 }
 
@@ -336,6 +335,9 @@ fn text_refused(proposal: &Proposal, refused: LeafRefused) -> Rejection {
     let why = refused.to_string();
     if let LeafRefused::ParamElsewhere { .. } | LeafRefused::TimeToLive { .. } = &refused {
         return malformed("param", why);
+    }
+    if let LeafRefused::Form(_) = &refused {
+        return malformed("reason", why);
     }
     let LeafRefused::Declaration(declaration) = refused else { return malformed("executor", why) };
     match declaration {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
+use quorate_attest::shell;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -55,8 +56,10 @@ impl EtcdAdapter {
             name: "has-data".to_owned(),
             held: Held::No,
             fact: format!(
-                "{member} has lost its data, which no restart brings back: \
-                 quorate proposal create rejoin member:{member} --reason 'data lost'"
+                "{member} has lost its data, which no restart brings back: {}",
+                shell::quorate("proposal create rejoin")
+                    .argument(format_args!("member:{member}"))
+                    .option("--reason", "data lost")
             ),
         })
     }

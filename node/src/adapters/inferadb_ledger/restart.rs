@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
+use quorate_attest::shell;
 use tokio::time::Instant;
 
 use super::super::{Precondition, RestartJudge, Verdict};
@@ -22,9 +23,10 @@ impl RestartJudge for LedgerAdapter {
         let fact = if empties {
             format!(
                 "version A empties its state at every start and never replays it. While the others \
-                 have a quorum, move the data directory aside and run `quorate proposal create \
-                 rejoin member:{}`; otherwise run `quorate status`",
-                self.member
+                 have a quorum, move the data directory aside and run `{}`; otherwise run \
+                 `quorate status`",
+                shell::quorate("proposal create rejoin")
+                    .argument(format!("member:{}", self.member))
             )
         } else {
             "no start is known to lose data".to_owned()

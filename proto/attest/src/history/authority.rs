@@ -76,6 +76,7 @@ pub fn judge_proposal(
         let (expected, found) = (charter_id, proposal.charter);
         return Err(LeafRefused::OtherCharter { expected, found });
     }
+    charter.check_reason(&proposal.reason).map_err(crate::leaf::LeafError::from)?;
     let cluster = &proposal.cluster;
     if charter.cluster(cluster).is_none() {
         return Err(LeafRefused::UnknownCluster { cluster: cluster.clone() });

@@ -282,6 +282,7 @@ impl History {
         {
             return Err(LeafRefused::CharterExpected { expected: incarnation.statement.charter });
         }
+        self.check_reasons(leaf)?;
         match leaf {
             Leaf::Charter(signed) => self.judge_charter(signed, signatures),
             Leaf::Incarnation(signed) => self.judge_incarnation(signed, signatures),
@@ -317,6 +318,23 @@ impl History {
                 self.judge_act(signed, signatures)
             }
         }
+    }
+
+    /// R1: no reason is longer than the version in force allows.
+    fn check_reasons(&self, leaf: &Leaf) -> Result<(), crate::leaf::LeafError> {
+        let check = |reason| self.charter.check_reason(reason);
+        match leaf {
+            Leaf::Decision(decision) => check(&decision.proposal.reason)?,
+            Leaf::Void(void) => {
+                check(&void.proposal.reason)?;
+                void.veto.iter().try_for_each(|veto| check(&veto.statement.reason))?;
+            }
+            Leaf::Override(signed) => check(&signed.statement.reason)?,
+            Leaf::Pause(signed) => check(&signed.statement.reason)?,
+            Leaf::Act(signed) => check(&signed.statement.reason)?,
+            Leaf::Charter(_) | Leaf::Outcome(_) | Leaf::Evidence(_) | Leaf::Incarnation(_) => {}
+        }
+        Ok(())
     }
 
     /// R1: origin and epoch in force, and time never falls.

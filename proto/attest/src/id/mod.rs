@@ -66,7 +66,10 @@ pub enum IdError {
         digits: usize,
     },
     /// Not `<network>/<counter>-<32 hex>`.
-    #[error("an origin is <network>/<counter>-<32 lower-case hexadecimal digits>, not {text:?}")]
+    #[error(
+        "an origin is <network>/<counter>-<32 lower-case hexadecimal digits>, not {:?}",
+        crate::redact::value(text)
+    )]
     OriginShape {
         /// What was given, cut at 256 characters.
         text: String,

@@ -25,10 +25,10 @@ fn check_word(what: &'static str, text: &str) -> Result<(), IdError> {
     check(what, text, 200, |character, _| character.is_ascii_graphic())
 }
 
-/// `[ -~]{1,256}`, no blank at either end.
-fn check_sentence(what: &'static str, text: &str) -> Result<(), IdError> {
+/// `[ -~]`, 1 to `max` bytes, no blank at either end.
+fn check_sentence(what: &'static str, text: &str, max: usize) -> Result<(), IdError> {
     let last = text.len().saturating_sub(1);
-    check(what, text, 256, |character, at| match character {
+    check(what, text, max, |character, at| match character {
         ' ' => at > 0 && at < last,
         _ => character.is_ascii_graphic(),
     })
@@ -59,6 +59,10 @@ fn check(
 
 macro_rules! text_type {
     ($(#[$doc:meta])* $name:ident, $what:literal, $check:expr) => {
+        text_type!($(#[$doc])* $name, $what, $check, str::parse);
+    };
+    // `$stored` validates a stored value.
+    ($(#[$doc:meta])* $name:ident, $what:literal, $check:expr, $stored:expr) => {
         $(#[$doc])*
         ///
         /// A copy shares the text: the state names the same few keys and clusters everywhere.
@@ -139,7 +143,9 @@ macro_rules! text_type {
 
         impl borsh::BorshDeserialize for $name {
             fn deserialize_reader<R: std::io::Read>(reader: &mut R) -> std::io::Result<Self> {
-                crate::number::read_parsed(reader)
+                let stored: fn(&str) -> Result<Self, IdError> = $stored;
+                stored(&String::deserialize_reader(reader)?)
+                    .map_err(crate::number::invalid_data)
             }
         }
     };
@@ -154,7 +160,7 @@ text_type! {
     MemberId, "member", check_label
 }
 text_type! {
-    /// What is being recovered from.
+    /// The name of an incident: one failure and the steps that recover from it.
     IncidentId, "incident", check_label
 }
 text_type! {
@@ -197,10 +203,28 @@ text_type! {
 }
 text_type! {
     /// Printable ASCII without a blank at either end; `-` says that there is nothing to say.
-    Sentence, "sentence", check_sentence
+    ///
+    /// It has at most 256 bytes, unless it is a [reason](crate::reason).
+    Sentence, "sentence", |what, text| check_sentence(what, text, Sentence::BYTES_MAX),
+    Sentence::parse_reason
 }
 
 impl Sentence {
+    /// The most bytes of a sentence, and of a reason under version 1.
+    pub const BYTES_MAX: usize = 256;
+
+    /// The most bytes of a reason under version 2. Any 1,000 characters fit.
+    pub const REASON_BYTES_MAX: usize = 8_000;
+
+    /// Validates a reason in its signed form.
+    ///
+    /// # Errors
+    /// As [`Sentence::new`], with a limit of [`Sentence::REASON_BYTES_MAX`].
+    pub fn parse_reason(signed: &str) -> Result<Self, IdError> {
+        check_sentence("reason", signed, Self::REASON_BYTES_MAX)?;
+        Ok(Self(signed.into()))
+    }
+
     /// The sentence that says nothing, `-`.
     #[must_use]
     pub fn none() -> Self {

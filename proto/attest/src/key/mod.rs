@@ -56,7 +56,10 @@ pub enum KeyError {
     #[error("the name of the verifier key was refused")]
     Name(#[from] IdError),
     /// The key id is not eight lower-case hexadecimal digits.
-    #[error("the key id must be 8 lower-case hexadecimal digits, not {text:?}")]
+    #[error(
+        "the key id must be 8 lower-case hexadecimal digits, not {:?}",
+        crate::redact::value(text)
+    )]
     KeyIdText {
         /// What was given, cut at 16 characters.
         text: String,

@@ -117,7 +117,7 @@ pub enum LeafError {
         at: usize,
     },
     /// A first line that begins no leaf.
-    #[error("no leaf begins with {found:?}")]
+    #[error("no leaf begins with {}", crate::redact::first_line(found))]
     UnknownKind {
         /// The line found, cut to 64 characters.
         found: String,
@@ -138,7 +138,10 @@ pub enum LeafError {
         expected: &'static str,
     },
     /// A block too many, or one out of place.
-    #[error("the leaf holds {found:?} where nothing, or something else, belongs")]
+    #[error(
+        "the leaf holds {} where nothing, or something else, belongs",
+        crate::redact::first_line(found)
+    )]
     ExtraBlock {
         /// Its first line, cut to 64 characters.
         found: String,

@@ -18,12 +18,15 @@ use thiserror::Error;
 pub use reader::{Repeat, TextReader};
 pub use writer::TextWriter;
 
-use crate::id::Digest;
+use crate::id::{Digest, Sentence};
+use crate::redact;
 
-/// Longest line of a statement, without its line feed.
+/// Longest line of a statement, without its line feed. A reason has its own limit.
 pub const LINE_BYTES_MAX: usize = 1_024;
 /// Longest statement other than a charter.
 pub const STATEMENT_BYTES_MAX: usize = 8_192;
+/// Longest veto, override, act or pause. Only a long reason takes one past [`STATEMENT_BYTES_MAX`].
+pub(crate) const WITH_REASON_BYTES_MAX: usize = STATEMENT_BYTES_MAX + Sentence::REASON_BYTES_MAX;
 
 /// Something a person or an agent signs, or whose digest names it.
 pub trait Statement: Sized {
@@ -37,6 +40,11 @@ pub trait Statement: Sized {
 
     /// Reads the lines after the first one, in the order of the grammar.
     fn read(reader: &mut TextReader<'_>) -> Result<Self, TextError>;
+
+    /// Returns the reason, for the statements whose reason may be long under version 2.
+    fn reason(&self) -> Option<&Sentence> {
+        None
+    }
 
     /// The canonical text, through its last line feed. Repeated lines come out sorted and once.
     fn text(&self) -> String {
@@ -88,7 +96,7 @@ pub enum TextError {
         max: usize,
     },
     /// Another kind of statement, or none.
-    #[error("the first line is {found:?}, not {expected:?}")]
+    #[error("the first line is {}, not {expected:?}", redact::first_line(found))]
     FirstLine {
         /// The line of the kind asked for.
         expected: &'static str,
@@ -115,7 +123,7 @@ pub enum TextError {
         byte: u8,
     },
     /// The next line has another key: a line is missing, unknown or out of order.
-    #[error("line {line} has the key {found:?} where {expected:?} belongs")]
+    #[error("line {line} has the key {:?} where {expected:?} belongs", redact::value(found))]
     WrongKey {
         /// Which line.
         line: usize,
@@ -137,7 +145,7 @@ pub enum TextError {
         line: usize,
     },
     /// A value that is not of its type.
-    #[error("line {line}: {value:?} is no valid value of {key:?}")]
+    #[error("line {line}: {:?} is no valid value of {key:?}", redact::value(value))]
     BadValue {
         /// Which line.
         line: usize,
@@ -278,7 +286,7 @@ pub(crate) use words;
 
 /// A word that the grammar does not know in this place.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{word:?} is no {kind}")]
+#[error("{:?} is no {kind}", redact::value(word))]
 pub struct UnknownWord {
     /// What was asked for.
     pub kind: &'static str,

@@ -3,7 +3,11 @@
 use std::str::FromStr;
 
 use super::{LINE_BYTES_MAX, TextError};
+use crate::id::Sentence;
 use crate::scan::{ended_lines, first_bad};
+
+/// The start of the one line that may exceed [`LINE_BYTES_MAX`].
+const REASON: &str = "reason ";
 
 /// How often a line may be repeated.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -43,7 +47,7 @@ impl<'a> TextReader<'a> {
         let is_foreign = |byte| byte != b'\n' && !(0x20..=0x7e).contains(&byte);
         let foreign = first_bad(text.as_bytes(), is_foreign).map(|at| text.as_bytes()[at]);
         for (index, line) in lines.iter().enumerate() {
-            if line.len() > LINE_BYTES_MAX {
+            if line.len() > LINE_BYTES_MAX && !line.starts_with(REASON) {
                 return Err(TextError::LineTooLong { line: index + 1, length: line.len() });
             }
             if let Some(byte) = foreign.filter(|byte| line.as_bytes().contains(byte)) {
@@ -86,6 +90,11 @@ impl<'a> TextReader<'a> {
             key,
             value: value.chars().take(128).collect(),
         })
+    }
+
+    /// Reads the line `reason` in the form of any version. `Charter::check_reason` limits it.
+    pub(crate) fn reason(&mut self) -> Result<Sentence, TextError> {
+        self.value_with("reason", |value| Sentence::parse_reason(value).ok())
     }
 
     /// Reads the line `key` if it comes next.

@@ -18,6 +18,7 @@ mod operator;
 mod params;
 mod preflight;
 mod properties;
+mod reasons;
 mod response;
 mod slot;
 mod voids;

@@ -10,6 +10,7 @@
 use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::shell;
 use tokio::time::Instant;
 
 use super::super::super::{
@@ -183,8 +184,12 @@ impl LedgerAdapter {
         if let Some(id) = new {
             // A node that is still a voter keeps running: the others may need it for their quorum.
             self.take_out(id, Instant::now() + CLEAN_UP / 2).await.map_err(|stuck| {
-                let member = &self.member;
-                format!("{}; run `quorate proposal create remove-member member:{member} --param node-id={id} --param alive=yes --reason REASON`", stuck.detail)
+                let remove = shell::quorate("proposal create remove-member")
+                    .argument(format_args!("member:{}", self.member))
+                    .option("--param", format_args!("node-id={id}"))
+                    .option("--param", "alive=yes")
+                    .option("--reason", "REASON");
+                format!("{}; run `{remove}`", stuck.detail)
             })?;
         }
         declare.kill().await?;
