@@ -64,7 +64,7 @@ local_reasons! {
         "`demo --assert` found a guarantee that does not hold";
     HoldRefused = "HOLD_REFUSED", Precondition,
         "the agent of this host cannot hold or release its member; the message says why";
-    Interrupted = "INTERRUPTED", Interrupted, "stopped by Ctrl-C";
+    Interrupted = "INTERRUPTED", Interrupted, "stopped by Ctrl-C, or a wait whose output was closed";
     NotConfirmed = "NOT_CONFIRMED", NotConfirmed, "a dangerous act without its confirmation";
     NotServed = "NOT_SERVED", Error, "what answers there is no public port of a coordinator";
     PortBusy = "PORT_BUSY", Error, "a port that the demo needs is taken";

@@ -76,10 +76,16 @@ fn no_quorum(attempts: &Attempts) -> Failure {
         some.sort();
         some.iter().map(|(id, why)| format!("{id} ({why})")).collect::<Vec<_>>().join(", ")
     };
+    let majority = all / 2 + 1;
     let message = if silent.is_empty() {
         format!("{have} of {all} coordinators answered, none could serve: {}", list(&answered))
+    } else if have >= majority {
+        format!(
+            "{have} of {all} coordinators answered, none could serve: {}; not answering: {}",
+            list(&answered),
+            list(&silent)
+        )
     } else {
-        let majority = all / 2 + 1;
         format!(
             "{have} of {all} coordinators answered, a majority is {majority}; not answering: {}",
             list(&silent)
@@ -88,6 +94,10 @@ fn no_quorum(attempts: &Attempts) -> Failure {
     let start = "start the others: `quorate coordinator run --config …`";
     let help = if have == 0 {
         start.to_owned()
+    } else if have >= majority {
+        "repeat the command after the election; if it fails again, check that the coordinators can \
+         connect to each other's peer ports; `--stale` reads from any coordinator that answers"
+            .to_owned()
     } else {
         format!("{start}; `--stale` reads from any coordinator that answers")
     };
@@ -97,6 +107,7 @@ fn no_quorum(attempts: &Attempts) -> Failure {
 /// The reason without the address, which the id stands for, and without the system's number.
 fn plainly(attempt: &Attempt) -> String {
     let why = attempt.why.rsplit(&format!("{}: ", attempt.address)).next().unwrap_or_default();
+    let why = why.strip_prefix(&format!("coordinator {}: ", attempt.id)).unwrap_or(why);
     let why = why.split(" (os error").next().unwrap_or_default();
     let mut letters = why.chars();
     letters.next().map(|first| first.to_lowercase().chain(letters).collect()).unwrap_or_default()

@@ -91,6 +91,7 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/quorate.raft.v1.Raft/StreamAppend", Admits::Roles(COORDINATORS), Lane::Free),
     ("/quorate.raft.v1.Raft/TransferLeader", Admits::Roles(COORDINATORS), Lane::Free),
     ("/quorate.raft.v1.Raft/Vote", Admits::Roles(COORDINATORS), Lane::Free),
+    ("/quorate.raft.v1.Reachability/Check", Admits::Roles(COORDINATORS), Lane::Free),
     ("/quorate.v1.Agents/Claim", Admits::Roles(AGENTS), Lane::Agents),
     ("/quorate.v1.Agents/GetRecord", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Agents/ListAgents", Admits::Roles(READERS), Lane::Questions),

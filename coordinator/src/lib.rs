@@ -25,10 +25,12 @@ pub mod config;
 pub mod create;
 pub mod ground;
 pub mod handle;
+mod handover;
 pub mod http;
 pub mod leader;
 #[cfg(test)]
 mod limits;
+mod local_refusals;
 pub mod presence;
 pub mod raft;
 pub mod records;

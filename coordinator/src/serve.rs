@@ -2,23 +2,24 @@
 
 use std::{io, sync::Arc, time::Duration};
 
+use futures::{Stream, TryStreamExt as _};
 use metrics::{gauge, histogram};
 use quorate_proto::{
     identity::{Identity, Role},
     pb::raft::v1::{
         amendments_server::AmendmentsServer, exchange_server::ExchangeServer as ExchangeService,
-        raft_server,
+        raft_server, reachability_server::ReachabilityServer,
     },
     tls::{ClientAuth, TlsMaterial},
 };
 use quorate_store::{CommitObserver, codec::MESSAGE_BYTES_MAX};
 use tokio::time::timeout;
-use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{
     service::Routes,
     transport::{Server, server::Router},
 };
+use tower::layer::util::Stack;
 
 use crate::{
     access::Caller,
@@ -26,10 +27,12 @@ use crate::{
     app::{Addresses, StartError, bind},
     config::Config,
     ground::{Ground, Listener},
+    handover::probe::Prober,
     http::{
         self, HttpState,
         accept::{Accepted, Door as ListenerDoor, Limits, accept},
     },
+    local_refusals::LocalRefusals,
     raft::server::RaftServer,
     service::{self, Context},
     signer::exchange::{self, ExchangeServer},
@@ -47,9 +50,18 @@ pub(crate) const HEADERS_BYTES_MAX: u32 = 16 * 1024;
 /// Between two PINGs to the other end, and how long it may take to answer one.
 pub(crate) const PING_EVERY: Duration = Duration::from_secs(10);
 pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(10);
-/// A connection is closed after this age; watches resume by index.
+/// A client connection gets GOAWAY at this age; watches resume by index.
 pub(crate) const AGE: Duration = Duration::from_secs(600);
+/// The time between that GOAWAY and the close.
 pub(crate) const AGE_GRACE: Duration = Duration::from_secs(30);
+
+const LIFETIME: Option<Duration> = Some(AGE.saturating_add(AGE_GRACE));
+
+/// Builds a server that sends GOAWAY at [`AGE`]. The connection ends itself after its [`LIFETIME`],
+/// because tonic sends no GOAWAY at all when its own grace period is set.
+fn aging_server() -> Server {
+    Server::builder().max_connection_age(AGE)
+}
 
 /// What is served, and how.
 pub(crate) struct Plan<'a> {
@@ -89,8 +101,10 @@ impl Listening {
         listener: Box<dyn Listener>,
         door: ListenerDoor,
         limits: Limits,
+        lifetime: Option<Duration>,
     ) {
         let accepted = accept(listener, door, limits, self.drain.clone());
+        let accepted = accepted.map_ok(move |connection| connection.closing_after(lifetime));
         self.tasks.spawn(serve(name, router, accepted, self.drain.clone()));
     }
 }
@@ -122,15 +136,15 @@ impl Plan<'_> {
             self.config.limits.connections_per_address,
         );
         let door = ListenerDoor::Tls(tls);
-        self.clients.spawn("public", self.public(routes.clone()), public, door, limits);
+        self.clients.spawn("public", self.public(routes.clone()), public, door, limits, LIFETIME);
         if let Some(listener) = reader {
             let caller = plain_reader(&self.context)?;
             let door = ListenerDoor::Plain(caller);
-            self.clients.spawn("reader", self.public(routes), listener, door, limits);
+            self.clients.spawn("reader", self.public(routes), listener, door, limits, LIFETIME);
         }
         let tls = self.tls.server_config(ClientAuth::Required)?;
         let door = ListenerDoor::Tls(tls);
-        self.peers.spawn("peers", self.peer_router(), peers, door, Limits::peers());
+        self.peers.spawn("peers", self.peer_router()?, peers, door, Limits::peers(), None);
         Ok(addresses)
     }
 
@@ -147,7 +161,7 @@ impl Plan<'_> {
     }
 
     fn public(&self, routes: Routes) -> Router<Layers> {
-        Server::builder()
+        aging_server()
             .accept_http1(true)
             .max_concurrent_streams(STREAMS_MAX)
             .concurrency_limit_per_connection(STREAMS_MAX as usize)
@@ -156,14 +170,13 @@ impl Plan<'_> {
             .http2_keepalive_interval(Some(PING_EVERY))
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .http2_max_header_list_size(HEADERS_BYTES_MAX)
-            .max_connection_age(AGE)
-            .max_connection_age_grace(AGE_GRACE)
             .layer(Timed { clock: self.ground.clock.clone() })
+            .layer(LocalRefusals(self.context.handle.clone()))
             .layer(self.door.clone())
             .add_routes(routes)
     }
 
-    fn peer_router(&self) -> Router<Layers> {
+    fn peer_router(&self) -> Result<Router<Layers>, StartError> {
         let raft = raft_server::RaftServer::new(self.server.clone())
             .max_decoding_message_size(MESSAGE_BYTES_MAX)
             .max_encoding_message_size(MESSAGE_BYTES_MAX);
@@ -175,22 +188,33 @@ impl Plan<'_> {
         .max_decoding_message_size(exchange::MESSAGE_BYTES_MAX);
         let amendments = AmendmentsServer::new(self.context.clone())
             .max_decoding_message_size(service::amendments::MESSAGE_BYTES_MAX);
-        let routes = Routes::new(raft).add_service(exchange).add_service(amendments);
-        Server::builder()
+        let prober = Prober::new(
+            self.context.handle.clone(),
+            self.config.peers.clone(),
+            self.ground.dial.clone(),
+            self.tls.client_config()?,
+        );
+        let reachability =
+            ReachabilityServer::new(prober).max_decoding_message_size(service::SMALL_BYTES_MAX);
+        let routes = Routes::new(raft)
+            .add_service(exchange)
+            .add_service(amendments)
+            .add_service(reachability);
+        Ok(Server::builder()
             .max_concurrent_streams(PEER_STREAMS_MAX)
             // Who dials finds a dead peer itself; this end only tidies up.
             .http2_keepalive_interval(Some(PING_EVERY))
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .http2_max_header_list_size(HEADERS_BYTES_MAX)
             .layer(Timed { clock: self.ground.clock.clone() })
+            .layer(LocalRefusals(self.context.handle.clone()))
             .layer(self.door.clone())
-            .add_routes(routes)
+            .add_routes(routes))
     }
 }
 
-/// Timing outside, so that refusals are counted; then the door.
-type Layers =
-    tower::layer::util::Stack<Door, tower::layer::util::Stack<Timed, tower::layer::util::Identity>>;
+/// Timing outside, so that refusals are counted; then this coordinator's name; then the door.
+type Layers = Stack<Door, Stack<LocalRefusals, Stack<Timed, tower::layer::util::Identity>>>;
 
 /// The caller on the plain-text listener of a demo.
 fn plain_reader(context: &Context) -> Result<Caller, StartError> {
@@ -203,7 +227,7 @@ fn plain_reader(context: &Context) -> Result<Caller, StartError> {
 async fn serve(
     listener: &'static str,
     router: Router<Layers>,
-    accepted: ReceiverStream<io::Result<Accepted>>,
+    accepted: impl Stream<Item = io::Result<Accepted>>,
     drain: CancellationToken,
 ) {
     let served =
@@ -218,4 +242,57 @@ pub(crate) fn commit_observer() -> CommitObserver {
     Arc::new(|_, elapsed: Duration| {
         histogram!("quorate_store_fsync_seconds").record(elapsed.as_secs_f64());
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use futures::future::BoxFuture;
+    use quorate_proto::client::Io;
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex},
+        sync::{Mutex, mpsc},
+        time::Instant,
+    };
+
+    use super::*;
+
+    /// A fake listener for in-memory connections, so that the test's clock can be paused.
+    struct InMemory(Mutex<mpsc::Receiver<DuplexStream>>);
+
+    impl Listener for InMemory {
+        fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Io>, SocketAddr)>> {
+            Box::pin(async {
+                let stream = self.0.lock().await.recv().await.unwrap();
+                Ok((Box::new(stream) as Box<dyn Io>, self.address()?))
+            })
+        }
+
+        fn address(&self) -> io::Result<SocketAddr> {
+            Ok(SocketAddr::from(([127, 0, 0, 1], 1)))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_old_connection_gets_goaway_and_is_closed_after_the_grace() {
+        const GOAWAY: u8 = 7;
+        let ((dial, dialed), (mut client, server)) = (mpsc::channel(1), duplex(4_096));
+        dial.send(server).await.unwrap();
+        let (listener, door) = (InMemory(dialed.into()), ListenerDoor::Plain(Caller::Anonymous));
+        let accepted = accept(Box::new(listener), door, Limits::public(1, 1), Default::default());
+        let accepted = accepted.map_ok(|connection| connection.closing_after(LIFETIME));
+        tokio::spawn(aging_server().add_routes(Routes::default()).serve_with_incoming(accepted));
+        // The preface and empty SETTINGS. This client ignores the GOAWAY.
+        client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
+        let (begun, mut goaway, mut header) = (Instant::now(), None, [0; 9]);
+        while timeout(AGE * 2, client.read_exact(&mut header)).await.unwrap().is_ok() {
+            let length = usize::from(u16::from_be_bytes([header[1], header[2]]));
+            client.read_exact(&mut vec![0; length]).await.unwrap();
+            if header[3] == GOAWAY {
+                goaway.get_or_insert(begun.elapsed().as_secs());
+            }
+        }
+        assert_eq!((goaway, begun.elapsed().as_secs()), (Some(600), 630));
+    }
 }

@@ -11,6 +11,7 @@
 //! * [`identity`], [`tls`], [`authority`], [`key_file`]: who is who, and the files that prove it.
 //! * [`file`](mod@file): bounded reads, and checks that a place can be written.
 //! * [`foreign`]: what adapters speak to guarded systems.
+//! * [`resolve`]: name lookups for every outgoing connection.
 //! * `client`: follows the leader, resumes watches (feature `client`).
 //!
 //! **Compatibility.** Field numbers and types never change, names and reasons are never reused:
@@ -36,6 +37,7 @@ pub mod page;
 pub mod pb;
 pub mod problem;
 pub mod record;
+pub mod resolve;
 #[cfg(feature = "grpc")]
 mod status;
 pub mod tls;

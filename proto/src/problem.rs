@@ -23,6 +23,7 @@ pub const TEXT_BYTES_MAX: usize = 512;
 
 const NEXT_ALLOWED: &str = "next_allowed";
 const COMMAND: &str = "command";
+const COORDINATOR: &str = "coordinator";
 
 /// A refusal with everything a person or a program needs to go on.
 #[derive(Debug, Clone, PartialEq)]
@@ -82,6 +83,20 @@ impl Problem {
     #[must_use]
     pub fn command(self, command: impl fmt::Display) -> Self {
         self.with(COMMAND, command)
+    }
+
+    /// Marks the refusal as local to coordinator `id`, and names it in the message. Clients then try
+    /// the next coordinator.
+    #[must_use]
+    pub fn local_to(mut self, id: u64) -> Self {
+        self.message = bounded(format!("coordinator {id}: {}", self.message));
+        self.with(COORDINATOR, id)
+    }
+
+    /// Returns the coordinator to which the refusal is local, if it is.
+    #[must_use]
+    pub fn coordinator(&self) -> Option<u64> {
+        self.fact(COORDINATOR)?.parse().ok()
     }
 
     /// Attaches what `validate_only` found out.

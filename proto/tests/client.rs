@@ -185,6 +185,22 @@ async fn no_place_after_an_attempt_in_doubt_is_no_refusal() {
 }
 
 #[tokio::test]
+async fn a_local_refusal_stands_only_if_no_other_coordinator_serves() {
+    for code in [ErrorCode::StoreQuota, ErrorCode::Overloaded, ErrorCode::UnknownProposal] {
+        let mut cluster = Cluster::start(3).await;
+        let local = |id| Reply::Refuse(Problem::new(code, "no").retry_after(LONG * 2).local_to(id));
+        cluster.node(1).votes_always(local(1));
+        cluster.node(2).votes_once(Reply::Refuse(Problem::new(ErrorCode::NoQuorum, "electing")));
+        cluster.stop(3).await;
+        client(&cluster, LONG).submit_vote(vote()).await.unwrap();
+        cluster.node(2).votes_always(local(2));
+        let error = client(&cluster, LONG).submit_vote(vote()).await.unwrap_err();
+        let problem = error.problem().unwrap_or_else(|| panic!("{code}: {error}"));
+        assert_eq!((problem.code(), problem.message()), (code, "coordinator 1: no"));
+    }
+}
+
+#[tokio::test]
 async fn a_dead_coordinator_is_passed_over() {
     let mut cluster = Cluster::start(3).await;
     cluster.stop(1).await;

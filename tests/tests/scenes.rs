@@ -2,14 +2,23 @@
 //! the book lists them, and no release holds one.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::time::Duration;
 
+use quorate_attest::remediation::Kind;
+use quorate_attest::text::Statement as _;
+use quorate_proto::identity::Role;
+use quorate_proto::pb::v1::OpenProposalRequest;
 use quorate_tests::binary;
 use quorate_tests::invariants::text::Leaf;
 use quorate_tests::invariants::{Action, Event};
 use quorate_tests::mutants::{ALL, Planted};
+use quorate_tests::scenes::assembly::Assembly;
 use quorate_tests::scenes::court::Court;
 use quorate_tests::scenes::{self, Scene};
 use quorate_tests::seed::Seed;
+use quorate_tests::sim::party::Party;
+use quorate_tests::sim::stage::Phase;
 
 /// Of each scene, so many courses of events besides the first: fresh ones, unless `QUORATE_TEST_SEED` is set.
 const FRESH: u64 = 2;
@@ -154,3 +163,28 @@ $ QUORATE_MUTANT=tombstone-not-asked cargo run --release -p quorate-tests --bin 
 | scene | what happens |
 |---|---|
 ";
+
+#[test]
+fn a_leader_whose_disk_hangs_hands_over() {
+    let mut assembly = Assembly::new(1);
+    let stage = Rc::clone(&assembly.stage);
+    assembly.sim.client("ana", async move {
+        let ana = Party::new(&stage, Role::Operator, "ana", Seed::fixed(1));
+        while stage.phase() == Phase::Start {
+            ana.rest(50, 100).await;
+        }
+        let text = ana.draft(Kind::Halt, "service:s1", &["n1"], &[]).text().into_bytes();
+        let request = OpenProposalRequest { text, ..Default::default() };
+        let client = ana.client.clone().with_deadline(Duration::from_secs(40));
+        if let Err(error) = client.open_proposal(request).await {
+            stage.violated("progress", error);
+        }
+        stage.enter(Phase::Over);
+        Ok(())
+    });
+    let violations = assembly.play(|assembly, leader| {
+        let machine = assembly.machines.iter().find(|machine| machine.id == leader);
+        machine.expect("the leader's machine").fsync.send_replace(Duration::from_secs(3_600));
+    });
+    assert_eq!(violations, Vec::<String>::new());
+}

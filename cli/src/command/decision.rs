@@ -226,6 +226,7 @@ async fn watch(args: &WatchArgs, env: &Env) -> Done {
     while args.count.is_none_or(|count| seen < count) {
         let event = tokio::select! {
             event = watch.next() => event?,
+            () = crate::output::closed() => break,
             stopped = tokio::signal::ctrl_c() => {
                 let from = watch.position().from_index;
                 let resume = shell::quorate("decision watch").option("--from", from);

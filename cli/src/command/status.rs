@@ -13,8 +13,8 @@ use crate::Done;
 use crate::connect::Session;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::View;
 use crate::output::time::parse_span;
+use crate::output::{self, View};
 use crate::view::status::StatusPage;
 
 /// Arguments of `status`.
@@ -56,15 +56,24 @@ pub(crate) async fn run(args: StatusArgs, env: &Env) -> Done {
         return Ok(Exit::Ok);
     };
     let span = span.unwrap_or(Duration::from_secs(2)).max(Duration::from_millis(100));
+    tokio::select! {
+        biased;
+        () = output::closed() => {}
+        () = watch(&session, &args, span, env) => {}
+    }
+    Ok(Exit::Ok)
+}
+
+async fn watch(session: &Session, args: &StatusArgs, span: Duration, env: &Env) {
     let mut looks = 0;
     loop {
-        if let Err(failure) = once(&session, &args, env).await {
+        if let Err(failure) = once(session, args, env).await {
             // A watch outlives a missing quorum: that is when it is looked at.
             env.printer.fail(&failure);
         }
         looks += 1;
         if args.count.is_some_and(|count| looks >= count) {
-            return Ok(Exit::Ok);
+            return;
         }
         tokio::time::sleep(span).await;
     }

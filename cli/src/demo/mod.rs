@@ -200,7 +200,10 @@ async fn linger(
         }
         None => return Ok(()),
     };
-    screen.wait_out(rest).await;
+    tokio::select! {
+        () = screen.wait_out(rest) => {}
+        () = crate::output::closed() => {}
+    }
     Ok(())
 }
 

@@ -3,6 +3,7 @@
 //! `json` is one document, `jsonl` one object a line, `yaml` the same data as `json`, `table` is
 //! for eyes and not stable. Failures obey the format too: one object on standard error.
 
+mod closed;
 mod encode;
 mod paper;
 pub(crate) mod time;
@@ -14,6 +15,7 @@ use clap::ValueEnum;
 use quorate_attest::terminal::escape;
 use serde::Serialize;
 
+pub(crate) use closed::{closed, is_closed, wait_abandoned};
 pub(crate) use paper::{Paper, Tone};
 
 use crate::failure::{Failure, LocalReason};

@@ -251,6 +251,7 @@ impl Assembled {
     fn spawn_tasks(&self, raft: &Raft) {
         let (handle, stop) = (&self.replica.handle, &self.stop);
         self.tasks.spawn(raft::timer::keep(handle.clone(), self.config.raft, stop.clone()));
+        self.tasks.spawn(crate::handover::keep(handle.clone(), stop.clone()));
         self.tasks.spawn(follow_charter(handle.clone(), stop.clone()));
         let leaves = handle.leaves().watch();
         self.tasks.spawn(membership::reconcile(handle.clone(), leaves, stop.clone()));

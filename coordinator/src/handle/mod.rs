@@ -5,6 +5,7 @@
 //! Raft.
 
 mod batch;
+mod lag;
 pub(crate) mod propose;
 pub(crate) mod read;
 
@@ -32,7 +33,7 @@ pub use self::{
 };
 use crate::{
     admission::Places,
-    clock::Clock,
+    clock::{self, Clock},
     raft::{Raft, peers::Peers, roster::Roster},
     service::verify::InForce,
 };
@@ -53,6 +54,12 @@ struct Inner {
     heard: watch::Sender<Option<(u64, Instant)>>,
     /// Whether this leader keeps from renewing the leases of its followers.
     is_quiet: AtomicBool,
+    /// The term in which this replica ordered a transfer of its leadership, and when.
+    resigned: watch::Sender<Option<(u64, Instant)>>,
+    /// Applied entries against the leader's commit index.
+    commit_lag: lag::Lag,
+    /// Flushed and applied entries against this replica's own log.
+    write_lag: lag::Lag,
     batches: batch::Batches,
 }
 
@@ -89,6 +96,9 @@ impl Handle {
             roster: Roster::default(),
             heard: watch::Sender::new(None),
             is_quiet: AtomicBool::new(false),
+            resigned: watch::Sender::new(None),
+            commit_lag: lag::Lag::default(),
+            write_lag: lag::Lag::default(),
             batches: batch::Batches::start(parts.raft.clone()),
             parts,
         };
@@ -168,11 +178,39 @@ impl Handle {
     }
 
     /// How long ago this replica last knew itself to be current: on the leader since a quorum
-    /// confirmed it, elsewhere since the leader was last heard. As long as nothing is known, the
-    /// longest there is.
+    /// confirmed it, elsewhere since the leader was last heard or since it named a committed entry that
+    /// is still not applied here. As long as nothing is known, the longest there is.
     pub fn age(&self) -> Duration {
         let heard = self.inner.heard.borrow().map(|(_, at)| at.elapsed());
+        let heard = heard.map(|age| age.max(self.inner.commit_lag.age(self.applied_index())));
         self.raft_view().quorum_age.or(heard).unwrap_or(Duration::MAX)
+    }
+
+    /// Notes the leader's commit index.
+    pub(crate) fn hear_commit(&self, index: u64) {
+        self.inner.commit_lag.sample(index, self.applied_index());
+    }
+
+    /// Returns how long a silent peer is waited for.
+    pub(crate) fn patience(&self) -> Duration {
+        self.inner.parts.patience
+    }
+
+    /// Samples the Raft log, and returns whether an entry of an earlier sample is overdue: still not
+    /// flushed or not applied after [`Self::patience`].
+    pub(crate) fn is_stalled(&self) -> bool {
+        let last = self.raft().metrics().borrow_watched().last_log_index.unwrap_or(0);
+        let flushed = self.raft().watch_log_progress().get().and_then(|point| point.last_log_id);
+        let reached = self.applied_index().min(flushed.map_or(last, |log_id| log_id.index));
+        self.inner.write_lag.sample(last, reached);
+        self.inner.write_lag.age(reached) >= self.patience()
+    }
+
+    /// Returns the leader if this replica's wall clock is further from the leader's than allowed.
+    pub(crate) fn leader_with_another_time(&self) -> Option<u64> {
+        let leader = self.leader().filter(|leader| *leader != self.own())?;
+        let (theirs, ours) = (self.peers().desk().clocks().of(leader)?, self.clock().now());
+        (clock::is_ahead(theirs, ours) || clock::is_ahead(ours, theirs)).then_some(leader)
     }
 
     /// A message of `leader` has passed every check.
@@ -199,11 +237,22 @@ impl Handle {
     /// The leader this replica knows, itself included. With pre-votes Raft goes on naming one that has
     /// died until another is elected, so who is silent for too long leads nobody here.
     pub fn leader(&self) -> Option<u64> {
-        let known = self.raft().metrics().borrow_watched().current_leader?;
+        let (known, term) = {
+            let metrics = self.raft().metrics();
+            let metrics = metrics.borrow_watched();
+            (metrics.current_leader?, metrics.current_term)
+        };
+        if known == self.own() {
+            // A leader that nobody can connect to never learns that its successor was elected.
+            let resigned = *self.inner.resigned.borrow();
+            let has_left =
+                resigned.is_some_and(|(of, at)| of == term && at.elapsed() > self.patience());
+            return (!has_left).then_some(known);
+        }
         let heard = *self.inner.heard.borrow();
         let is_heard = heard
             .is_some_and(|(from, at)| from == known && at.elapsed() <= self.inner.parts.patience);
-        (known == self.own() || is_heard).then_some(known)
+        is_heard.then_some(known)
     }
 
     /// A leader that is quiet confirms no reads: that would renew the leases of its followers.
@@ -333,6 +382,10 @@ impl Handle {
     /// # Errors
     /// This replica has stopped.
     pub async fn transfer_leader(&self, to: u64) -> Result<(), ReadError> {
+        if to != self.own() && self.leads() {
+            let term = self.raft().metrics().borrow_watched().current_term;
+            self.inner.resigned.send_replace(Some((term, Instant::now())));
+        }
         let ordered = self.raft().trigger().transfer_leader(to).await;
         ordered.map_err(|fatal| ReadError::Faulted { fault: fatal.to_string() })
     }

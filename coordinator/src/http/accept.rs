@@ -26,7 +26,7 @@ use rustls::ServerConfig;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
     sync::{OwnedSemaphorePermit, Semaphore, mpsc},
-    time::{sleep, timeout},
+    time::{Sleep, sleep, timeout},
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_stream::wrappers::ReceiverStream;
@@ -223,7 +223,8 @@ async fn secure(
         Some(_) | None => Patience::for_greeting(limits.greeting),
     };
     let connection = Connection { remote, caller };
-    let accepted = Accepted { stream, connection, patience: Some(patience), _lease: lease };
+    let accepted =
+        Accepted { stream, connection, patience: Some(patience), end: None, _lease: lease };
     // The server has gone: the connection is closed by dropping it.
     drop(ready.send(Ok(accepted)).await);
 }
@@ -238,7 +239,15 @@ pub struct Accepted {
     stream: Stream,
     connection: Connection,
     patience: Option<Patience>,
+    end: Option<Pin<Box<Sleep>>>,
     _lease: Lease,
+}
+
+impl Accepted {
+    /// Makes reads fail after `lifetime`, which closes the connection.
+    pub(crate) fn closing_after(self, lifetime: Option<Duration>) -> Self {
+        Self { end: lifetime.map(|lifetime| Box::pin(sleep(lifetime))), ..self }
+    }
 }
 
 impl Connected for Accepted {
@@ -255,6 +264,9 @@ impl AsyncRead for Accepted {
         context: &mut Context<'_>,
         buffer: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        if self.end.as_mut().is_some_and(|end| end.as_mut().poll(context).is_ready()) {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
         let before = buffer.filled().len();
         let read = match &mut self.stream {
             Stream::Plain(stream) => Pin::new(stream).poll_read(context, buffer),

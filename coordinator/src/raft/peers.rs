@@ -20,19 +20,19 @@ use quorate_proto::{
     client::{Dial, Dialing, Io, REMEMBER_GIVEN_UP},
     pb::raft::v1::{
         amendments_client::AmendmentsClient, exchange_client::ExchangeClient,
-        raft_client::RaftClient,
+        raft_client::RaftClient, reachability_client::ReachabilityClient,
     },
+    resolve,
 };
 use quorate_store::codec::MESSAGE_BYTES_MAX;
 use rustls::pki_types::ServerName;
-use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
 use super::{confirmed::Confirmed, envelope::Desk};
 
-/// Dialing and the TLS handshake together have to end within this time.
+/// Dialing and the TLS handshake together have to end within this time, without the name lookup.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
 /// HTTP/2 keep-alive finds a stopped or cut-off peer while an answer is owed; TCP alone would wait for
 /// its back-off. A lane on which nothing is owed is left in peace: with five lanes to each peer, pings
@@ -51,7 +51,7 @@ pub enum Lane {
     Snapshot,
     /// Forwarded proposals and read indexes.
     Call,
-    /// Cosignatures, refusals, rollback questions.
+    /// Cosignatures, refusals, rollback questions, reachability checks.
     Exchange,
 }
 
@@ -156,6 +156,14 @@ impl Peers {
         Ok(AmendmentsClient::new(self.channel(peer, Lane::Exchange)?))
     }
 
+    /// Returns a client of the reachability service of `peer`.
+    pub(crate) fn reachability(
+        &self,
+        peer: u64,
+    ) -> Result<ReachabilityClient<Channel>, UnknownPeer> {
+        Ok(ReachabilityClient::new(self.channel(peer, Lane::Exchange)?))
+    }
+
     fn channel(&self, peer: u64, lane: Lane) -> Result<Channel, UnknownPeer> {
         self.inner.channels.get(&(peer, lane)).cloned().ok_or(UnknownPeer { id: peer })
     }
@@ -189,7 +197,7 @@ async fn connect(
     dialing: Dialing,
     tls: TlsConnector,
 ) -> io::Result<TokioIo<tokio_rustls::client::TlsStream<Box<dyn Io>>>> {
-    let dialed = timeout(DIAL_TIMEOUT, async {
+    let dialed = resolve::timeout(DIAL_TIMEOUT, async {
         let socket = dialing.await?;
         tls.connect(name, socket).await
     });

@@ -309,6 +309,7 @@ impl Incoming {
         self.server.handle.hear(self.peer);
         if self.server.handle.follows(&request.vote) {
             self.server.door.note(&request);
+            self.server.handle.hear_commit(request.leader_commit.map_or(0, |log_id| log_id.index));
         }
         if !request.entries.is_empty() {
             Failpoint::EntriesArrived.reach();

@@ -200,7 +200,16 @@ pub(crate) fn unless_behind(handle: &Handle, refused: Problem) -> Problem {
         return refused;
     }
     let (why, own) = (refused.message(), handle.own());
-    no_quorum(format!("{why}, says coordinator {own}, which is cut off"))
+    no_quorum(format!("{why}, says coordinator {own}, which is cut off")).with("coordinator", own)
+}
+
+/// Makes a dry run's refusal local if this follower's clock differs from the leader's, which would
+/// date the real request.
+pub(crate) fn unless_clock_differs(handle: &Handle, refused: Problem) -> Problem {
+    let Some(leader) = handle.leader_with_another_time() else { return refused };
+    let why = refused.message();
+    let what = format!("its clock differs from that of leader {leader}; by its own clock, {why}");
+    no_quorum(what)
 }
 
 fn no_quorum(what: String) -> Problem {

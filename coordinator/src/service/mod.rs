@@ -296,7 +296,9 @@ impl Context {
         self.handle.current().await.map_err(|error| error::read_status(&error))?;
         let now = self.handle.clock().now();
         let applied = self.machine(move |machine| machine.consider(now, &body))?;
-        applied.outcome.map_err(|rejection| error::problem(&rejection, now).into())
+        applied.outcome.map_err(|rejection| {
+            error::unless_clock_differs(&self.handle, error::problem(&rejection, now)).into()
+        })
     }
 
     /// Compares the state with what the caller expects, before anything is done.

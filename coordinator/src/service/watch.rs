@@ -90,7 +90,7 @@ pub(super) async fn decisions(
         let fresh = blocking::run(move || decision_leaves(&view, next, size));
         let fresh = fresh.await.map_err(|error| Status::internal(error.to_string()))?;
         next = size;
-        let known: Vec<u64> = followed.keys().copied().chain(fresh).collect();
+        let known: Vec<u64> = followed.keys().copied().chain(fresh.iter().copied()).collect();
         for some in known.chunks(story::TOGETHER_MAX) {
             let (view, some) = (context.view()?, some.to_vec());
             let placed = blocking::run(move || story::place(&view, &some));
@@ -103,7 +103,10 @@ pub(super) async fn decisions(
                 }
                 heard = Instant::now();
                 followed.insert(shown.leaf_index, shown.clone());
-                if !send_decision(&events, Event::Decision(shown), next).await {
+                // A watch that breaks here resumes at the first decision that it has not been sent.
+                let unsent = fresh.get(fresh.partition_point(|index| *index <= shown.leaf_index));
+                let resume = unsent.copied().unwrap_or(next);
+                if !send_decision(&events, Event::Decision(shown), resume).await {
                     return Ok(());
                 }
             }

@@ -4,6 +4,7 @@
 mod cluster;
 mod clusters;
 mod config;
+mod hosts;
 mod http;
 mod joining;
 mod records;

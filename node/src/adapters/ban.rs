@@ -129,7 +129,7 @@ impl<L: BanList> BanAdapter<L> {
     }
 
     async fn read(&self, deadline: Duration) -> Result<Lists, String> {
-        tokio::time::timeout(deadline, self.list.read())
+        quorate_proto::resolve::timeout(deadline, self.list.read())
             .await
             .unwrap_or_else(|_| Err(format!("no answer within {} ms", deadline.as_millis())))
     }
@@ -243,7 +243,7 @@ impl<L: BanList> BanAdapter<L> {
             return Verdict { effect: Effect::Harmful, after: witness, difference };
         }
         let listed = format!("{} listed before, {} after", before.banned.len(), after.banned.len());
-        let shown = tokio::time::timeout(deadline, self.list.show(entry, wanted)).await;
+        let shown = quorate_proto::resolve::timeout(deadline, self.list.show(entry, wanted)).await;
         let shown = shown.unwrap_or_else(|_| Shown::Unseen("no answer within the deadline".into()));
         by_publication(shown, witness, listed)
     }
@@ -284,8 +284,10 @@ impl<L: BanList> Adapter for BanAdapter<L> {
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
-        let (lists, signals) =
-            tokio::join!(self.read(deadline), tokio::time::timeout(deadline, self.list.signals()));
+        let (lists, signals) = tokio::join!(
+            self.read(deadline),
+            quorate_proto::resolve::timeout(deadline, self.list.signals())
+        );
         let mut signals = signals.unwrap_or_default();
         let banned = lists.map_or(Measure::Unreachable, |lists| lists.banned());
         signals.insert(BANNED.to_owned(), banned);

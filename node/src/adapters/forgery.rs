@@ -73,7 +73,7 @@ impl Evidence {
         let mut seen = Vec::new();
         for digest in named {
             let id = hex(digest.as_bytes());
-            let found = tokio::time::timeout(deadline, self.find(&id)).await;
+            let found = quorate_proto::resolve::timeout(deadline, self.find(&id)).await;
             let found = found.unwrap_or_else(|_| Err("no answer within the deadline".to_owned()));
             match found.and_then(|event| forged_by(&event, &id, pubkey)) {
                 Ok(fact) => return (Held::Yes, format!("event {id}: {fact}")),

@@ -60,7 +60,9 @@ impl Executor {
         let adapter = self.adapters.named_by(&line.adapter, order.action.kind)?;
         let preparing = adapter.prepare(&order.action, &plan, self.deadlines.measure);
         // Adapters keep the deadline of each call themselves; this holds also for one that does not.
-        match tokio::time::timeout(self.deadlines.measure * CALLS + REST, preparing).await {
+        match quorate_proto::resolve::timeout(self.deadlines.measure * CALLS + REST, preparing)
+            .await
+        {
             Ok(prepared) => {
                 let prepared = prepared?;
                 self.check_loss(order, &*adapter, &plan).await?;

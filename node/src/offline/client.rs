@@ -3,14 +3,14 @@
 
 use std::fmt;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
 use quorate_attest::id::KeyName;
 use quorate_proto::identity::Identity;
 use quorate_proto::tls::{TlsError, TlsMaterial, certificates};
-use quorate_proto::{file, key_file};
+use quorate_proto::{file, key_file, resolve};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -50,10 +50,11 @@ impl PeerAgents for TlsPeers {
         agents: &[KeyName],
         request: &StatementRequest,
     ) -> Vec<Result<StatementReply, String>> {
-        let deadline = Instant::now() + EXCHANGE;
         let started: Vec<_> = agents.iter().map(|agent| self.start(agent, request)).collect();
         let finish = |started: Result<(&str, Reply), String>| {
-            let (address, reply) = started?;
+            let (address, Reply { resolved, reply }) = started?;
+            // The lookup has its own limit, and the exchange's time starts after it.
+            let deadline = resolved.recv().unwrap_or_else(|_| Instant::now()) + EXCHANGE;
             match reply.recv_timeout(deadline.saturating_duration_since(Instant::now())) {
                 Ok(reply) => reply.map_err(|why| format!("cannot ask {address}: {why}")),
                 Err(_) => Err(format!("{address} did not answer within {} s", EXCHANGE.as_secs())),
@@ -63,7 +64,12 @@ impl PeerAgents for TlsPeers {
     }
 }
 
-type Reply = mpsc::Receiver<io::Result<StatementReply>>;
+/// The results of one exchange, in the order in which they arrive.
+struct Reply {
+    /// The time at which the name lookup ended.
+    resolved: mpsc::Receiver<Instant>,
+    reply: mpsc::Receiver<io::Result<StatementReply>>,
+}
 
 impl TlsPeers {
     /// Starts one exchange on its own thread, so that a peer or a resolver that hangs delays no other.
@@ -72,12 +78,16 @@ impl TlsPeers {
             format!("peer_statements.peers has no entry with agent = \"{}\"", agent_id(agent))
         })?;
         let tls = self.tls(agent).map_err(|why| format!("cannot load the TLS files: {why}"))?;
-        let (sender, reply) = mpsc::channel();
+        let ((sender, reply), (looked_up, resolved)) = (mpsc::channel(), mpsc::channel());
         let (target, request) = (address.to_owned(), request.clone());
         let spawned = std::thread::Builder::new().name("statement".into()).spawn(move || {
-            let _late = sender.send(exchange(&target, tls, &request));
+            let addresses = resolve::lookup_blocking(&target);
+            let _late = looked_up.send(Instant::now());
+            let _late = sender.send(addresses.and_then(|all| exchange(&all, tls, &request)));
         });
-        spawned.map(|_detached| (address, reply)).map_err(|why| format!("no thread: {why}"))
+        spawned
+            .map(|_detached| (address, Reply { resolved, reply }))
+            .map_err(|why| format!("no thread: {why}"))
     }
 
     fn tls(&self, agent: &KeyName) -> Result<ClientConfig, Box<dyn std::error::Error>> {
@@ -104,11 +114,11 @@ impl TlsPeers {
 }
 
 fn exchange(
-    address: &str,
+    addresses: &[SocketAddr],
     tls: ClientConfig,
     request: &StatementRequest,
 ) -> io::Result<StatementReply> {
-    let socket = connect(address)?;
+    let socket = connect(addresses)?;
     socket.set_read_timeout(Some(EXCHANGE))?;
     socket.set_write_timeout(Some(EXCHANGE))?;
     let name = ServerName::from(socket.peer_addr()?.ip());
@@ -124,10 +134,10 @@ fn exchange(
 }
 
 /// Connects to the first of a name's addresses that accepts.
-fn connect(address: &str) -> io::Result<TcpStream> {
+fn connect(addresses: &[SocketAddr]) -> io::Result<TcpStream> {
     let mut connected = Err(io::Error::other("the name has no address"));
-    for socket in address.to_socket_addrs()? {
-        connected = connected.or_else(|_| TcpStream::connect_timeout(&socket, EXCHANGE / 2));
+    for socket in addresses {
+        connected = connected.or_else(|_| TcpStream::connect_timeout(socket, EXCHANGE / 2));
     }
     connected
 }

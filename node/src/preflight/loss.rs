@@ -82,5 +82,5 @@ impl Positions {
 
 /// Reads the own member's position, also from an adapter that ignores its deadline.
 pub(crate) async fn position_of(adapter: &dyn Adapter, deadline: Duration) -> Option<u64> {
-    tokio::time::timeout(deadline * 2, adapter.position(deadline)).await.ok().flatten()
+    quorate_proto::resolve::timeout(deadline * 2, adapter.position(deadline)).await.ok().flatten()
 }

@@ -121,7 +121,8 @@ pub(crate) async fn measure(
     plan: &Plan,
     deadline: Duration,
 ) -> Result<adapters::Preflight, PrepareRefused> {
-    let measuring = tokio::time::timeout(PREFLIGHT_MAX, adapter.preflight(action, plan, deadline));
+    let measuring =
+        quorate_proto::resolve::timeout(PREFLIGHT_MAX, adapter.preflight(action, plan, deadline));
     let mut measured = measuring.await.map_err(|_| PrepareRefused::NoWitness {
         why: format!("the adapter did not finish within {} s", PREFLIGHT_MAX.as_secs()),
     })??;

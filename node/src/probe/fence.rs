@@ -29,7 +29,7 @@ pub struct Fence {
 impl Fence {
     /// Asks once; the digest of the answer if it says that the member is cut off.
     pub async fn read(&self, deadline: Duration) -> Option<Digest> {
-        tokio::time::timeout(deadline, self.ask()).await.ok().flatten()
+        quorate_proto::resolve::timeout(deadline, self.ask()).await.ok().flatten()
     }
 
     async fn ask(&self) -> Option<Digest> {

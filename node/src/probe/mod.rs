@@ -21,6 +21,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use quorate_proto::resolve;
 use thiserror::Error;
 
 pub use self::fence::Fence;
@@ -189,7 +190,7 @@ impl Probe {
         }
     }
 
-    /// Asks once. Never takes longer than `deadline`.
+    /// Asks once. Takes at most `deadline`, plus the name lookup.
     pub async fn read(&self, deadline: Duration) -> Reading {
         self.examine(deadline).await.reading
     }
@@ -233,7 +234,7 @@ impl Probe {
                 }
             }
         });
-        tokio::time::timeout(deadline, asked).await.unwrap_or(plain(Reading::Unreachable))
+        resolve::timeout(deadline, asked).await.unwrap_or(plain(Reading::Unreachable))
     }
 
     fn authority(&self) -> Option<&str> {
@@ -245,13 +246,13 @@ impl Probe {
         }
     }
 
-    /// Looks once whether anybody is there, whatever it would answer. Never takes longer than `deadline`.
+    /// Looks once whether anybody is there, whatever it would answer. Takes at most `deadline`, plus the name lookup.
     pub async fn presence(&self, deadline: Duration) -> Presence {
         let Some(authority) = self.authority() else {
             let works = self.read(deadline).await == Reading::Up;
             return if works { Presence::Somebody } else { Presence::Unknown };
         };
-        let found = tokio::time::timeout(deadline, tcp::read(authority)).await;
+        let found = resolve::timeout(deadline, tcp::read(authority)).await;
         match found.unwrap_or(Reading::Unreachable) {
             Reading::Up => Presence::Somebody,
             Reading::Down => Presence::Nobody,

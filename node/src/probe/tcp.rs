@@ -2,12 +2,12 @@
 
 use std::io::ErrorKind;
 
-use tokio::net::TcpStream;
+use quorate_proto::resolve;
 
 use super::Reading;
 
 pub(super) async fn read(address: &str) -> Reading {
-    match TcpStream::connect(address).await {
+    match resolve::connect(address).await {
         Ok(_) => Reading::Up,
         Err(failure) => failed(failure.kind()),
     }

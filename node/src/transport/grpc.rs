@@ -8,6 +8,7 @@ use std::io;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use quorate_proto::resolve;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 use tonic::metadata::AsciiMetadataValue;
@@ -38,7 +39,7 @@ impl Interceptor for Authorization {
 }
 
 impl Server {
-    /// Connects and runs `call` within `deadline`. It sends no credentials.
+    /// Connects and runs `call` within `deadline`, plus the name lookup. It sends no credentials.
     ///
     /// # Errors
     /// A [`Failure`] that is silence only if no connection was accepted.
@@ -47,9 +48,15 @@ impl Server {
         F: FnOnce(Channel) -> Fut + Send,
         Fut: Future<Output = Result<Response<T>, Status>> + Send,
     {
-        let (end, ms) = (Instant::now() + deadline, deadline.as_millis());
-        let tcp = timeout_at(end, self.dial()).await;
-        let tcp = tcp.map_err(|_| Failure::Silent(format!("no connection within {ms} ms")))??;
+        let ms = deadline.as_millis();
+        let dialing = Box::pin(async {
+            let addresses = self.addresses().await?;
+            let end = Instant::now() + deadline;
+            Ok::<_, Failure>((end, Self::dial_at(&addresses).await?))
+        });
+        let dialed = resolve::timeout(deadline, dialing).await;
+        let (end, tcp) =
+            dialed.map_err(|_| Failure::Silent(format!("no connection within {ms} ms")))??;
         let exchange = Box::pin(async {
             let channel = Box::pin(self.channel(tcp)).await?;
             call(channel).await.map(Response::into_inner).map_err(|status| failure_of(&status))

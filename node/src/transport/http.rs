@@ -138,11 +138,10 @@ impl HttpAddress {
             .pool_max_idle_per_host(0);
         if let Some(name) = self.server.server_name() {
             // reqwest takes the TLS name from the URL, so that name must resolve to the real host.
-            let found = tokio::net::lookup_host(self.server.authority()).await;
-            let found: Vec<_> = found.map_err(Failure::connecting)?.collect();
             url.set_host(Some(name)).map_err(|e| invalid(&e))?;
-            client = client.resolve_to_addrs(url.host_str().unwrap_or(name), &found);
         }
+        let addresses = self.server.addresses().await?;
+        client = client.resolve_to_addrs(url.host_str().unwrap_or_default(), &addresses);
         let method = reqwest::Method::from_bytes(method.as_bytes()).map_err(|e| invalid(&e))?;
         let client = client.build().map_err(|e| invalid(&e))?;
         let mut request = client.request(method, url).header("connection", "close");

@@ -1,15 +1,16 @@
 //! One server's address, and connections to it.
 
 use std::fmt;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use http::uri::Authority;
+use quorate_proto::resolve::{self, timeout};
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::AsyncReadExt as _;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::either::Either;
@@ -116,7 +117,15 @@ impl Server {
     }
 
     pub(super) async fn dial(&self) -> Result<TcpStream, Failure> {
-        let stream = TcpStream::connect(&self.authority).await.map_err(Failure::connecting)?;
+        Self::dial_at(&self.addresses().await?).await
+    }
+
+    pub(super) async fn addresses(&self) -> Result<Vec<SocketAddr>, Failure> {
+        resolve::lookup(&self.authority).await.map_err(Failure::connecting)
+    }
+
+    pub(super) async fn dial_at(addresses: &[SocketAddr]) -> Result<TcpStream, Failure> {
+        let stream = TcpStream::connect(addresses).await.map_err(Failure::connecting)?;
         stream.set_nodelay(true).map_err(|error| Failure::Broken(error.to_string()))?;
         Ok(stream)
     }

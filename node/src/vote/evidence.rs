@@ -19,7 +19,9 @@ pub(crate) async fn is_evident(
         return true;
     }
     let verifying = adapter.evidence(action, &proposal.evidence, within);
-    let Ok(evidence) = tokio::time::timeout(within, verifying).await else { return false };
+    let Ok(evidence) = quorate_proto::resolve::timeout(within, verifying).await else {
+        return false;
+    };
     tracing::debug!(proposal = %proposal.id(), held = ?evidence.held, fact = evidence.fact, "evidence");
     evidence.held == Held::Yes
 }

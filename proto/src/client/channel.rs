@@ -14,11 +14,11 @@ use quorate_attest::id::NetworkName;
 use rustls::ClientConfig;
 use thiserror::Error as ThisError;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint as TonicEndpoint};
 
 use crate::identity::{Identity, IdentityError};
+use crate::resolve;
 use crate::tls::{TlsError, TlsMaterial, coordinator_server_name};
 
 /// Where one coordinator listens.
@@ -75,7 +75,7 @@ pub const REMEMBER_GIVEN_UP: Duration = Duration::from_secs(600);
 /// Times of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ChannelOptions {
-    /// TCP and TLS together.
+    /// TCP and TLS together, without the name lookup.
     pub connect_timeout: Duration,
     /// HTTP/2 ping interval, also while idle: a stopped or partitioned peer is found by it alone.
     pub keep_alive_interval: Duration,
@@ -178,7 +178,7 @@ pub(super) fn observed_channel(
         let connected = Arc::clone(&connected);
         async move {
             let limit = options.connect_timeout;
-            match tokio::time::timeout(limit, connect(&endpoint, &transport, &dial)).await {
+            match resolve::timeout(limit, Box::pin(connect(&endpoint, &transport, &dial))).await {
                 Ok(stream) => {
                     connected.fetch_or(stream.is_ok(), Ordering::SeqCst);
                     stream.map(TokioIo::new)
@@ -202,7 +202,7 @@ pub(super) fn observed_channel(
 pub fn tcp() -> Dial {
     Arc::new(|address| {
         Box::pin(async move {
-            let stream = TcpStream::connect(address).await?;
+            let stream = resolve::connect(&address).await?;
             stream.set_nodelay(true)?;
             Ok(Box::new(stream) as Box<dyn Io>)
         })

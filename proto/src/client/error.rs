@@ -1,5 +1,6 @@
 //! How a call ends when it does not succeed.
 
+use std::error::Error as _;
 use std::fmt;
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use super::channel::{Endpoint, never_sent, root_cause};
 use crate::error_code::ErrorCode;
 use crate::exit_code::ExitCode;
 use crate::problem::Problem;
+use crate::resolve;
 
 /// One coordinator that was asked in vain.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -42,6 +44,7 @@ impl fmt::Display for Attempts {
 impl Attempts {
     pub(super) fn note(&mut self, endpoint: &Endpoint, why: String, answered: bool) {
         let Endpoint { id, address } = endpoint.clone();
+        let why = resolve::pending(&address).filter(|_| !answered).unwrap_or(why);
         self.0.retain(|attempt| attempt.address != address);
         self.0.push(Attempt { id, address, why, answered });
     }
@@ -137,6 +140,8 @@ impl CallError {
 pub(super) enum Verdict {
     /// Final: asking again changes nothing.
     Final(CallError),
+    /// Final at this coordinator only: ask another one.
+    Local(CallError),
     /// Ask the coordinator with this Raft node id, at once.
     AskLeader(u64),
     /// It had no place free, and looked at nothing: ask it again after this time, as it says.
@@ -169,7 +174,11 @@ pub(super) fn judge(status: Status) -> Verdict {
             return Verdict::Wait(Box::new(problem), delay);
         }
         if !problem.is_retryable() {
-            return Verdict::Final(CallError::Refused(Box::new(problem)));
+            // Older coordinators do not mark a full store as local.
+            let is_local =
+                problem.coordinator().is_some() || problem.code() == ErrorCode::StoreQuota;
+            let refused = CallError::Refused(Box::new(problem));
+            return if is_local { Verdict::Local(refused) } else { Verdict::Final(refused) };
         }
         let unknown = problem.code() == ErrorCode::OutcomeUnknown;
         let delay = problem.delay();
@@ -181,8 +190,18 @@ pub(super) fn judge(status: Status) -> Verdict {
         });
     }
     match status.code() {
+        // A failure of the connection has a source; an answer of the server has none.
+        Code::Internal | Code::ResourceExhausted | Code::DataLoss if status.source().is_none() => {
+            Verdict::Local(CallError::Status(Box::new(status)))
+        }
         // TLS refusals surface as `Unknown`; a server's own timeout as `Cancelled`.
-        Code::Unavailable | Code::Unknown | Code::Cancelled | Code::DeadlineExceeded => {
+        Code::Unavailable
+        | Code::Unknown
+        | Code::Cancelled
+        | Code::DeadlineExceeded
+        | Code::Internal
+        | Code::ResourceExhausted
+        | Code::DataLoss => {
             let unknown = !never_sent(&status);
             Verdict::Again(Again {
                 why: root_cause(&status),
@@ -196,13 +215,10 @@ pub(super) fn judge(status: Status) -> Verdict {
         | Code::NotFound
         | Code::AlreadyExists
         | Code::PermissionDenied
-        | Code::ResourceExhausted
         | Code::FailedPrecondition
         | Code::Aborted
         | Code::OutOfRange
         | Code::Unimplemented
-        | Code::Internal
-        | Code::DataLoss
         | Code::Unauthenticated => Verdict::Final(CallError::Status(Box::new(status))),
     }
 }

@@ -2,13 +2,16 @@
 //!
 //! Every mutating call carries a request id that the state machine deduplicates, so a call whose
 //! outcome is unknown is repeated safely, at another coordinator too, until its deadline. Reads are
-//! repeated without further thought. What a coordinator refuses for a reason is returned at once.
+//! repeated without further thought. A refusal is returned at once, unless it is local to one
+//! coordinator: then the others are asked first.
 
 mod channel;
+mod deadline;
 mod error;
 mod exclude;
 mod executors;
 mod methods;
+mod round;
 mod watch;
 
 use std::future::Future;
@@ -30,13 +33,20 @@ pub use methods::{Answer, request_id};
 pub use watch::{DecisionWatch, LogWatch, ProposalWatch, Watch, Watched};
 
 use channel::observed_channel;
+use deadline::Deadline;
 use error::{Again, Verdict, judge};
+use round::Round;
+
+use crate::resolve;
 
 /// Largest answer that is decoded, in bytes.
 pub const DECODE_BYTES_MAX: usize = 4 * 1024 * 1024;
 
 /// Redirections to a leader that are followed in a row without a pause.
 const REDIRECTS_MAX: usize = 3;
+
+/// A call waits up to this many times its deadline for the first name lookup, before the deadline starts.
+const LOOKUP_DEADLINES: u32 = 3;
 
 /// Times of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -100,7 +110,7 @@ struct Node {
 
 impl Client {
     /// A client of the coordinators at `endpoints`, which should be all of them. Nothing is
-    /// connected yet.
+    /// connected yet, but their names are looked up.
     ///
     /// # Errors
     /// An address is no `host:port`, or there is none.
@@ -109,7 +119,9 @@ impl Client {
         transport: &Transport,
         options: ClientOptions,
     ) -> Result<Self, BadAddress> {
-        Self::with_dial(endpoints, transport, options, &tcp())
+        let client = Self::with_dial(endpoints, transport, options, &tcp())?;
+        client.endpoints().for_each(|endpoint| resolve::prefetch(&endpoint.address));
+        Ok(client)
     }
 
     /// The same over other byte streams than TCP.
@@ -167,15 +179,18 @@ impl Client {
         F: Fn(Channel, Request<T>) -> Fut,
         Fut: Future<Output = Result<Response<R>, Status>>,
     {
-        let deadline = Instant::now() + self.options.deadline;
+        self.resolved().await;
+        let mut deadline = Deadline::after(self.options.deadline);
+        let mut round = Round::new(self);
+        let is_fixed = matches!(route, Route::Only(_));
         let mut pauses = self.pauses();
         let mut at = self.first(route)?;
         let mut redirects = 0;
         let mut attempts = Attempts::default();
         let mut unknown = false;
         loop {
-            let left = deadline.saturating_duration_since(Instant::now());
-            let limit = left.min(self.options.attempt_timeout);
+            let (begun, limit) =
+                (Instant::now(), deadline.left().min(self.options.attempt_timeout));
             at = match self.next_listed(at, route) {
                 Some(listed) => listed,
                 None => return Err(self.none_listed(at, attempts, unknown.then_some(request_id))),
@@ -194,45 +209,72 @@ impl Client {
                     Status::deadline_exceeded(format!("no answer in {} ms", limit.as_millis()))
                 }
             };
+            deadline.excuse_suspension(begun, limit);
             let mut pause = pauses.next().unwrap_or(self.options.backoff_max);
+            let mut next = None;
             match judge(status) {
                 Verdict::Final(error) => return Err(error.at(&node.endpoint)),
+                Verdict::Local(error) if is_fixed => return Err(error),
+                Verdict::Local(error) => {
+                    attempts.note(&node.endpoint, error.to_string(), true);
+                    round.refused(at, error);
+                    self.leave(at, route);
+                    pause = Duration::ZERO;
+                }
                 Verdict::AskLeader(id) => {
                     attempts.note(&node.endpoint, format!("names {id} as the leader"), true);
-                    let leader = self.position(id).filter(|_| route == Route::Leader);
+                    round.failed(at, true);
+                    next = self.position(id).filter(|_| route == Route::Leader);
                     redirects += 1;
-                    if leader.is_some() && redirects <= REDIRECTS_MAX {
+                    if next.is_some() && redirects <= REDIRECTS_MAX {
                         pause = Duration::ZERO;
                     }
-                    at = leader.unwrap_or_else(|| self.after(at, route));
                 }
                 Verdict::Wait(problem, delay) => {
-                    // After an attempt in doubt it says nothing of that one: the outcome stays unknown.
-                    let is_late = Instant::now() + delay + self.options.attempt_min >= deadline;
-                    if is_late && !unknown {
-                        return Err(CallError::Refused(problem));
-                    }
                     attempts.note(&node.endpoint, problem.message().to_owned(), true);
-                    pause = delay;
+                    round.failed(at, true);
+                    // A refusal that it only passes on is the leader's, and the same everywhere.
+                    let is_own = !is_fixed && problem.coordinator() == Some(node.endpoint.id);
+                    let is_late = delay + self.options.attempt_min >= deadline.left();
+                    if is_own && is_late {
+                        round.refused(at, CallError::Refused(problem));
+                        pause = Duration::ZERO;
+                    } else if let Some(other) = round.not_asked(at).filter(|_| is_own) {
+                        (next, pause) = (Some(other), Duration::ZERO);
+                    } else if is_late && !unknown {
+                        // After an attempt in doubt, the outcome stays unknown.
+                        return Err(CallError::Refused(problem));
+                    } else {
+                        (next, pause) = (Some(at), delay);
+                    }
                 }
                 Verdict::Again(Again { why, unknown: maybe, answered, delay }) => {
                     attempts.note(&node.endpoint, why, answered);
+                    round.failed(at, answered);
                     unknown |= maybe && node.connected.load(Ordering::SeqCst);
                     pause = delay.unwrap_or(pause).min(self.options.backoff_max);
                     // Also for the next call: one that hangs may use up the whole deadline.
                     self.leave(at, route);
-                    at = self.after(at, route);
                 }
             }
-            if Instant::now() + pause + self.options.attempt_min >= deadline {
+            if !is_fixed {
+                at = next.unwrap_or_else(|| round.next(at));
+            }
+            if round.is_refused() || pause + self.options.attempt_min >= deadline.left() {
                 return Err(if unknown {
                     CallError::OutcomeUnknown { request_id: request_id.to_owned(), attempts }
                 } else {
-                    CallError::Unreachable { attempts }
+                    round.into_refusal().unwrap_or(CallError::Unreachable { attempts })
                 });
             }
-            tokio::time::sleep(pause).await;
+            deadline.pause(pause).await;
         }
+    }
+
+    /// Waits until the first name lookup has ended, so that a slow resolver uses up no deadline.
+    async fn resolved(&self) {
+        let addresses: Vec<&str> = self.endpoints().map(|one| one.address.as_str()).collect();
+        resolve::any(&addresses, self.options.deadline.saturating_mul(LOOKUP_DEADLINES)).await;
     }
 
     /// Calls every coordinator at once, each with its own deadline, and returns every answer by

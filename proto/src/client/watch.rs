@@ -1,5 +1,6 @@
 //! Watches that resume where they broke, at another coordinator if need be.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::time::Duration;
 
@@ -7,18 +8,32 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::deadline::Deadline;
 use super::error::{Again, Verdict, judge};
+use super::round::Round;
 use super::{Attempts, CallError, Client, DECODE_BYTES_MAX, Route};
+use crate::error_code::ErrorCode;
 use crate::pb::v1::log_client::LogClient;
 use crate::pb::v1::proposals_client::ProposalsClient;
+use crate::pb::v1::watch_decisions_response::Event as DecisionEvent;
 use crate::pb::v1::watch_log_response::Event as LogEvent;
+use crate::pb::v1::watch_proposals_response::Event as ProposalEvent;
 use crate::pb::v1::{
-    WatchDecisionsRequest, WatchDecisionsResponse, WatchLogRequest, WatchLogResponse,
-    WatchProposalsRequest, WatchProposalsResponse,
+    Decision, DecisionState, ReadState, WatchDecisionsRequest, WatchDecisionsResponse,
+    WatchLogRequest, WatchLogResponse, WatchProposalsRequest, WatchProposalsResponse,
 };
 
 /// A coordinator sends a heartbeat every ten seconds; one that is silent for longer is left.
 const SILENCE_MAX: Duration = Duration::from_secs(25);
+
+/// A watch leaves a coordinator whose heartbeat says that it has not been current for this long.
+const BEHIND_MAX: Duration = Duration::from_secs(5);
+
+/// A stream that stayed open for this long has worked, even without an event.
+const ESTABLISHED: Duration = Duration::from_secs(1);
+
+/// The number of decisions that a watch keeps following across a reconnection.
+const FOLLOWED_MAX: usize = 64;
 
 /// What can be watched: how to start, and where to start again.
 pub trait Watched: Clone + Send + 'static {
@@ -33,6 +48,19 @@ pub trait Watched: Clone + Send + 'static {
 
     /// Moves the start behind `event`.
     fn advance(&mut self, event: &Self::Event);
+
+    /// Returns the coordinator's state, if `event` is a heartbeat.
+    fn heartbeat(_event: &Self::Event) -> Option<&ReadState> {
+        None
+    }
+
+    /// Returns the decision in `event`, if it is one that the coordinator sends again as it changes.
+    fn decision(_event: &Self::Event) -> Option<&Decision> {
+        None
+    }
+
+    /// Moves the start back to the leaf `index`.
+    fn rewind(&mut self, _index: u64) {}
 }
 
 impl Watched for WatchLogRequest {
@@ -50,6 +78,11 @@ impl Watched for WatchLogRequest {
             Some(LogEvent::Leaf(leaf)) => self.from_index = leaf.index.saturating_add(1),
             Some(LogEvent::Head(_) | LogEvent::Heartbeat(_)) | None => {}
         }
+    }
+
+    fn heartbeat(event: &WatchLogResponse) -> Option<&ReadState> {
+        let Some(LogEvent::Heartbeat(heartbeat)) = &event.event else { return None };
+        heartbeat.read.as_ref()
     }
 }
 
@@ -69,6 +102,20 @@ impl Watched for WatchDecisionsRequest {
     fn advance(&mut self, event: &WatchDecisionsResponse) {
         self.from_index = self.from_index.max(event.next_index);
     }
+
+    fn heartbeat(event: &WatchDecisionsResponse) -> Option<&ReadState> {
+        let Some(DecisionEvent::Heartbeat(heartbeat)) = &event.event else { return None };
+        heartbeat.read.as_ref()
+    }
+
+    fn decision(event: &WatchDecisionsResponse) -> Option<&Decision> {
+        let Some(DecisionEvent::Decision(decision)) = &event.event else { return None };
+        Some(decision)
+    }
+
+    fn rewind(&mut self, index: u64) {
+        self.from_index = self.from_index.min(index);
+    }
 }
 
 impl Watched for WatchProposalsRequest {
@@ -86,6 +133,11 @@ impl Watched for WatchProposalsRequest {
 
     /// A new start begins with every matching proposal as it is: nothing to remember.
     fn advance(&mut self, _: &WatchProposalsResponse) {}
+
+    fn heartbeat(event: &WatchProposalsResponse) -> Option<&ReadState> {
+        let Some(ProposalEvent::Heartbeat(read)) = &event.event else { return None };
+        Some(read)
+    }
 }
 
 /// A watch under way.
@@ -94,6 +146,8 @@ pub struct Watch<W: Watched> {
     request: W,
     at: usize,
     stream: Option<Streaming<W::Event>>,
+    /// The newest decisions as they were last delivered, by leaf index.
+    delivered: BTreeMap<u64, Decision>,
 }
 
 /// Leaves and certified heads; gapless and in order over reconnections.
@@ -111,7 +165,7 @@ impl Client {
     pub fn watch<W: Watched>(&self, request: W) -> Watch<W> {
         // Stale is fine: heads prove themselves, and every coordinator arrives at the same leaves.
         let at = self.first(Route::Any).unwrap_or(0);
-        Watch { client: self.clone(), request, at, stream: None }
+        Watch { client: self.clone(), request, at, stream: None, delivered: BTreeMap::new() }
     }
 }
 
@@ -121,49 +175,80 @@ impl<W: Watched> Watch<W> {
         &self.request
     }
 
-    /// The next event; connects and reconnects as needed. Safe to drop before it is ready.
+    /// The next event; connects and reconnects as needed, and leaves a coordinator that is behind or
+    /// cut off. Safe to drop before it is ready.
     ///
     /// # Errors
     /// A refusal, or no coordinator could be reached within the client's deadline. The watch can
     /// be used again either way and goes on where it was.
     pub async fn next(&mut self) -> Result<W::Event, CallError> {
-        let mut deadline = Instant::now() + self.client.options.deadline;
+        self.client.resolved().await;
+        let options = self.client.options;
+        let (mut deadline, mut round) =
+            (Deadline::after(options.deadline), Round::new(&self.client));
         let mut pauses = self.client.pauses();
         let mut attempts = Attempts::default();
         loop {
-            let connected = self.stream.is_some();
+            let (begun, was_open) = (Instant::now(), self.stream.is_some());
             let status = match self.step().await {
-                Ok(event) => {
-                    self.request.advance(&event);
-                    return Ok(event);
-                }
+                Ok(event) if self.accept(&event) => return Ok(event),
+                Ok(_) => continue,
                 Err(status) => status,
             };
-            self.stream = None;
-            if connected {
+            if self.stream.take().is_some() && (was_open || begun.elapsed() >= ESTABLISHED) {
                 // It worked until now: the time to find another coordinator starts here.
-                deadline = Instant::now() + self.client.options.deadline;
+                (deadline, round) = (Deadline::after(options.deadline), Round::new(&self.client));
+                pauses = self.client.pauses();
+            } else {
+                deadline.excuse_suspension(begun, options.attempt_timeout);
             }
-            let mut pause = pauses.next().unwrap_or(self.client.options.backoff_max);
+            let mut pause = pauses.next().unwrap_or(options.backoff_max);
             let endpoint = self.client.nodes[self.at].endpoint.clone();
             match judge(status) {
-                Verdict::Final(error) => return Err(error.at(&endpoint)),
-                // Whoever holds too many watches does not get another one by waiting for it.
-                Verdict::Wait(problem, _) => return Err(CallError::Refused(problem)),
+                Verdict::Final(error) if !is_beyond_the_end(&error) => {
+                    return Err(error.at(&endpoint));
+                }
+                // Another coordinator may have a longer log.
+                Verdict::Final(error) | Verdict::Local(error) => round.refused(self.at, error),
+                // Waiting does not end the caller's other watches.
+                Verdict::Wait(problem, _) => round.refused(self.at, CallError::Refused(problem)),
                 Verdict::AskLeader(id) => {
                     attempts.note(&endpoint, format!("names {id} as the leader"), true);
+                    round.failed(self.at, true);
                 }
                 Verdict::Again(Again { why, answered, delay, .. }) => {
                     attempts.note(&endpoint, why, answered);
-                    pause = delay.unwrap_or(pause).min(self.client.options.backoff_max);
+                    round.failed(self.at, answered);
+                    pause = delay.unwrap_or(pause).min(options.backoff_max);
                 }
             }
-            self.at = self.client.after(self.at, Route::Any);
-            if Instant::now() + pause >= deadline {
-                return Err(CallError::Unreachable { attempts });
+            self.at = round.next(self.at);
+            // Every coordinator is asked once, even if those that hang have used up the deadline.
+            let is_late = pause >= deadline.left() && round.not_asked(self.at).is_none();
+            if is_late || round.is_refused() {
+                return Err(round.into_refusal().unwrap_or(CallError::Unreachable { attempts }));
             }
-            tokio::time::sleep(pause).await;
+            deadline.pause(pause).await;
         }
+    }
+
+    /// Notes an event, and returns whether it is new to the caller.
+    fn accept(&mut self, event: &W::Event) -> bool {
+        self.request.advance(event);
+        let age = W::heartbeat(event).and_then(|read| read.age);
+        let is_behind =
+            age.is_some_and(|age| Duration::try_from(age).unwrap_or(Duration::MAX) > BEHIND_MAX);
+        if is_behind && self.client.nodes.len() > 1 {
+            self.stream = None;
+            self.client.leave(self.at, Route::Any);
+            self.at = self.client.after(self.at, Route::Any);
+        }
+        let Some(decision) = W::decision(event) else { return true };
+        let before = self.delivered.insert(decision.leaf_index, decision.clone());
+        if self.delivered.len() > FOLLOWED_MAX {
+            self.delivered.pop_first();
+        }
+        before.as_ref() != Some(decision)
     }
 
     /// One event from the present stream, which is opened first if there is none.
@@ -171,10 +256,14 @@ impl<W: Watched> Watch<W> {
         let stream = match &mut self.stream {
             Some(stream) => stream,
             none => {
+                // A coordinator reports changes only of decisions that it sent on this stream.
+                let mut request = self.request.clone();
+                if let Some(oldest) = self.delivered.values().find(|one| is_under_way(one)) {
+                    request.rewind(oldest.leaf_index);
+                }
                 let channel = self.client.nodes[self.at].channel.clone();
-                let opening = W::open(channel, Request::new(self.request.clone()));
                 let limit = self.client.options.attempt_timeout;
-                let opened = tokio::time::timeout(limit, opening)
+                let opened = tokio::time::timeout(limit, W::open(channel, Request::new(request)))
                     .await
                     .map_err(|_| Status::deadline_exceeded("the watch did not start"))??;
                 none.insert(opened.into_inner())
@@ -187,4 +276,13 @@ impl<W: Watched> Watch<W> {
             Err(_) => Err(Status::unavailable("the coordinator sent no heartbeat")),
         }
     }
+}
+
+fn is_beyond_the_end(error: &CallError) -> bool {
+    error.problem().is_some_and(|problem| problem.code() == ErrorCode::IndexOutOfRange)
+}
+
+fn is_under_way(decision: &Decision) -> bool {
+    use DecisionState::{Certified, Decided, Executing, Inconclusive};
+    matches!(decision.state(), Decided | Certified | Executing | Inconclusive)
 }

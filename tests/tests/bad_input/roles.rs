@@ -66,6 +66,7 @@ const TABLE: &[(&str, Access)] = &[
     ("quorate.raft.v1.Raft/StreamAppend", Peers),
     ("quorate.raft.v1.Raft/TransferLeader", Peers),
     ("quorate.raft.v1.Raft/Vote", Peers),
+    ("quorate.raft.v1.Reachability/Check", Peers),
     ("quorate.v1.Agents/Claim", Agents(messages::claim)),
     ("quorate.v1.Agents/GetRecord", Read),
     ("quorate.v1.Agents/ListAgents", Read),

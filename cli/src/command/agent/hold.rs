@@ -116,6 +116,9 @@ fn settle(
             let words = "the hold goes on; `quorate agent hold` shows how far it has come";
             return Err(Failure::local(LocalReason::WaitTimedOut, words));
         }
+        if crate::output::is_closed() {
+            return Err(crate::output::wait_abandoned());
+        }
         thread::sleep(LOOK);
         // The agent may start anew meanwhile: what it was asked is in its journal.
         match ask_standing(&config.data_dir) {

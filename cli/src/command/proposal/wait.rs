@@ -19,6 +19,7 @@ use crate::command::Env;
 use crate::connect::Session;
 use crate::exit::Exit;
 use crate::failure::{Failure, LocalReason};
+use crate::output;
 use crate::output::time::{now_ms, span};
 use crate::view::{decision_outcome, ms, progress, short, word};
 
@@ -84,11 +85,16 @@ async fn within(
     waited: impl Future<Output = Done>,
     help: impl FnOnce() -> String,
 ) -> Done {
-    tokio::time::timeout(limit, waited).await.unwrap_or_else(|_| {
-        let after = humantime::format_duration(limit);
-        let late = format!("not ended after {after}");
-        Err(Failure::local(LocalReason::WaitTimedOut, late).help(help()))
-    })
+    let failure = tokio::select! {
+        biased;
+        done = waited => return done,
+        () = output::closed() => output::wait_abandoned(),
+        () = tokio::time::sleep(limit) => {
+            let after = humantime::format_duration(limit);
+            Failure::local(LocalReason::WaitTimedOut, format!("not ended after {after}"))
+        }
+    };
+    Err(failure.help(help()))
 }
 
 /// The progress that was printed last.
@@ -125,6 +131,11 @@ async fn until_ended(session: &Session, id: &str, env: &Env) -> Result<Proposal,
         let mut next = pin!(watch.next());
         let event = loop {
             match tokio::time::timeout(Duration::from_secs(1), &mut next).await {
+                // The proposal goes on while the coordinators are out of reach.
+                Ok(Err(CallError::Unreachable { .. })) if newest.is_some() => {
+                    env.printer.say("waiting: the coordinators do not answer");
+                    break None;
+                }
                 Ok(event) => break event?.event,
                 Err(_) => newest.iter().for_each(&mut show),
             }

@@ -65,7 +65,7 @@ impl Caller {
         }
         tokio::select! {
             () = stop.cancelled() => Err(CallFailed::LeftAlone),
-            answered = tokio::time::timeout(deadline, self.send(call, document)) => {
+            answered = quorate_proto::resolve::timeout(deadline, self.send(call, document)) => {
                 answered.unwrap_or(Err(CallFailed::Silent { ms: deadline.as_millis() }))
             }
         }

@@ -201,7 +201,7 @@ impl Node {
 pub(super) async fn ask(nodes: &[Node], caller: u64, deadline: Duration) -> Cluster<'_> {
     let asked = nodes.iter().map(|node| async move {
         let late = |_| Err(format!("no answer within {} ms", deadline.as_millis()));
-        let says = tokio::time::timeout(deadline, node.says(caller, deadline)).await;
+        let says = quorate_proto::resolve::timeout(deadline, node.says(caller, deadline)).await;
         (node, says.unwrap_or_else(late))
     });
     Cluster { nodes: join_all(asked).await }

@@ -102,7 +102,7 @@ impl Node {
 /// Asks every node at once; one that hangs costs only its own answer.
 pub(super) async fn ask(nodes: &[Node], deadline: Duration) -> Chain<'_> {
     let asked = nodes.iter().map(|node| async move {
-        (node, tokio::time::timeout(deadline, node.says()).await.ok().flatten())
+        (node, quorate_proto::resolve::timeout(deadline, node.says()).await.ok().flatten())
     });
     Chain { nodes: join_all(asked).await }
 }

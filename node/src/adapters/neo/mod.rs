@@ -225,7 +225,10 @@ impl NeoAdapter {
         let height: u64 = before.get(HEIGHT).value()?.parse().ok()?;
         let hash = before.get(HASH).value()?;
         for node in &self.nodes {
-            let found = tokio::time::timeout(deadline, node.hash_at(height)).await.ok().flatten();
+            let found = quorate_proto::resolve::timeout(deadline, node.hash_at(height))
+                .await
+                .ok()
+                .flatten();
             if let Some(found) = found.filter(|found| found != hash) {
                 return Some(format!("{} has {found} at height {height}, not {hash}", node.member));
             }

@@ -1,0 +1,149 @@
+//! Watches and waits whose reader leaves or whose machine is suspended, and a slow resolver.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader};
+use std::net::UdpSocket;
+use std::process::{Child, Command, Stdio};
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use quorate_node::probe::{Probe, Reading};
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::Deployment;
+use crate::support::command;
+
+/// A command whose standard output is a pipe. Dropping it kills the command.
+struct Piped(Child);
+
+impl Piped {
+    fn start(deployment: &Deployment, arguments: &[&str]) -> Self {
+        let mut command = command();
+        command.env("QUORATE_CONFIG", deployment.prod().join("config.toml")).args(arguments);
+        Self(command.stdout(Stdio::piped()).spawn().expect("it starts"))
+    }
+
+    /// Reads one line and closes the pipe, as `head -n 1` does.
+    fn head(&mut self) -> String {
+        let lines = BufReader::new(self.0.stdout.take().expect("a pipe")).lines().next();
+        lines.expect("a line").expect("text")
+    }
+
+    fn exit_code(&mut self) -> Option<i32> {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            if let Some(status) = self.0.try_wait().expect("a status") {
+                return status.code();
+            }
+            assert!(Instant::now() < deadline, "it goes on without a reader");
+            sleep(Duration::from_millis(20));
+        }
+    }
+}
+
+impl Drop for Piped {
+    fn drop(&mut self) {
+        drop(self.0.kill().and_then(|()| self.0.wait()));
+    }
+}
+
+#[test]
+fn watches_and_waits_end_when_their_output_is_closed() {
+    let deployment = Deployment::start();
+    deployment.decide();
+    // Neither has a second line to write.
+    for watch in [["status", "--watch=1h"], ["decision", "watch"]] {
+        let mut piped = Piped::start(&deployment, &watch);
+        assert!(piped.head().starts_with('{'), "{watch:?}");
+        assert_eq!(piped.exit_code(), Some(0), "{watch:?}");
+    }
+    let mut wait = Piped::start(&deployment, &["decision", "show", "1", "--wait"]);
+    drop(wait.0.stdout.take());
+    assert_eq!(wait.exit_code(), Some(130), "the outcome is unknown");
+}
+
+#[test]
+#[ignore = "suspends for 27 s; run by .ci/run"]
+fn a_new_watch_survives_a_suspend() {
+    let deployment = Deployment::start();
+    let mut watch = Piped::start(&deployment, &["decision", "watch"]);
+    // Connected, and before the first heartbeat.
+    sleep(Duration::from_secs(2));
+    let signal = |signal| {
+        for child in deployment.coordinators.iter().chain([&watch.0]) {
+            kill_process(Pid::from_child(child), signal).expect("it runs");
+        }
+    };
+    signal(Signal::STOP);
+    sleep(Duration::from_secs(27));
+    signal(Signal::CONT);
+    deployment.decide();
+    assert!(watch.head().contains("\"drill\""));
+}
+
+/// A fake name server that answers 127.0.0.1 for every name.
+fn answer_queries(server: &UdpSocket) {
+    let mut query = [0; 512];
+    while let Ok((_, asker)) = server.recv_from(&mut query) {
+        let name = query[12..].iter().position(|byte| *byte == 0).expect("a name");
+        let question = &query[12..12 + name + 5];
+        let is_ipv4 = question[name + 1..name + 3] == [0, 1];
+        let header = [query[0], query[1], 0x81, 0x80, 0, 1, 0, u8::from(is_ipv4), 0, 0, 0, 0];
+        let record: &[u8] = &[0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 127, 0, 0, 1];
+        let answer = [&header, question, if is_ipv4 { record } else { &[] }].concat();
+        server.send_to(&answer, asker).expect("sent");
+    }
+}
+
+#[test]
+#[ignore = "needs `unshare`, `mount` and `ip`; run by .ci/run"]
+fn a_dead_first_name_server_delays_connections_and_prevents_none() {
+    const INSIDE: &str = "TEST_HAS_OWN_NAMESPACES";
+    if std::env::var_os(INSIDE).is_none() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("resolv.conf");
+        fs::write(&file, "nameserver 127.0.0.61\nnameserver 127.0.0.62\n").expect("written");
+        let script =
+            r#"ip link set lo up && mount --no-mtab --bind "$0" /etc/resolv.conf && exec "$@""#;
+        let status = Command::new("unshare")
+            .args(["--map-root-user", "--net", "--mount", "sh", "-c", script])
+            .args([file, std::env::current_exe().expect("this program")])
+            .args(["--ignored", "a_dead_first_name_server"])
+            .env(INSIDE, "1")
+            .status();
+        assert!(status.expect("unshare runs").success());
+        return;
+    }
+    let _silent = UdpSocket::bind("127.0.0.61:53").expect("bound");
+    let second = UdpSocket::bind("127.0.0.62:53").expect("bound");
+    std::thread::spawn(move || answer_queries(&second));
+    let mut deployment = Deployment::start();
+    for mut child in deployment.coordinators.drain(..) {
+        child.kill().and_then(|()| child.wait()).expect("it ends");
+    }
+    let coordinators = (1..=3).map(|id| format!("coordinator-{id}/coordinator.toml"));
+    for file in coordinators.chain(["config.toml".to_owned()]) {
+        let path = deployment.prod().join(file);
+        let by_name = |line: &str| match line.contains("listen") {
+            true => format!("{line}\n"),
+            false => line.replace("127.0.0.1:", "coordinators.test:") + "\n",
+        };
+        let text: String = fs::read_to_string(&path).expect("read").lines().map(by_name).collect();
+        assert!(text.contains("coordinators.test:"), "{text}");
+        fs::write(path, text).expect("written");
+    }
+    (1..=3).for_each(|id| deployment.run(id));
+    let hurried = deployment.quorate(&["status", "--timeout", "500ms"]);
+    assert!(hurried.err.contains("the lookup of coordinators.test"), "{}", hurried.err);
+    deployment.quorate(&["status", "--timeout", "60s"]).good();
+
+    let member = std::net::TcpListener::bind("127.0.0.1:0").expect("bound");
+    let port = member.local_addr().expect("an address").port();
+    let probe: Probe = format!("tcp://member.test:{port}").parse().expect("a probe");
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    runtime.expect("a runtime").block_on(async {
+        assert_eq!(probe.read(Duration::from_secs(2)).await, Reading::Up);
+        drop(member);
+        assert_eq!(probe.read(Duration::from_secs(2)).await, Reading::Down);
+    });
+}

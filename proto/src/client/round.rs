@@ -1,0 +1,69 @@
+//! The results of one call at each coordinator, and the choice of the next one to ask.
+
+use std::sync::atomic::Ordering;
+
+use super::{CallError, Client, Node};
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Last {
+    NotAsked,
+    /// It did not answer.
+    Silent,
+    /// It answered with a reason to ask again.
+    Busy,
+    /// It refused for a local reason that does not pass soon, or the charter does not list it.
+    Refused,
+}
+
+/// The last result at each coordinator, by position.
+pub(super) struct Round {
+    last: Vec<Last>,
+    refusal: Option<CallError>,
+}
+
+impl Round {
+    /// Starts a round over the coordinators of `client`.
+    pub(super) fn new(client: &Client) -> Self {
+        let first = |node: &Node| {
+            if node.excluded.load(Ordering::Relaxed) { Last::Refused } else { Last::NotAsked }
+        };
+        Self { last: client.nodes.iter().map(first).collect(), refusal: None }
+    }
+
+    /// Records a failure that may pass.
+    pub(super) fn failed(&mut self, at: usize, answered: bool) {
+        self.last[at] = if answered { Last::Busy } else { Last::Silent };
+    }
+
+    /// Records a local refusal. That coordinator is not asked again.
+    pub(super) fn refused(&mut self, at: usize, refusal: CallError) {
+        self.last[at] = Last::Refused;
+        self.refusal.get_or_insert(refusal);
+    }
+
+    /// Returns the next coordinator after `at` that has not refused.
+    pub(super) fn next(&self, at: usize) -> usize {
+        self.find(at, |last| last != Last::Refused).unwrap_or(at)
+    }
+
+    /// Returns the next coordinator after `at` that was not asked yet.
+    pub(super) fn not_asked(&self, at: usize) -> Option<usize> {
+        self.find(at, |last| last == Last::NotAsked)
+    }
+
+    /// Returns whether a refusal stands, because every other coordinator refused too or is silent.
+    pub(super) fn is_refused(&self) -> bool {
+        self.refusal.is_some()
+            && self.last.iter().all(|last| matches!(last, Last::Silent | Last::Refused))
+    }
+
+    /// Returns the first local refusal.
+    pub(super) fn into_refusal(self) -> Option<CallError> {
+        self.refusal
+    }
+
+    fn find(&self, at: usize, is_wanted: impl Fn(Last) -> bool) -> Option<usize> {
+        let count = self.last.len();
+        (1..=count).map(|step| (at + step) % count).find(|next| is_wanted(self.last[*next]))
+    }
+}
