@@ -4,7 +4,7 @@ use std::{fmt::Write as _, time::Duration};
 
 use quorate_attest::id::Sentence;
 use quorate_core::{OPEN_PER_CLUSTER, OPEN_PER_PROPOSER};
-use quorate_proto::page;
+use quorate_proto::{page, resolve};
 use quorate_store::codec;
 
 use crate::{
@@ -15,6 +15,7 @@ use crate::{
     },
     config::LimitsConfig,
     handle::{propose::WRITE_TIMEOUT, read::READ_TIMEOUT},
+    handover,
     http::accept::Limits,
     serve, service,
     signer::exchange,
@@ -84,6 +85,44 @@ fn connections() -> Section {
         row("stay of who is no coordinator there", time(stay), "closed"),
     ];
     Section { title: "Connections", rows }
+}
+
+fn bad_hosts() -> Section {
+    let cooldown =
+        format!("{}, doubling to {}", time(handover::COOLDOWN_MIN), time(handover::COOLDOWN_MAX));
+    let rows = vec![
+        row(
+            "pause between a leader's checks of its ports and its log",
+            time(handover::CHECK_EVERY),
+            "the next check",
+        ),
+        row(
+            "failed checks in a row",
+            handover::BAD_ROUNDS,
+            "it hands over to a follower in better condition",
+        ),
+        row(
+            "cooldown between such handovers by one coordinator",
+            cooldown,
+            "it may hand over again",
+        ),
+        row(
+            "a name lookup without an earlier answer",
+            time(resolve::LOOKUP_MAX),
+            "the connection fails; a late answer serves the next",
+        ),
+        row(
+            &format!("a name lookup within {} of an answer", time(resolve::RECENT)),
+            time(resolve::REFRESH_RECENT),
+            "the earlier answer is used",
+        ),
+        row(
+            "a name lookup after an older answer",
+            time(resolve::REFRESH_OLD),
+            "the earlier answer is used",
+        ),
+    ];
+    Section { title: "Handovers and name lookups", rows }
 }
 
 fn calls() -> Section {
@@ -183,7 +222,9 @@ fn files() -> Section {
 
 fn reference() -> String {
     let mut page = HEAD.to_owned();
-    for Section { title, rows } in [connections(), calls(), messages(), files(), work()] {
+    for Section { title, rows } in
+        [connections(), bad_hosts(), calls(), messages(), files(), work()]
+    {
         write!(page, "\n## {title}\n\n| what | at most | beyond it |\n|--|--|--|\n").expect("text");
         for [what, most, beyond] in rows {
             writeln!(page, "| {what} | {most} | {beyond} |").expect("text");

@@ -2,21 +2,25 @@
 
 use std::future::pending;
 use std::io;
+use std::os::fd::AsFd as _;
 
 use tokio::io::Interest;
-use tokio::io::unix::AsyncFd;
+use tokio::net::unix::pipe::Sender;
 
 use crate::failure::{Failure, LocalReason};
 
 /// Resolves when the pipe, socket or terminal at standard output is closed; never for a file.
 pub(crate) async fn closed() {
-    let interest = Interest::WRITABLE | Interest::ERROR;
-    if let Ok(stdout) = AsyncFd::with_interest(io::stdout(), interest) {
-        while let Ok(mut event) = stdout.ready(interest).await {
-            if event.ready().is_error() || event.ready().is_write_closed() {
+    // Unchecked, so that it stays in blocking mode and may be other than a pipe. It is never written.
+    let stdout =
+        io::stdout().as_fd().try_clone_to_owned().and_then(Sender::from_owned_fd_unchecked);
+    if let Ok(stdout) = stdout {
+        while let Ok(ready) = stdout.ready(Interest::WRITABLE).await {
+            if ready.is_write_closed() {
                 return;
             }
-            event.clear_ready();
+            // Clears the readiness, so that the next wait ends only at a change.
+            drop(stdout.try_io(|| Err::<(), _>(io::ErrorKind::WouldBlock.into())));
         }
     }
     pending().await

@@ -90,7 +90,7 @@ fn answer_queries(server: &UdpSocket) {
         let is_ipv4 = question[name + 1..name + 3] == [0, 1];
         let header = [query[0], query[1], 0x81, 0x80, 0, 1, 0, u8::from(is_ipv4), 0, 0, 0, 0];
         let record: &[u8] = &[0xc0, 12, 0, 1, 0, 1, 0, 0, 0, 60, 0, 4, 127, 0, 0, 1];
-        let answer = [&header, question, if is_ipv4 { record } else { &[] }].concat();
+        let answer = [&header[..], question, if is_ipv4 { record } else { &[] }].concat();
         server.send_to(&answer, asker).expect("sent");
     }
 }

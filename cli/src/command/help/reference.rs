@@ -29,7 +29,8 @@ fn reference() -> String {
          <!-- Generated from proto/src/error_code.rs and cli/src/failure.rs:\n\
          \x20    UPDATE_REFERENCE=1 cargo test -p quorate reference -->\n\n\
          Every refusal carries a `google.rpc.ErrorInfo` with the domain `quorate.v1`, one of the \
-         reasons below and\nits facts as metadata. A reason is never renamed and never reused.\n\n\
+         reasons below and\nits facts as metadata. A reason is never renamed and never reused. A refusal that\n\
+         is local to one coordinator also has the fact `coordinator`: ask the next one.\n\n\
          ## Exit codes\n\n| code | meaning |\n|---|---|\n",
     );
     for exit in ExitCode::ALL {
