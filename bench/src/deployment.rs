@@ -40,6 +40,7 @@ pub struct Deployment {
     binary: PathBuf,
     port: u16,
     shape: Shape,
+    init_time: Duration,
 }
 
 impl Deployment {
@@ -66,6 +67,7 @@ impl Deployment {
                 (OWN_PORT, hosts.collect::<Vec<_>>().join(","))
             }
         };
+        let begun = Instant::now();
         let output = Command::new(binary)
             .args(["init".as_ref(), root.as_os_str()])
             .args(["--network", NETWORK, "--cluster", CLUSTER, "--hosts", &hosts])
@@ -83,6 +85,7 @@ impl Deployment {
             binary: binary.to_owned(),
             port,
             shape,
+            init_time: begun.elapsed(),
         };
         for id in made.ids() {
             let path = made.folder(id).join("coordinator.toml");
@@ -90,6 +93,12 @@ impl Deployment {
             file.write_all(made.shape.settings().as_bytes())?;
         }
         Ok(made)
+    }
+
+    /// Returns how long `quorate init` took.
+    #[must_use]
+    pub const fn init_time(&self) -> Duration {
+        self.init_time
     }
 
     /// Every coordinator's id.

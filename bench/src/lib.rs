@@ -9,6 +9,7 @@
 //! * [`growth`]: what a long log costs; [`overload`]: what is left of the work when far too much is
 //!   asked for; [`hot`] and [`instructions`]: the pure paths alone;
 //! * [`recover`]: the time to bring back an etcd cluster that has lost its quorum;
+//! * [`members`]: how costs grow from 20 to 200 members;
 //! * [`all`]: one after the other into [`results`]; [`summary`]: what was asked, tables, plots;
 //! * [`world`]: the charter and the keys of a deployment under load; [`history`]: its decisions,
 //!   each from a member's death to the executor's report; [`fill`]: the same history written to the
@@ -35,6 +36,7 @@ pub mod instructions;
 pub mod leader;
 pub mod limits;
 pub mod load;
+pub mod members;
 pub mod overload;
 pub mod place;
 pub mod process;

@@ -10,7 +10,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum as _};
 use quorate_bench::all::{self, Item, Sizes};
 use quorate_bench::instructions::Instructions;
 use quorate_bench::results::{self, Results};
-use quorate_bench::{binary, growth, hot, overload, recover, summary};
+use quorate_bench::{binary, growth, hot, members, overload, recover, summary};
 use serde::Serialize;
 use tempfile::TempDir;
 
@@ -37,6 +37,8 @@ enum Command {
     Overload(OverloadArgs),
     /// Measure the recovery of a real etcd cluster that has lost two of three members
     Recover(RecoverArgs),
+    /// Compare `init`, coordinator start, `status` and memory at 20 and at 200 members
+    Members(MembersArgs),
     /// Instructions of the pure paths, compared with the committed baseline
     Instructions(InstructionsArgs),
     /// Does one pure path and says how often: what callgrind looks at
@@ -123,6 +125,15 @@ struct RecoverArgs {
 }
 
 #[derive(Debug, Args)]
+struct MembersArgs {
+    /// End with 1 if a figure is above its limit
+    #[arg(long)]
+    assert: bool,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+#[derive(Debug, Args)]
 struct GrowthArgs {
     /// Decisions in the longest log
     #[arg(long, default_value_t = 200_000, value_name = "N")]
@@ -163,6 +174,7 @@ fn run(command: &Command) -> Result<()> {
         Command::Growth(args) => wait(growth(args)),
         Command::Overload(args) => wait(overload(args)),
         Command::Recover(args) => wait(recover(args)),
+        Command::Members(args) => wait(members(args)),
         Command::Report(args) => report(args),
         Command::Instructions(args) => instructions(args),
         Command::Hot { name } => hot(name),
@@ -285,6 +297,16 @@ async fn recover(args: &RecoverArgs) -> Result<()> {
     report.print(&mut std::io::stdout().lock())?;
     write(&args.common, &report)?;
     ensure!(report.failed == 0, "{} of {} recoveries failed", report.failed, report.runs.len());
+    let missed = report.missed();
+    ensure!(!args.assert || missed.is_empty(), "above the limit: {}", missed.join("; "));
+    Ok(())
+}
+
+async fn members(args: &MembersArgs) -> Result<()> {
+    let place = Place::of(&args.common)?;
+    let report = members::run(&place.binary, &place.directory).await?;
+    report.print(&mut std::io::stdout().lock())?;
+    write(&args.common, &report)?;
     let missed = report.missed();
     ensure!(!args.assert || missed.is_empty(), "above the limit: {}", missed.join("; "));
     Ok(())

@@ -169,7 +169,8 @@ impl Default for LimitsConfig {
             caller_per_second: 200,
             caller_watches: 100,
             queued_writes: 256,
-            connections: 1_024,
+            // An agent keeps two, and a charter has at most 2,000 agents.
+            connections: 4_500,
             connections_per_address: 64,
         }
     }

@@ -2,6 +2,7 @@
 
 use std::{fmt::Write as _, time::Duration};
 
+use quorate_attest::charter::{Limit, Version};
 use quorate_attest::id::Sentence;
 use quorate_core::{OPEN_PER_CLUSTER, OPEN_PER_PROPOSER};
 use quorate_proto::{page, resolve};
@@ -17,17 +18,18 @@ use crate::{
     handle::{propose::WRITE_TIMEOUT, read::READ_TIMEOUT},
     handover,
     http::accept::Limits,
-    serve, service,
+    serve,
+    service::{self, room},
     signer::exchange,
 };
 
 const HEAD: &str = "\
-# Limits of a coordinator
+# Limits
 
 <!-- Generated from coordinator/src/limits.rs: UPDATE_REFERENCE=1 cargo test -p quorate-coordinator limits -->
 
 Nothing that arrives from outside is unbounded. Limits with a key are set in the table `[limits]` of
-`coordinator.toml`; the others are constants, because no deployment needs another value. What each bad input is answered
+`coordinator.toml`; the others are constants, some of them by the charter's rules version. What each bad input is answered
 is in [bad-input.md](bad-input.md).
 ";
 
@@ -61,7 +63,7 @@ fn connections() -> Section {
     let peers = Limits::peers();
     let stay = peers.strangers.expect("strangers do not stay");
     let rows = vec![
-        row("connections, `limits.connections`", public.connections, "closed at once"),
+        row("connections, `limits.connections`; an agent keeps two", public.connections, "closed at once"),
         row(
             "of them from one address, `limits.connections_per_address`",
             public.per_address,
@@ -148,7 +150,6 @@ fn calls() -> Section {
             config.caller_watches,
             "`CALLER_LIMITED`, with a time",
         ),
-        row("answers on one page", page::SIZE_MAX, "the page is cut"),
     ];
     Section { title: "Calls", rows }
 }
@@ -158,7 +159,7 @@ fn messages() -> Section {
         row("votes, acts and questions", bytes(service::SMALL_BYTES_MAX), "`OUT_OF_RANGE`"),
         row("what agents hand in", bytes(service::AGENT_BYTES_MAX), "`OUT_OF_RANGE`"),
         row("every other request", bytes(service::REQUEST_BYTES_MAX), "`OUT_OF_RANGE`"),
-        row("an answer", bytes(service::ANSWER_BYTES_MAX), "never made: lists have pages"),
+        row("an answer", bytes(service::ANSWER_BYTES_MAX), "see [answers](#answers)"),
         row("the text of a proposal", bytes(service::proposals::TEXT_BYTES_MAX), "`MALFORMED`"),
         row(
             "a reason or comment as signed, version 2; any 1,000 characters fit",
@@ -173,6 +174,78 @@ fn messages() -> Section {
         row("an offer of cosignatures", bytes(exchange::MESSAGE_BYTES_MAX), "`OUT_OF_RANGE`"),
     ];
     Section { title: "Messages", rows }
+}
+
+fn charter() -> Section {
+    let limit = |limit: Limit, what: &str| {
+        let of = |version| match (limit, limit.max(version)) {
+            (Limit::Bytes, Some(max)) if max % 1_024 == 0 => bytes(max),
+            (_, Some(max)) => max.to_string(),
+            (_, None) => "as many as fit".to_owned(),
+        };
+        let most = format!("{} (version 1: {})", of(Version::V2), of(Version::V1));
+        row(&format!("`{limit}`: {what}"), most, "`init` and the amendment are refused by this name")
+    };
+    let rows = vec![
+        limit(Limit::MembersPerCluster, "members of one cluster, each with one agent at most"),
+        limit(Limit::Members, "members of all clusters"),
+        limit(Limit::Clusters, "clusters"),
+        limit(Limit::Operators, "operators"),
+        limit(Limit::Rules, "`rule` lines"),
+        limit(Limit::Bytes, "bytes of the text"),
+        row("`playbook` lines", 64, "the charter is refused"),
+        row(
+            "members of a cluster that already exists under version 1",
+            Version::V1.limits().members,
+            "alarm `charter-limit`; it may shrink or be [upgraded](../how-to/upgrade.md), not grow",
+        ),
+    ];
+    Section { title: "The charter", rows }
+}
+
+fn answers() -> Section {
+    let scan = format!("the newest {} leaves", service::SCAN_MAX);
+    let rows = vec![
+        row("items on one page", page::SIZE_MAX, "the answer has a `next_page_token`"),
+        row("bytes of them", bytes(room::ITEMS_BYTES_MAX), "the answer has a `next_page_token`"),
+        row(
+            "budgets, actions, overrides, and facts without a `page_size`",
+            bytes(service::ANSWER_BYTES_MAX),
+            "`MALFORMED`, naming the field that narrows the request",
+        ),
+        row(
+            "`status`",
+            bytes(room::ITEMS_BYTES_MAX),
+            "voters and executions are omitted, then alarms; the alarm `shortened` says so",
+        ),
+        row(
+            "unacknowledged decisions in `status`",
+            service::UNACKNOWLEDGED_MAX,
+            "it points to `decision list --unacknowledged`",
+        ),
+        row(
+            "preflights of one proposal or dry run",
+            bytes(room::PREFLIGHTS_BYTES_MAX),
+            "later ones show their verdict and figures, and count the rest as `omitted`",
+        ),
+        row("leaves searched for one page", service::SCAN_MAX, "the page may be empty, and has a token"),
+        row(
+            "search for an ended proposal or incident",
+            &scan,
+            "the answer says so; older ones are in `log export`",
+        ),
+        row(
+            "search for the leaf of a pause or override in force",
+            &scan,
+            "it is listed with leaf index 0, an override without its signers",
+        ),
+        row(
+            "ended decisions whose later changes a watch reports",
+            service::FOLLOWED_MAX,
+            "`decision show` has the acknowledgement of older ones",
+        ),
+    ];
+    Section { title: "Answers", rows }
 }
 
 fn work() -> Section {
@@ -197,7 +270,7 @@ fn work() -> Section {
         row("a write, all hops together", time(WRITE_TIMEOUT), "`OUTCOME_UNKNOWN`"),
         row("a current read", time(READ_TIMEOUT), "`NO_QUORUM`"),
         row("open proposals of a cluster", OPEN_PER_CLUSTER, "`OVERLOADED`, by the log"),
-        row("open proposals of a proposer", OPEN_PER_PROPOSER, "`OVERLOADED`, by the log"),
+        row("open proposals of a proposer", OPEN_PER_PROPOSER, "`CALLER_LIMITED`, by the log"),
     ];
     Section { title: "Work", rows }
 }
@@ -223,7 +296,7 @@ fn files() -> Section {
 fn reference() -> String {
     let mut page = HEAD.to_owned();
     for Section { title, rows } in
-        [connections(), bad_hosts(), calls(), messages(), files(), work()]
+        [charter(), connections(), bad_hosts(), calls(), messages(), files(), answers(), work()]
     {
         write!(page, "\n## {title}\n\n| what | at most | beyond it |\n|--|--|--|\n").expect("text");
         for [what, most, beyond] in rows {

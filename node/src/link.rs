@@ -30,7 +30,7 @@ use crate::quorum::{
 };
 use crate::trust::View;
 
-/// Most proposals of one cluster that may be open, so that one page holds them all.
+/// Most proposals of one cluster that may be open.
 const PROPOSALS_MAX: i32 = 64;
 
 /// How long is asked for what is asked again in a moment anyway.
@@ -262,7 +262,7 @@ impl Quorum for Link {
 
     async fn proposals(&self, cluster: &ClusterId) -> Result<Vec<OpenProposal>, Asked> {
         let states = [pb::ProposalState::Open, pb::ProposalState::Approved];
-        let request = pb::ListProposalsRequest {
+        let mut request = pb::ListProposalsRequest {
             page_size: PROPOSALS_MAX,
             cluster: cluster.to_string(),
             states: states.map(Into::into).to_vec(),
@@ -270,10 +270,20 @@ impl Quorum for Link {
             view: pb::View::Full.into(),
             ..pb::ListProposalsRequest::default()
         };
-        let answer = self.quick.list_proposals(request).await.map_err(asked)?;
-        self.current(answer.read)?;
-        // One that cannot be read, or whose id is not the digest of its text, is nobody's to vote on.
-        Ok(answer.proposals.iter().filter_map(open_proposal).collect())
+        let (mut open, mut ids) = (Vec::new(), std::collections::BTreeSet::new());
+        // Long proposals fill a page by bytes. Each page has at least one.
+        for _ in 0..PROPOSALS_MAX {
+            let answer = self.quick.list_proposals(request.clone()).await.map_err(asked)?;
+            self.current(answer.read)?;
+            let new = answer.proposals.iter().filter(|shown| ids.insert(shown.id.clone()));
+            // One that cannot be read, or whose id is not the digest of its text, gets no vote.
+            open.extend(new.filter_map(open_proposal));
+            if answer.next_page_token.is_empty() {
+                break;
+            }
+            request.page_token = answer.next_page_token;
+        }
+        Ok(open)
     }
 
     async fn facts(&self, cluster: &ClusterId) -> Result<Vec<PeerFact>, Asked> {

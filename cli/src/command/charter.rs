@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use quorate_attest::charter::{Charter, Gate, Version};
 use quorate_attest::log_time::LogTime;
-use quorate_attest::note::Note;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_proto::pb::v1;
@@ -217,8 +216,9 @@ async fn show(args: &ShowArgs, env: &Env) -> Done {
     if args.note {
         env.printer.document(&bytes)?;
     } else {
-        let note = Note::parse(&bytes).map_err(|error| Failure::unverified(error.to_string()))?;
-        env.printer.document(note.text.as_bytes())?;
+        let signed = Signed::<Charter>::parse(&bytes);
+        let signed = signed.map_err(|error| Failure::unverified(chain(&error)))?;
+        env.printer.document(signed.statement.text().as_bytes())?;
     }
     Ok(Exit::Ok)
 }
@@ -292,10 +292,13 @@ async fn in_force(env: &Env) -> Result<Charter, Failure> {
     signed.map(|signed| signed.statement).map_err(|error| Failure::unverified(chain(&error)))
 }
 
-/// Says where the loss of one person or member would make a class unreachable.
+/// Warns of exceeded limits, and of classes that the loss of one operator or member would block.
 fn warn(charter: &Charter, env: &Env) {
     for warning in crate::layout::warning_lines(&charter.warnings()) {
         env.printer.say(format!("warning: {warning}"));
+    }
+    for excess in charter.excesses() {
+        env.printer.explain(format!("warning: {excess}"));
     }
 }
 

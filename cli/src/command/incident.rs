@@ -84,32 +84,54 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     }
 }
 
-async fn all(env: &Env, cluster: Option<&ClusterId>) -> Result<ListIncidentsResponse, Failure> {
-    let session = env.session()?;
-    let request = ListIncidentsRequest {
+/// Reads every page of incidents.
+pub(super) async fn all(
+    session: &Session,
+    cluster: Option<&ClusterId>,
+) -> Result<ListIncidentsResponse, Failure> {
+    let mut request = ListIncidentsRequest {
         page_size: PAGE,
         page_token: String::new(),
         cluster: cluster.map(ToString::to_string).unwrap_or_default(),
         consistency: session.consistency,
     };
-    Ok(session.client.list_incidents(request).await?)
+    let mut incidents = Vec::new();
+    loop {
+        let page = session.client.list_incidents(request.clone()).await?;
+        incidents.extend(page.incidents);
+        if page.next_page_token.is_empty() {
+            return Ok(ListIncidentsResponse { incidents, ..page });
+        }
+        request.page_token = page.next_page_token;
+    }
+}
+
+/// Describes the part of the log that was not searched, if there is one.
+fn horizon(answer: &ListIncidentsResponse) -> Option<String> {
+    let from = answer.searched_from;
+    (from > 0).then(|| {
+        format!("incidents that ended before leaf {from} are only in `quorate log export`")
+    })
 }
 
 async fn list(args: &ListArgs, env: &Env) -> Done {
-    let mut answer = all(env, args.cluster.as_ref()).await?;
+    let mut answer = all(&env.session()?, args.cluster.as_ref()).await?;
     answer.incidents.retain(|incident| !args.escalated || incident.escalated.is_some());
     env.printer.print(&answer)?;
+    if let Some(horizon) = horizon(&answer) {
+        env.printer.explain(horizon);
+    }
     Ok(Exit::Ok)
 }
 
 async fn show(args: &ShowArgs, env: &Env) -> Done {
     let id = args.incident.as_str();
-    let found: Option<Incident> =
-        all(env, None).await?.incidents.into_iter().find(|one| one.id == id);
-    let found = found.ok_or_else(|| {
-        Failure::usage(format!("no incident {id} in the log")).help("quorate incident list")
-    })?;
     let session = env.session()?;
+    let known = all(&session, None).await?;
+    let older = horizon(&known).map(|horizon| format!("; {horizon}")).unwrap_or_default();
+    let found = known.incidents.into_iter().find(|one| one.id == id).ok_or_else(|| {
+        Failure::usage(format!("no incident {id} in the log{older}")).help("quorate incident list")
+    })?;
     let charter = session.charter().await?;
     let cluster = found.cluster.parse().map_err(|_| {
         Failure::unverified(format!("the coordinator's cluster {:?}", found.cluster))

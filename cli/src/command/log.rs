@@ -203,6 +203,7 @@ async fn entries(args: &EntriesArgs, env: &Env) -> Done {
         request.page_token = page.next_page_token;
     }
     env.printer.print(&found)?;
+    env.printer.note_more(&found.next_page_token);
     Ok(Exit::Ok)
 }
 

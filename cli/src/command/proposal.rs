@@ -3,7 +3,7 @@
 mod build;
 mod declare;
 mod executors;
-mod list;
+pub(super) mod list;
 mod open;
 mod preflight;
 mod rejoin;

@@ -77,6 +77,10 @@ impl Writer<'_> {
         let charter = first(self.deployment, origin, &keys)
             .map_err(|error| Failure::usage(error.to_string()))?;
         // Parsing validates: a charter that could not work is refused here, before anything starts.
+        // The limits come first, because a text far past them is not parsed at all.
+        if let Some(excess) = charter.excesses().first() {
+            return Err(Failure::usage(format!("no valid charter: {excess}")));
+        }
         let charter = Charter::parse(&charter.text())
             .map_err(|error| Failure::usage(format!("no valid charter: {error}")))?;
         for pinned in &self.deployment.playbooks {

@@ -216,6 +216,14 @@ impl Printer {
         self.format == Format::Table || io::stderr().is_terminal()
     }
 
+    /// Says on standard error that `--limit` has cut a list, if a page follows.
+    pub(crate) fn note_more(&self, next_page_token: &str) {
+        // JSON and YAML carry the token itself.
+        if !next_page_token.is_empty() && matches!(self.format, Format::Table | Format::Jsonl) {
+            self.say("there may be more: raise --limit to see them");
+        }
+    }
+
     /// Prints a failure on standard error.
     pub(crate) fn fail(&self, failure: &Failure) {
         let failure = &failure.without_keys();

@@ -20,6 +20,9 @@ fn draw_attention(paper: &mut Paper, status: &GetStatusResponse) {
         paper.line(text);
         let rows = status.unacknowledged.iter().map(|one| decision::row(paper, one)).collect();
         paper.table(&decision::HEADER, rows);
+        if status.more_unacknowledged {
+            paper.line("and older ones: quorate decision list --unacknowledged");
+        }
     }
     if !status.pauses.is_empty() {
         automation::draw_pauses(paper, &status.pauses);

@@ -25,9 +25,12 @@ use quorate_proto::{
 };
 use tonic::{Request, Response, Status};
 
+use super::room::{self, Room};
 use super::{
     Context, authority, caller, incidents, leaves, malformed, parse, parse_optional, show, verify,
 };
+
+const ONE_CLUSTER: &str = "ask for one cluster";
 
 #[tonic::async_trait]
 impl Automation for Context {
@@ -134,7 +137,8 @@ impl Automation for Context {
             in_force.into_iter().map(find).collect()
         });
         let overrides = overrides.await.map_err(|error| Status::internal(error.to_string()))?;
-        Ok(Response::new(ListOverridesResponse { overrides, read: Some(read) }))
+        let answer = ListOverridesResponse { overrides, read: Some(read) };
+        room::whole(answer, "proposal_id", "ask for one proposal")
     }
 
     async fn list_budgets(
@@ -146,7 +150,7 @@ impl Automation for Context {
         let read = self.read(request.consistency).await?;
         let now = self.now();
         let budgets = self.machine(move |machine| budgets(machine, cluster.as_ref(), now))?;
-        Ok(Response::new(ListBudgetsResponse { budgets, read: Some(read) }))
+        room::whole(ListBudgetsResponse { budgets, read: Some(read) }, "cluster", ONE_CLUSTER)
     }
 
     async fn list_actions(
@@ -157,7 +161,7 @@ impl Automation for Context {
         let cluster: Option<ClusterId> = parse_optional("cluster", &request.cluster)?;
         let read = self.read(request.consistency).await?;
         let actions = self.actions(cluster).await?;
-        Ok(Response::new(ListActionsResponse { actions, read: Some(read) }))
+        room::whole(ListActionsResponse { actions, read: Some(read) }, "cluster", ONE_CLUSTER)
     }
 
     async fn reissue_action(
@@ -197,20 +201,25 @@ impl Automation for Context {
         let page = Page::parse(request.page_size, &request.page_token, filter.as_bytes())?;
         let read = self.read(request.consistency).await?;
         let open = self.open_incidents(&cluster).await?;
+        let unclosed = self.unclosed_incidents(&cluster)?;
         let view = self.view()?;
-        let all = blocking::run(move || incidents::all(&view, open, &cluster));
+        let searched_from = view.size().get().saturating_sub(leaves::SCAN_MAX);
+        let all = blocking::run(move || incidents::all(&view, open, unclosed, &cluster));
         let all = all.await.map_err(|error| Status::internal(error.to_string()))?;
         let skip = page.after_index()?.map_or(0, |after| after + 1);
         let skip = usize::try_from(skip).unwrap_or(usize::MAX);
-        let incidents: Vec<_> = all.iter().skip(skip).take(page.size()).cloned().collect();
+        let incidents = all.iter().skip(skip).take(page.size()).cloned().collect();
+        let mut room = Room::of_page(page.size());
+        let incidents = self.with_ladders(incidents).await?.into_iter();
+        let incidents: Vec<_> = incidents.take_while(|shown| room.take(shown)).collect();
         let end = skip.saturating_add(incidents.len());
         let next_page_token = if end < all.len() && end > 0 {
             page.token_of_index(end as u64 - 1)
         } else {
             String::new()
         };
-        let incidents = self.with_ladders(incidents).await?;
-        Ok(Response::new(ListIncidentsResponse { incidents, next_page_token, read: Some(read) }))
+        let read = Some(read);
+        Ok(Response::new(ListIncidentsResponse { incidents, next_page_token, read, searched_from }))
     }
 }
 
@@ -267,7 +276,7 @@ fn find_note<T>(
     look: impl Fn(Leaf) -> Option<T>,
 ) -> Option<(u64, T)> {
     leaves::backwards(view, view.size().get(), leaves::SCAN_MAX, |index, bytes| {
-        if leaves::kind_of(bytes) != Some(kind) {
+        if Kind::of_entry(bytes) != Some(kind) {
             return None;
         }
         Some((index, look(Leaf::parse(bytes).ok()?)?))

@@ -1,14 +1,14 @@
 //! Charters: the root of trust, one per epoch.
 
 use quorate_attest::{
-    charter::Charter,
-    leaf::Leaf,
+    charter::{Charter, Limit},
     quorum::{Electorate, Tally, TallyResult},
     signed::Signed,
+    text::Statement as _,
 };
 use quorate_core::{Body, Outcome};
 use quorate_proto::{
-    convert,
+    blocking, convert,
     error_code::ErrorCode,
     page::Page,
     pb::v1::{
@@ -20,10 +20,11 @@ use quorate_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Context, caller, malformed, show, verify};
+use super::{Context, caller, log::unread, malformed, room::Room, show, verify};
+use crate::catalog;
 
-/// A charter's note: its text is at most 40,000 bytes, then up to 64 lines.
-pub(crate) const NOTE_BYTES_MAX: usize = 64 * 1024;
+/// A charter's note: its text, then the signature lines.
+pub(crate) const NOTE_BYTES_MAX: usize = Charter::BYTES_MAX;
 
 #[tonic::async_trait]
 impl Charters for Context {
@@ -34,19 +35,15 @@ impl Charters for Context {
         let request = request.into_inner();
         let view = convert::known::<View>("view", request.view).map_err(Problem::from)?;
         let read = self.read(request.consistency).await?;
-        let all = self.charters()?;
-        let found = match request.epoch {
-            0 => all.last(),
-            epoch => all.iter().find(|(_, signed)| signed.statement.epoch.get() == epoch),
-        };
-        let (index, signed) = found.ok_or_else(|| {
+        let size = self.handle.leaves().size().get();
+        let index = self.catalog.charter(request.epoch, size).await.ok_or_else(|| {
             let what = format!("the log has no charter of epoch {}", request.epoch);
             Status::from(
                 Problem::new(ErrorCode::UnknownTarget, what)
                     .with("name", format_args!("epoch {}", request.epoch)),
             )
         })?;
-        let charter = show::charter(signed, *index, view != View::Basic);
+        let charter = self.charter_at(index, view != View::Basic).await?;
         Ok(Response::new(GetCharterResponse { charter: Some(charter), read: Some(read) }))
     }
 
@@ -60,18 +57,18 @@ impl Charters for Context {
         let full = matches!(view, View::Full | View::WithProof);
         let read = self.read(request.consistency).await?;
         let after = page.after_index()?;
-        let all = self.charters()?;
-        let mut rest = all.iter().filter(|(index, _)| after.is_none_or(|after| *index > after));
-        let charters: Vec<_> = rest
-            .by_ref()
-            .take(page.size())
-            .map(|(index, signed)| show::charter(signed, *index, full))
-            .collect();
-        let last = charters.last().map(|charter| charter.leaf_index);
-        let next_page_token = match (rest.next(), last) {
-            (Some(_), Some(last)) => page.token_of_index(last),
-            (None, _) | (_, None) => String::new(),
-        };
+        let mut rest = self.catalog.charters();
+        rest.retain(|index| after.is_none_or(|after| *index > after));
+        let (mut charters, mut room) = (Vec::new(), Room::of_page(page.size()));
+        for index in rest.iter().take(page.size()) {
+            let charter = self.charter_at(*index, full).await?;
+            if !room.take(&charter) {
+                break;
+            }
+            charters.push(charter);
+        }
+        let last = charters.last().filter(|_| charters.len() < rest.len());
+        let next_page_token = last.map(|it| page.token_of_index(it.leaf_index)).unwrap_or_default();
         Ok(Response::new(ListChartersResponse { charters, next_page_token, read: Some(read) }))
     }
 
@@ -82,10 +79,15 @@ impl Charters for Context {
         let caller = caller(&request)?;
         let request = request.into_inner();
         if request.note.len() > NOTE_BYTES_MAX {
-            let why = format!("{} bytes, the limit is {NOTE_BYTES_MAX}", request.note.len());
+            let (found, limit) = (request.note.len(), Limit::Bytes);
+            let why = format!(
+                "{found} bytes, and the limit `{limit}` is {NOTE_BYTES_MAX} with the signatures"
+            );
             return Err(malformed("note", why));
         }
-        let signed = Signed::<Charter>::parse(&request.note);
+        let note = request.note;
+        let signed = blocking::run(move || Signed::<Charter>::parse(&note)).await;
+        let signed = signed.map_err(|error| Status::internal(error.to_string()))?;
         let signed = signed.map_err(|error| verify::not_a_note(&error))?;
         let in_force = self
             .handle
@@ -95,6 +97,7 @@ impl Charters for Context {
         if signed.statement.origin != old.origin {
             return Err(verify::wrong_origin(&signed.statement.origin, &old.origin).into());
         }
+        signed.statement.check_growth(&old).map_err(|error| malformed("note", error))?;
         self.expect(request.expect, None).await?;
         let signed = verify::operators_signed(&self.verifiers, signed, &old).await?;
         let tallies = (tally(&old, &signed), tally(&signed.statement, &signed));
@@ -104,6 +107,10 @@ impl Charters for Context {
         let (outcome, applied_index) = if request.validate_only {
             (self.consider(body).await?, 0)
         } else {
+            if signed.statement.version() > old.version() {
+                // A coordinator that lacks the new version may be unable to decode the command.
+                self.consider(body.clone()).await?;
+            }
             let (outcome, written) = self.write(body, &caller, &request.request_id).await?;
             (outcome, written.index)
         };
@@ -111,7 +118,10 @@ impl Charters for Context {
             return Err(Status::internal("an amendment was answered like something else"));
         };
         Ok(Response::new(AmendCharterResponse {
-            charter: Some(show::charter(&signed, index.get(), true)),
+            charter: Some(pb::Charter {
+                note: signed.to_bytes(),
+                ..show::charter(&signed.statement, index.get())
+            }),
             old_operators: tallies.0,
             new_operators: tallies.1,
             ended_proposals,
@@ -121,17 +131,24 @@ impl Charters for Context {
 }
 
 impl Context {
-    /// Every charter of the log with its leaf index, oldest first.
-    fn charters(&self) -> Result<Vec<(u64, Signed<Charter>)>, Status> {
-        let view = self.view()?;
-        let mut all = Vec::new();
-        for index in self.catalog.charters() {
-            let bytes = view.get(index).map_err(|error| Status::unavailable(error.to_string()))?;
-            if let Some(Ok(Leaf::Charter(signed))) = bytes.map(|bytes| Leaf::parse(&bytes)) {
-                all.push((index, signed));
-            }
-        }
-        Ok(all)
+    /// Reads the charter whose only or last entry is at `index`.
+    async fn charter_at(&self, index: u64, full: bool) -> Result<pb::Charter, Status> {
+        let (view, in_force) = (self.view()?, self.handle.in_force());
+        let read = blocking::run(move || {
+            let note = catalog::charter_note(&view, index).ok()??;
+            // Parsing checks every key on the curve, so the charter in force is not parsed again.
+            let known = in_force.filter(|known| {
+                note.strip_prefix(known.charter.text().as_bytes())
+                    .is_some_and(|rest| rest.starts_with(b"\n"))
+            });
+            let mut shown = match known {
+                Some(known) => show::charter(&known.charter, index),
+                None => show::charter(&Signed::<Charter>::parse(&note).ok()?.statement, index),
+            };
+            shown.note = if full { note } else { Vec::new() };
+            Some(shown)
+        });
+        unread(read.await)
     }
 }
 

@@ -63,9 +63,10 @@ impl Context {
         number: u64,
     ) -> Result<Option<Placed>, Status> {
         let (view, cluster) = (self.view()?, cluster.to_owned());
+        let catalog = self.catalog.clone();
         let found = blocking::run(move || {
             let index = find(&view, near, &cluster, number)?;
-            place(&view, &[index]).pop()
+            place(&view, &catalog, &[index]).pop()
         });
         found.await.map_err(|error| Status::internal(error.to_string()))
     }
@@ -92,15 +93,15 @@ impl Context {
         among: Range<u64>,
         most: usize,
     ) -> Result<Vec<Placed>, Status> {
-        let view = self.view()?;
+        let (view, catalog) = (self.view()?, self.catalog.clone());
         let found = blocking::run(move || {
             let mut indexes = Vec::new();
             leaves::backwards(&view, among.end, among.end - among.start, |index, bytes| {
-                indexes.extend((leaves::kind_of(bytes) == Some(Kind::Decision)).then_some(index));
+                indexes.extend((Kind::of_entry(bytes) == Some(Kind::Decision)).then_some(index));
                 (indexes.len() >= most).then_some(())
             });
             indexes.reverse();
-            place(&view, &indexes)
+            place(&view, &catalog, &indexes)
         });
         found.await.map_err(|error| Status::internal(error.to_string()))
     }
@@ -142,7 +143,7 @@ impl Context {
 /// The leaf of decision `number`, reading on from `near`.
 fn find(view: &LeavesView, near: u64, cluster: &str, number: u64) -> Option<u64> {
     leaves::forwards(view, near, leaves::SCAN_MAX, |index, bytes| {
-        if leaves::kind_of(bytes) != Some(Kind::Decision) {
+        if Kind::of_entry(bytes) != Some(Kind::Decision) {
             return None;
         }
         let Leaf::Decision(decision) = Leaf::parse(bytes).ok()? else { return None };

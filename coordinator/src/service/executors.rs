@@ -104,7 +104,8 @@ impl Executors for Context {
                 preflight: results.get(agent).map(|it| pb::Preflight::evaluated(it, accepted)),
             }
         };
-        let runs = proposal.executor.iter().map(run).collect();
+        let mut runs: Vec<_> = proposal.executor.iter().map(run).collect();
+        super::room::fit_preflights(runs.iter_mut().filter_map(|run| run.preflight.as_mut()));
         Ok(Response::new(RunPreflightResponse { runs, coordinator_id: self.handle.own() }))
     }
 

@@ -36,6 +36,21 @@ impl Context {
 }
 
 impl Context {
+    /// Lists the incidents that follow a playbook and are not over, however old their leaves are.
+    pub(super) fn unclosed_incidents(&self, cluster: &str) -> Result<Vec<pb::Incident>, Status> {
+        self.machine(|machine| {
+            let known = machine.state().ledger().into_iter().flat_map(|it| it.history().incidents());
+            known
+                .filter(|(of, ..)| cluster.is_empty() || of.as_str() == cluster)
+                .map(|(of, id, _)| pb::Incident {
+                    id: id.to_string(),
+                    cluster: of.to_string(),
+                    ..pb::Incident::default()
+                })
+                .collect()
+        })
+    }
+
     /// Adds what the leaves say of playbooks: the newest attempt, and whether people are asked.
     pub(super) async fn with_ladders(
         &self,
@@ -80,8 +95,13 @@ fn fill(shown: &mut pb::Incident, incident: &Incident, now: LogTime) {
     shown.ladder_ended = incident.has_ended(now);
 }
 
-/// Incidents of ended proposals and decisions, newest first, behind the open ones.
-pub(super) fn all(view: &LeavesView, open: Vec<pb::Incident>, cluster: &str) -> Vec<pb::Incident> {
+/// Lists the `open` incidents, those of the newest leaves, newest first, and then the `unclosed` ones.
+pub(super) fn all(
+    view: &LeavesView,
+    open: Vec<pb::Incident>,
+    unclosed: Vec<pb::Incident>,
+    cluster: &str,
+) -> Vec<pb::Incident> {
     let mut found: BTreeMap<(String, String), pb::Incident> = BTreeMap::new();
     let mut order: Vec<(String, String)> = Vec::new();
     let mut note = |incident: pb::Incident| {
@@ -104,6 +124,7 @@ pub(super) fn all(view: &LeavesView, open: Vec<pb::Incident>, cluster: &str) -> 
         }
         None::<()>
     });
+    unclosed.into_iter().for_each(note);
     order.into_iter().filter_map(|key| found.remove(&key)).collect()
 }
 

@@ -2,7 +2,7 @@
 
 use quorate_attest::{
     id::ProposalId,
-    leaf::{Leaf, LeafKind as Kind},
+    leaf::{CharterPart, Leaf, LeafKind as Kind},
     merkle::{leaf_hash, prove_inclusion},
     number::{LeafIndex, TreeSize},
     proof::TlogProof,
@@ -44,13 +44,17 @@ pub(crate) fn kind(kind: Kind) -> LeafKind {
 pub(crate) fn leaf(index: u64, bytes: &[u8], view: pb::View, certified: u64) -> pb::Leaf {
     let parsed = Leaf::parse(bytes).ok();
     let full = matches!(view, pb::View::Full | pb::View::WithProof);
+    let of_part = |CharterPart { epoch, number, count, .. }| {
+        format!("charter of epoch {epoch}, part {number} of {count}")
+    };
+    let summary = parsed.as_ref().map(summary).or_else(|| CharterPart::of(bytes).map(of_part));
     pb::Leaf {
         index,
-        kind: parsed.as_ref().map_or(LeafKind::Unspecified, |leaf| kind(leaf.kind())).into(),
+        kind: Kind::of_entry(bytes).map_or(LeafKind::Unspecified, kind).into(),
         cluster: parsed.as_ref().and_then(cluster).unwrap_or_default(),
         time: parsed.as_ref().and_then(Leaf::time).map(Into::into),
         hash: leaf_hash(bytes).as_bytes().to_vec(),
-        summary: parsed.as_ref().map(summary).unwrap_or_default(),
+        summary: summary.unwrap_or_default(),
         certified: index < certified,
         content: if full { bytes.to_vec() } else { Vec::new() },
         proof: Vec::new(),
@@ -188,12 +192,6 @@ fn whole(view: &LeavesView, start: u64, end: u64) -> Option<Vec<(u64, Vec<u8>)>>
     Some(leaves)
 }
 
-/// The kind of a leaf, read from its first line only.
-pub(crate) fn kind_of(bytes: &[u8]) -> Option<Kind> {
-    let first = bytes.split(|byte| *byte == b'\n').next()?;
-    Kind::ALL.into_iter().find(|kind| kind.first_line().as_bytes() == first)
-}
-
 /// An ended proposal, from the leaf that ended it.
 pub(crate) fn ended_proposal(index: u64, bytes: &[u8], full: bool) -> Option<pb::Proposal> {
     let mut end_detail = String::new();
@@ -251,7 +249,7 @@ fn void_state(cause: quorate_attest::leaf::VoidCause) -> ProposalState {
 /// The leaf that ended a proposal, looking back from the newest.
 pub(crate) fn find_ended(view: &LeavesView, id: &ProposalId, full: bool) -> Option<pb::Proposal> {
     let text = id.to_string();
-    backwards(view, view.size().get(), SCAN_MAX, |index, bytes| match kind_of(bytes) {
+    backwards(view, view.size().get(), SCAN_MAX, |index, bytes| match Kind::of_entry(bytes) {
         Some(Kind::Decision | Kind::Void) => {
             ended_proposal(index, bytes, full).filter(|shown| shown.id == text)
         }

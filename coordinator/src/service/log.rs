@@ -26,7 +26,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Context, caller, error::unless_behind, leaves, log_watch::LogWatch, malformed, show,
+    Context, caller, error::unless_behind, leaves, log_watch::LogWatch, malformed, room::Room, show,
     story::TOGETHER_MAX, watch,
 };
 use crate::signer::Certified;
@@ -227,6 +227,7 @@ impl Log for Context {
         let mut older = Vec::new();
         // Only a filter asks for more than a page.
         let mut most = page.size().min(TOGETHER_MAX);
+        let mut room = Room::of_page(page.size());
         while decisions.len() < page.size() && before > floor {
             if older.is_empty() {
                 older = self.last_decisions(floor..before, most).await?;
@@ -236,11 +237,15 @@ impl Log for Context {
                 before = floor;
                 break;
             };
-            before = placed.index;
+            let index = placed.index;
             let shown = self.show_decision(placed, full).await?;
             if wanted(&shown, &request) {
+                if !room.take(&shown) {
+                    break;
+                }
                 decisions.push(shown);
             }
+            before = index;
         }
         let next_page_token = if before > 0 { page.token_of_index(before) } else { String::new() };
         Ok(Response::new(ListDecisionsResponse { decisions, next_page_token, read: Some(read) }))

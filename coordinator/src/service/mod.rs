@@ -23,12 +23,16 @@ mod log_watch;
 pub(crate) mod proposals;
 mod quorum;
 mod records;
+pub(crate) mod room;
 mod show;
 mod status;
 mod story;
 pub(crate) mod verify;
 mod votes;
 mod watch;
+
+#[cfg(test)]
+pub(crate) use self::{leaves::SCAN_MAX, status::UNACKNOWLEDGED_MAX, watch::FOLLOWED_MAX};
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 

@@ -22,7 +22,7 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::{Context, caller, leaves, malformed, own_text, parse, show, verify, watch};
+use super::{Context, caller, leaves, malformed, own_text, parse, room::Room, show, verify, watch};
 
 /// A proposal's text is at most this long.
 pub(crate) const TEXT_BYTES_MAX: usize = 8_192;
@@ -120,7 +120,7 @@ impl Proposals for Context {
         let read = self.read(request.consistency).await?;
         let full = matches!(View::try_from(request.view), Ok(View::Full | View::WithProof));
         let mut proposals = Vec::new();
-        let mut last = None;
+        let (mut last, mut room) = (None, Room::of_page(page.size()));
         if !matches!(after, Some(Cursor::Leaf(_))) {
             let open = self.open_proposals(&request, full).await?;
             let skip = match &after {
@@ -129,20 +129,19 @@ impl Proposals for Context {
                 }
                 Some(Cursor::Leaf(_)) | None => 0,
             };
-            for shown in open.into_iter().skip(skip).take(page.size()) {
+            for shown in open.into_iter().skip(skip).take_while(|shown| room.take(shown)) {
                 last = shown.id.parse().ok().map(Cursor::Open);
                 proposals.push(shown);
             }
         }
-        if proposals.len() < page.size() && !may_have_ended(&request) {
+        if !room.is_full() && !may_have_ended(&request) {
             last = None;
-        } else if proposals.len() < page.size() {
+        } else if !room.is_full() {
             let view = self.view()?;
             let before = match after {
                 Some(Cursor::Leaf(index)) => index,
                 Some(Cursor::Open(_)) | None => view.size().get(),
             };
-            let room = page.size() - proposals.len();
             let found = blocking::run(move || ended(&view, before, room, &request, full)).await;
             let (found, end) = found.map_err(|error| Status::internal(error.to_string()))?;
             proposals.extend(found);
@@ -206,7 +205,11 @@ pub(super) fn read_text(bytes: &[u8]) -> Result<Proposal, Status> {
 }
 
 fn unknown(id: &ProposalId) -> Status {
-    let what = format!("no proposal {id} is open or remembered");
+    let what = format!(
+        "no proposal {id} is open or has ended in the newest {} leaves; older ones are in \
+         `quorate log export`",
+        leaves::SCAN_MAX
+    );
     Problem::new(ErrorCode::UnknownProposal, what).with("name", id).into()
 }
 
@@ -248,7 +251,7 @@ fn token(page: &Page, cursor: &Cursor) -> String {
 fn ended(
     view: &LeavesView,
     before: u64,
-    room: usize,
+    mut room: Room,
     request: &ListProposalsRequest,
     full: bool,
 ) -> (Vec<pb::Proposal>, Option<u64>) {
@@ -258,9 +261,12 @@ fn ended(
         if let Some(shown) = leaves::ended_proposal(index, bytes, full)
             && wanted(&shown, request)
         {
+            if !room.take(&shown) {
+                return Some(index + 1);
+            }
             found.push(shown);
         }
-        (found.len() == room).then_some(index)
+        room.is_full().then_some(index)
     });
     if let Some(index) = is_full {
         lowest = index;

@@ -10,7 +10,6 @@ use quorate_attest::{
     preflight::AcceptedLoss,
     proposal::Proposal,
     quorum::TallyResult,
-    signed::Signed,
     text::Statement as _,
     vote::Verdict,
 };
@@ -21,7 +20,7 @@ use quorate_proto::pb::v1::{
     self as pb, ActionClass, MemberState, ProposalState, TallyState, ValidatorRole,
 };
 
-use super::error;
+use super::{error, room};
 use crate::signer::Certified;
 
 /// A validator as a tally shows it.
@@ -199,6 +198,7 @@ pub(crate) fn open_proposal(
         let evaluated =
             |signed| pb::Preflight::evaluated(signed, AcceptedLoss::of(open.proposal()));
         shown.preflights = machine.state().preflights(&open.id()).iter().map(evaluated).collect();
+        room::fit_preflights(&mut shown.preflights);
     }
     let Some(ledger) = machine.state().ledger() else { return shown };
     let charter = ledger.charter();
@@ -384,9 +384,8 @@ pub(crate) fn head(certified: &Certified) -> pb::Head {
     }
 }
 
-/// A charter; the note with `full`.
-pub(crate) fn charter(signed: &Signed<Charter>, leaf_index: u64, full: bool) -> pb::Charter {
-    let charter = &signed.statement;
+/// A charter, without its note.
+pub(crate) fn charter(charter: &Charter, leaf_index: u64) -> pb::Charter {
     let cluster = |line: &quorate_attest::charter::ClusterLine| pb::CharterCluster {
         name: line.name.to_string(),
         adapter: line.adapter.to_string(),
@@ -404,7 +403,7 @@ pub(crate) fn charter(signed: &Signed<Charter>, leaf_index: u64, full: bool) -> 
         coordinators: charter.coordinator.iter().map(ToString::to_string).collect(),
         operators: charter.operator.iter().map(|line| line.key.to_string()).collect(),
         clusters: charter.cluster.iter().map(cluster).collect(),
-        note: if full { signed.to_bytes() } else { Vec::new() },
+        note: Vec::new(),
     }
 }
 

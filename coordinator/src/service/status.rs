@@ -16,11 +16,11 @@ use quorate_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{Context, quorum, show};
+use super::{Context, quorum, room, show, story};
 use crate::timers;
 
 /// Unacknowledged decisions shown.
-const UNACKNOWLEDGED_MAX: usize = 20;
+pub(crate) const UNACKNOWLEDGED_MAX: usize = 20;
 
 #[tonic::async_trait]
 impl StatusService for Context {
@@ -46,7 +46,8 @@ impl StatusService for Context {
         }
         let head = self.certified().map(|certified| show::head(&certified));
         let demo = self.handle.network().as_str().split('/').any(|part| part == "demo");
-        Ok(Response::new(GetStatusResponse {
+        let (unacknowledged, more_unacknowledged) = self.unacknowledged().await?;
+        Ok(Response::new(room::fit_status(GetStatusResponse {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             coordinator_id: self.handle.own(),
             role: quorum::role(view.role).into(),
@@ -56,14 +57,15 @@ impl StatusService for Context {
             log_size: self.handle.leaves().size().get(),
             alarms: self.alarms(&actions).await?,
             head,
-            unacknowledged: self.unacknowledged().await?,
+            unacknowledged,
+            more_unacknowledged,
             pauses: self.pauses().await?,
             store_bytes: usage.used,
             store_quota_bytes: usage.quota,
             demo,
             read: Some(read),
             ..status
-        }))
+        })))
     }
 }
 
@@ -232,6 +234,11 @@ impl Context {
             alarms.push(pb::Alarm { since: action.deadline, ..alarm("stuck", message) });
         }
         alarms.extend(self.clock_alarms()?);
+        // A charter of a later version is refused if it exceeds a limit.
+        if let Some(in_force) = self.handle.in_force().filter(|known| !known.charter.is_v2()) {
+            let excesses = in_force.charter.excesses();
+            alarms.extend(excesses.iter().map(|it| alarm("charter-limit", it.to_string())));
+        }
         alarms.extend(self.machine(escalations)?);
         alarms.extend(self.machine(unverified)?);
         alarms.extend(self.machine(unable_agents)?);
@@ -240,16 +247,16 @@ impl Context {
         Ok(alarms)
     }
 
-    /// The newest decisions that no operator has acknowledged.
-    async fn unacknowledged(&self) -> Result<Vec<pb::Decision>, Status> {
+    /// Returns the newest decisions that no operator has acknowledged, and whether there are more.
+    async fn unacknowledged(&self) -> Result<(Vec<pb::Decision>, bool), Status> {
+        let mut indexes = self.catalog.newest_unacknowledged(UNACKNOWLEDGED_MAX + 1);
+        let newest = indexes.split_off(indexes.len().saturating_sub(UNACKNOWLEDGED_MAX));
+        let (view, catalog) = (self.view()?, self.catalog.clone());
+        let placed = blocking::run(move || story::place(&view, &catalog, &newest)).await;
         let mut shown = Vec::new();
-        for (cluster, open) in self.catalog.unacknowledged() {
-            for number in open.into_iter().rev().take(UNACKNOWLEDGED_MAX) {
-                shown.extend(self.decision(&cluster, number, false).await?);
-            }
+        for placed in placed.map_err(|error| Status::internal(error.to_string()))?.into_iter().rev() {
+            shown.push(self.show_decision(placed, false).await?);
         }
-        shown.sort_by_key(|decision| std::cmp::Reverse(decision.leaf_index));
-        shown.truncate(UNACKNOWLEDGED_MAX);
-        Ok(shown)
+        Ok((shown, !indexes.is_empty()))
     }
 }

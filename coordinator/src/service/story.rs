@@ -13,11 +13,10 @@ use quorate_attest::{
 use quorate_store::LeavesView;
 
 use super::leaves;
+use crate::catalog::{Catalog, NEARBY};
 
 /// Decisions that a list or a watch places at once: their leaves are in memory together.
 pub(super) const TOGETHER_MAX: usize = 256;
-/// Leaves after a decision that are looked at for what became of it.
-const STORY_MAX: u64 = 4_096;
 
 /// What the leaves after a decision say of it.
 #[derive(Debug, Default)]
@@ -40,7 +39,7 @@ pub(crate) struct Placed {
 }
 
 /// The decisions at `indexes`, which rise, with what the leaves after them say.
-pub(super) fn place(view: &LeavesView, indexes: &[u64]) -> Vec<Placed> {
+pub(super) fn place(view: &LeavesView, catalog: &Catalog, indexes: &[u64]) -> Vec<Placed> {
     let at = |&index: &u64| {
         let bytes = view.get(index).ok()??;
         let Leaf::Decision(decision) = Leaf::parse(&bytes).ok()? else { return None };
@@ -56,12 +55,20 @@ pub(super) fn place(view: &LeavesView, indexes: &[u64]) -> Vec<Placed> {
             None::<()>
         });
     }
+    for Placed { index, decision, story, .. } in &mut placed {
+        let late = catalog.late(decision.cluster.as_str(), decision.number.get());
+        for at in late.into_iter().filter(|at| *at >= after(*index).end) {
+            if let Some(leaf) = view.get(at).ok().flatten().as_deref().and_then(telling) {
+                story.read(at, &leaf, decision);
+            }
+        }
+    }
     placed
 }
 
-/// The leaves that tell of the decision at `index`.
+/// The leaves that are scanned for the decision at `index`. The catalog knows of later ones.
 fn after(index: u64) -> Range<u64> {
-    index + 1..index + 1 + STORY_MAX
+    index + 1..index + 1 + NEARBY
 }
 
 /// The same for rising `indexes`, with no leaf twice.
@@ -72,7 +79,7 @@ fn stretches(indexes: &[u64]) -> impl Iterator<Item = Range<u64>> {
 
 /// A leaf, if it is of a kind that can tell of a decision.
 fn telling(bytes: &[u8]) -> Option<Leaf> {
-    match leaves::kind_of(bytes)? {
+    match Kind::of_entry(bytes)? {
         Kind::Decision | Kind::Void | Kind::Outcome | Kind::Act => Leaf::parse(bytes).ok(),
         Kind::Charter | Kind::Evidence | Kind::Override | Kind::Pause | Kind::Incarnation => None,
     }
@@ -135,7 +142,7 @@ mod tests {
 
     #[test]
     fn every_leaf_that_tells_of_a_decision_is_read_once_and_no_other() {
-        let indexes = [1, 3, 3 + STORY_MAX, 4 + 2 * STORY_MAX, 1_000_000];
+        let indexes = [1, 3, 3 + NEARBY, 4 + 2 * NEARBY, 1_000_000];
         let telling: BTreeSet<u64> = indexes.into_iter().flat_map(after).collect();
         assert!(stretches(&indexes).flatten().eq(telling));
     }

@@ -34,7 +34,7 @@ use crate::admission::Watching;
 /// Without news a watch sends a heartbeat.
 pub(super) const HEARTBEAT: Duration = Duration::from_secs(10);
 /// Decisions a watch keeps an eye on after they were sent: all are looked at before any is let go.
-const FOLLOWED_MAX: usize = story::TOGETHER_MAX;
+pub(crate) const FOLLOWED_MAX: usize = story::TOGETHER_MAX;
 /// Between two looks of a watch at decisions under way.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// A watch of proposals looks again at most this often, whatever happens.
@@ -92,8 +92,8 @@ pub(super) async fn decisions(
         next = size;
         let known: Vec<u64> = followed.keys().copied().chain(fresh.iter().copied()).collect();
         for some in known.chunks(story::TOGETHER_MAX) {
-            let (view, some) = (context.view()?, some.to_vec());
-            let placed = blocking::run(move || story::place(&view, &some));
+            let (view, catalog, some) = (context.view()?, context.catalog.clone(), some.to_vec());
+            let placed = blocking::run(move || story::place(&view, &catalog, &some));
             let placed = placed.await.map_err(|error| Status::internal(error.to_string()))?;
             // All at once: while a slow watcher is waited for, the live state would outrun the stories.
             let shown = placed.into_iter().map(|placed| context.show_decision(placed, full));
@@ -111,7 +111,12 @@ pub(super) async fn decisions(
                 }
             }
             while followed.len() > FOLLOWED_MAX {
-                followed.pop_first();
+                // There are fewer clusters than that, and each has one decision under way.
+                let ended = followed.iter().find(|(_, shown)| !is_under_way(shown));
+                match ended.map(|(index, _)| *index) {
+                    Some(index) => drop(followed.remove(&index)),
+                    None => drop(followed.pop_first()),
+                }
             }
         }
         if heard.elapsed() >= HEARTBEAT {
@@ -131,10 +136,15 @@ pub(super) async fn decisions(
     }
 }
 
+fn is_under_way(decision: &pb::Decision) -> bool {
+    use pb::DecisionState::{Certified, Decided, Executing};
+    matches!(decision.state(), Decided | Certified | Executing)
+}
+
 fn decision_leaves(view: &LeavesView, from: u64, to: u64) -> Vec<u64> {
     let mut found = Vec::new();
     leaves::forwards(view, from, to.saturating_sub(from), |index, bytes| {
-        if leaves::kind_of(bytes) == Some(Kind::Decision) {
+        if Kind::of_entry(bytes) == Some(Kind::Decision) {
             found.push(index);
         }
         None::<()>

@@ -4,9 +4,8 @@ use quorate_attest::{
     charter::Charter,
     history::LeafRefused,
     id::{CharterId, Origin},
+    leaf::Leaf,
     number::Epoch,
-    signed::Signed,
-    text::Statement as _,
 };
 
 /// The charter this coordinator was started with: the log must have it where its epoch begins.
@@ -26,12 +25,8 @@ impl Pinned {
     }
 
     /// Refuses another charter in the pinned one's place.
-    pub(super) fn check(&self, bytes: &[u8]) -> Result<(), LeafRefused> {
-        if !bytes.starts_with(Charter::FIRST_LINE.as_bytes()) {
-            return Ok(());
-        }
-        // What does not parse is refused by the judge of leaves, with its own reason.
-        let Ok(signed) = Signed::<Charter>::parse(bytes) else { return Ok(()) };
+    pub(super) fn check(&self, leaf: &Leaf) -> Result<(), LeafRefused> {
+        let Leaf::Charter(signed) = leaf else { return Ok(()) };
         let Charter { origin, epoch, .. } = &signed.statement;
         let found = signed.statement.id();
         if *origin == self.origin && *epoch == self.epoch && found != self.id {

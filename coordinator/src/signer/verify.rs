@@ -14,7 +14,7 @@ use quorate_attest::{
     charter::Charter,
     history::{History, LeafRefused},
     id::{ClusterId, Digest},
-    leaf::{CanonicalLeaf, Decision, Leaf, Void},
+    leaf::{Assembler, Decision, Leaf, Void},
     log_time::LogTime,
     number::DecisionNumber,
     proposal::Target,
@@ -44,6 +44,8 @@ const EXAMINED: u64 = 4_096;
 pub struct Verifier {
     pinned: Pinned,
     ledger: Option<Ledger>,
+    /// The parts of a charter that is not complete yet.
+    assembler: Assembler,
     /// Leaves below this index were cosigned by this coordinator before: judged then.
     trusted: u64,
     /// Whether a long log is judged in bounded memory.
@@ -69,6 +71,7 @@ impl Verifier {
         Self {
             pinned,
             ledger: None,
+            assembler: Assembler::default(),
             trusted,
             forgets: true,
             forgotten: 0,
@@ -171,7 +174,7 @@ impl Verifier {
 
     /// Judges the next leaves of `view`; answers whether more are left.
     pub fn step(&mut self, view: &LeavesView) -> Result<bool, VerifyError> {
-        let size = self.size();
+        let size = self.size() + self.assembler.pending();
         let end = view.size().get();
         let range = size..end.min(size + LEAVES_PER_STEP);
         for (index, bytes) in view.range(range, BYTES_PER_STEP)? {
@@ -180,7 +183,7 @@ impl Verifier {
         if self.forgets {
             self.forget_below(end.saturating_sub(EXAMINED));
         }
-        Ok(self.size() < end)
+        Ok(self.size() + self.assembler.pending() < end)
     }
 
     fn judge(&mut self, index: u64, bytes: &[u8]) -> Result<(), VerifyError> {
@@ -190,9 +193,9 @@ impl Verifier {
             leaf: bytes.to_vec(),
         };
         let signatures = if index < self.trusted { Signatures::Trust } else { Signatures::Verify };
-        self.pinned.check(bytes).map_err(|refused| lie(refused.into()))?;
-        let leaf =
-            CanonicalLeaf::parse(bytes).map_err(|error| lie(LeafRefused::from(error).into()))?;
+        let leaf = self.assembler.push(bytes).map_err(|error| lie(LeafRefused::from(error).into()));
+        let Some(leaf) = leaf? else { return Ok(()) };
+        self.pinned.check(&leaf).map_err(|refused| lie(refused.into()))?;
         let cancel = self.cancel_by(index, &leaf).filter(|_| index >= self.trusted);
         match &mut self.ledger {
             Some(ledger) => drop(ledger.append(&leaf, signatures).map_err(lie)?),

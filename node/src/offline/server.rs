@@ -16,8 +16,9 @@ use tokio_rustls::TlsAcceptor;
 use super::wire::{EXCHANGE, LINE_BYTES_MAX};
 use super::{Giver, StatementReply};
 
-/// The most open connections. One more closes the oldest, so idle ones cannot lock a gate out.
-const CONNECTIONS_MAX: usize = 64;
+/// The most open connections. One more closes the oldest, so idle ones cannot lock a gate out. After a
+/// power loss the gates of all other members ask at once.
+const CONNECTIONS_MAX: usize = 256;
 /// The delay before binding again.
 const REBIND: Duration = Duration::from_secs(5);
 /// The delay after a failed `accept`.

@@ -7,7 +7,7 @@ use quorate_attest::head::CosignedHead;
 use quorate_attest::history::{History, LeafRefused};
 use quorate_attest::id::Digest;
 use quorate_attest::key::VerifierKey;
-use quorate_attest::leaf::Leaf;
+use quorate_attest::leaf::{Assembler, CanonicalLeaf, CharterPart, Leaf, LeafError};
 use quorate_attest::merkle::Hash;
 use quorate_attest::number::{LeafIndex, TreeSize};
 use quorate_attest::signed::Signatures;
@@ -16,7 +16,7 @@ use super::{ROOTS_MAX, TrustRefused};
 
 /// Most bytes of leaves that no head covers yet.
 const PENDING_BYTES_MAX: usize = 8 << 20;
-/// Most evidence leaves that one advance reports.
+/// Beyond this many evidence leaves, one advance reports only the first against each further key.
 const EVIDENCE_MAX: usize = 1_024;
 
 #[derive(Debug)]
@@ -109,10 +109,9 @@ impl Source {
         let Some(target) = &self.target else { return Ok(None) };
         let size = target.checkpoint.size;
         while self.judged(base) < size {
-            let Some(bytes) = self.pending.pop_front() else { return Ok(None) };
-            self.pending_bytes = self.pending_bytes.saturating_sub(bytes.len());
+            let Some(entries) = self.next_leaf() else { return Ok(None) };
             let index = LeafIndex::new(self.judged(base).get()).unwrap_or(LeafIndex::MAX);
-            self.record(base, &bytes).map_err(|source| TrustRefused::Leaf {
+            self.record(base, &entries).map_err(|source| TrustRefused::Leaf {
                 index,
                 source_id,
                 source: Box::new(source),
@@ -133,27 +132,46 @@ impl Source {
         ahead.or(base).map_or(TreeSize::MIN, History::size)
     }
 
-    fn record(&mut self, base: Option<&History>, bytes: &[u8]) -> Result<(), LeafRefused> {
+    /// Takes the entries of the next leaf, once all of them have arrived.
+    fn next_leaf(&mut self) -> Option<Vec<Vec<u8>>> {
+        let count = CharterPart::of(self.pending.front()?).map_or(1, |part| part.count);
+        let count = usize::try_from(count).ok().filter(|count| *count <= self.pending.len())?;
+        let entries: Vec<_> = self.pending.drain(..count).collect();
+        self.pending_bytes = self.pending_bytes.saturating_sub(entries.iter().map(Vec::len).sum());
+        Some(entries)
+    }
+
+    fn record(&mut self, base: Option<&History>, entries: &[Vec<u8>]) -> Result<(), LeafRefused> {
+        let mut assembler = Assembler::default();
+        for entry in entries {
+            if let Some(leaf) = assembler.push(entry)? {
+                self.append(base, &leaf)?;
+            }
+        }
+        if assembler.pending() > 0 { Err(LeafError::NotCanonical.into()) } else { Ok(()) }
+    }
+
+    fn append(&mut self, base: Option<&History>, leaf: &CanonicalLeaf) -> Result<(), LeafRefused> {
         let ahead = match (&mut self.ahead, base) {
             (Some(ahead), _) => ahead,
             (none, Some(base)) => none.insert(Ahead::on(base.clone())),
             (none, None) => {
-                let leaf = Leaf::parse(bytes)?;
-                let (history, _) = History::found(&leaf, Signatures::Verify)?;
+                let (history, _) = History::found(leaf, Signatures::Verify)?;
                 *none = Some(Ahead::on(history));
                 return Ok(());
             }
         };
-        let (leaf, _) = ahead.history.append_bytes(bytes, Signatures::Verify)?;
+        ahead.history.append_canonical(leaf, Signatures::Verify)?;
         let head = ahead.history.head();
         ahead.roots.push_back((head.size, head.root));
         if ahead.roots.len() > ROOTS_MAX {
             ahead.roots.pop_front();
         }
-        if let Leaf::Evidence(evidence) = leaf
-            && ahead.evidence.len() < EVIDENCE_MAX
+        if let Leaf::Evidence(evidence) = &**leaf
+            && (ahead.evidence.len() < EVIDENCE_MAX
+                || ahead.evidence.iter().all(|(_, key)| *key != evidence.key))
         {
-            ahead.evidence.push((Digest::of(bytes), evidence.key.clone()));
+            ahead.evidence.push((Digest::of(leaf.bytes()), evidence.key.clone()));
         }
         Ok(())
     }

@@ -18,7 +18,7 @@ use crate::encoding::{base64, from_base64};
 use crate::head::{CosignedHead, HeadPolicyError, HeadRefused, VerifiedHead};
 use crate::history::{History, LeafRefused};
 use crate::id::CharterId;
-use crate::leaf::{CanonicalLeaf, Leaf};
+use crate::leaf::{Assembler, CanonicalLeaf, Leaf};
 use crate::log_time::CosignTime;
 use crate::merkle::{Hash, leaf_hash};
 use crate::note::{MAX_NOTE_BYTES, NoteError, SignatureLine};
@@ -181,6 +181,7 @@ pub struct ExportVerifier {
     /// Signatures that nobody has taken yet, if they are checked elsewhere.
     deferred: Option<EntrySignatures>,
     history: Option<History>,
+    assembler: Assembler,
     /// The line being read.
     line: Vec<u8>,
     /// The head note, once its first line was seen.
@@ -195,6 +196,7 @@ impl ExportVerifier {
             root,
             deferred: None,
             history: None,
+            assembler: Assembler::default(),
             line: Vec::new(),
             head: None,
             seen_header: false,
@@ -258,7 +260,7 @@ impl ExportVerifier {
                 ExportRefused::Header { found: shorten(&self.line) }
             });
         };
-        let Some(head) = self.head else {
+        let Some(head) = self.head.filter(|_| self.assembler.pending() == 0) else {
             return Err(ExportRefused::CutOff { size: history.size() });
         };
         let head = CosignedHead::parse(&head)?;
@@ -286,7 +288,8 @@ impl ExportVerifier {
 
     /// The index of the entry that comes next.
     pub fn next_index(&self) -> LeafIndex {
-        self.history.as_ref().map_or(LeafIndex::MIN, |history| history.size().next_index())
+        let judged = self.history.as_ref().map_or(0, |history| history.size().get());
+        LeafIndex::new(judged + self.assembler.pending()).unwrap_or(LeafIndex::MAX)
     }
 
     fn check_head_length(&self) -> Result<(), ExportRefused> {
@@ -326,8 +329,9 @@ impl ExportVerifier {
         if computed != written {
             return Err(ExportRefused::Hash { index, computed, written });
         }
-        let leaf = self.append(index, &bytes, computed)?;
-        on_leaf(index, &leaf);
+        if let Some(leaf) = self.append(index, &bytes, computed)? {
+            on_leaf(index, &leaf);
+        }
         Ok(())
     }
 
@@ -336,14 +340,15 @@ impl ExportVerifier {
         index: LeafIndex,
         bytes: &[u8],
         hash: Hash,
-    ) -> Result<CanonicalLeaf, ExportRefused> {
+    ) -> Result<Option<CanonicalLeaf>, ExportRefused> {
         let later = Deferred::default();
         let signatures = match self.deferred {
             Some(_) => Signatures::Defer(&later),
             None => Signatures::Verify,
         };
         let refused = |source| ExportRefused::Leaf { index, source: Box::new(source) };
-        let leaf = CanonicalLeaf::parse(bytes).map_err(|error| refused(error.into()))?;
+        let leaf = self.assembler.push(bytes).map_err(|error| refused(error.into()))?;
+        let Some(leaf) = leaf else { return Ok(None) };
         match &mut self.history {
             Some(history) => drop(history.append_hashed(&leaf, hash, signatures).map_err(refused)?),
             None => self.found(&leaf, signatures, refused)?,
@@ -351,7 +356,7 @@ impl ExportVerifier {
         if let Some(EntrySignatures(lines)) = &mut self.deferred {
             lines.extend(later.into_lines().into_iter().map(|line| (index, line)));
         }
-        Ok(leaf)
+        Ok(Some(leaf))
     }
 
     fn found(

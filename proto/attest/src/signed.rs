@@ -138,7 +138,14 @@ impl<S: Statement> Signed<S> {
     /// # Errors
     /// Not a note, or the note of another text.
     pub fn parse(bytes: &[u8]) -> Result<Self, SignedError> {
-        let (text, lines) = note::split(bytes)?;
+        // Only a charter may be longer than a log entry; its bound includes the signature lines.
+        let (text, lines) = if S::BYTES_MAX <= note::MAX_NOTE_BYTES {
+            note::split(bytes)?
+        } else if bytes.len() <= S::BYTES_MAX {
+            note::split_any_length(bytes)?
+        } else {
+            return Err(TextError::TooLong { length: bytes.len(), max: S::BYTES_MAX }.into());
+        };
         Ok(Self { statement: S::parse(text)?, lines })
     }
 

@@ -1,5 +1,6 @@
 //! One method for each RPC.
 
+use quorate_attest::charter::{Limit, Version};
 use quorate_attest::id::Digest;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
@@ -103,8 +104,6 @@ reads! {
         "One page of decisions, newest first.";
     agents_client::AgentsClient.list_agents(ListAgentsRequest) -> ListAgentsResponse:
         "One page of agents.";
-    agents_client::AgentsClient.list_facts(ListFactsRequest) -> ListFactsResponse:
-        "The newest fact of each agent.";
     charters_client::ChartersClient.get_charter(GetCharterRequest) -> GetCharterResponse:
         "A charter.";
     charters_client::ChartersClient.list_charters(ListChartersRequest) -> ListChartersResponse:
@@ -164,6 +163,40 @@ impl Client {
             pb::quorum_client::QuorumClient::new(channel).transfer_leader(request).await
         })
         .await
+    }
+
+    /// Returns the newest facts of each agent, reading as many pages as that takes.
+    ///
+    /// # Errors
+    /// A refusal, or nobody answered in time.
+    pub async fn list_facts(
+        &self,
+        mut message: pb::ListFactsRequest,
+    ) -> Result<pb::ListFactsResponse, CallError> {
+        if message.page_size == 0 {
+            message.page_size = i32::MAX;
+        }
+        let route = route_of(message.consistency);
+        let mut all = pb::ListFactsResponse::default();
+        // Each page has an agent, so a coordinator that never ends the list is not followed for ever.
+        for _ in 0..Limit::Members.max(Version::LATEST).unwrap_or(usize::MAX) {
+            let page = self.call(route, "", message.clone(), |channel: Channel, request| async move {
+                pb::agents_client::AgentsClient::new(channel)
+                    .max_decoding_message_size(DECODE_BYTES_MAX)
+                    .list_facts(request)
+                    .await
+            });
+            let page = page.await?;
+            all.facts.extend(page.facts);
+            all.notes.extend(page.notes);
+            all.read = all.read.or(page.read);
+            all.next_page_token = page.next_page_token;
+            if all.next_page_token.is_empty() {
+                break;
+            }
+            message.page_token.clone_from(&all.next_page_token);
+        }
+        Ok(all)
     }
 
     /// Hands a fact to every coordinator: each compares it before it cosigns, so a leader gains

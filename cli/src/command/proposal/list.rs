@@ -75,6 +75,7 @@ pub(super) async fn run(args: &ListArgs, env: &Env) -> Done {
     let response =
         all(&session, request, usize::try_from(args.limit).unwrap_or(usize::MAX)).await?;
     env.printer.print(&response)?;
+    env.printer.note_more(&response.next_page_token);
     Ok(Exit::Ok)
 }
 
@@ -119,11 +120,12 @@ pub(in crate::command) async fn resolve(session: &Session, typed: &str) -> Resul
         view: View::Basic.into(),
         ..ListProposalsRequest::default()
     };
-    let known = all(session, request, 10_000).await?.proposals;
-    let mut begin = known.iter().filter(|one| one.id.starts_with(&whole));
+    let known = all(session, request, 10_000).await?;
+    let among = if known.next_page_token.is_empty() { "" } else { " among the newest 10,000" };
+    let mut begin = known.proposals.iter().filter(|one| one.id.starts_with(&whole));
     match (begin.next(), begin.next()) {
         (Some(only), None) => Ok(only.id.clone()),
-        (None, _) => Err(Failure::usage(format!("no proposal begins with {hex}"))
+        (None, _) => Err(Failure::usage(format!("no proposal{among} begins with {hex}"))
             .known_as(ErrorCode::UnknownProposal)
             .with("name", typed)
             .help("quorate proposal list")),

@@ -9,10 +9,10 @@ use clap::Args;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::IncidentId;
 use quorate_node::playbook::{Newest, NotOpen, Opens, Playbook, TargetKind};
-use quorate_proto::pb::v1::{Incident, ListIncidentsRequest};
+use quorate_proto::pb::v1::Incident;
 
 use super::Draft;
-use crate::command::playbook;
+use crate::command::{incident, playbook};
 use crate::connect::Session;
 use crate::failure::Failure;
 use crate::output::time::now_ms;
@@ -43,13 +43,7 @@ impl RungArgs {
             .and_then(|()| playbook.check(charter, &draft.cluster))
             .map_err(|why| playbook::refused(path, &why))?;
         check_system(&playbook, &draft, charter)?;
-        let request = ListIncidentsRequest {
-            page_size: 1_000,
-            cluster: draft.cluster.to_string(),
-            consistency: session.consistency,
-            ..ListIncidentsRequest::default()
-        };
-        let known = session.client.list_incidents(request).await?.incidents;
+        let known = incident::all(session, Some(&draft.cluster)).await?.incidents;
         place(draft, &playbook, self.step.as_deref(), &known)
     }
 }

@@ -7,7 +7,7 @@ use quorate_proto::pb::v1::{
 };
 
 use super::advice::{self, Situation};
-use crate::command::Env;
+use crate::command::{Env, proposal};
 use crate::connect::Session;
 use crate::failure::Failure;
 use crate::view::recovery::Recovery;
@@ -42,15 +42,13 @@ async fn situation<'a>(
 ) -> Result<Situation<'a>, Failure> {
     let (name, consistency) = (&cluster.name, session.consistency);
     let facts = ListFactsRequest { cluster: name.clone(), consistency, ..Default::default() };
-    // The largest page; a cluster has far fewer open proposals.
     let proposals = ListProposalsRequest {
-        page_size: 1_000,
         cluster: name.clone(),
         states: vec![ProposalState::Open.into(), ProposalState::Approved.into()],
         consistency,
         ..Default::default()
     };
-    let declarations = ListDecisionsRequest {
+    let mut declarations = ListDecisionsRequest {
         page_size: 1,
         cluster: name.clone(),
         kind: Kind::DeclareDead.to_string(),
@@ -58,13 +56,21 @@ async fn situation<'a>(
         ..Default::default()
     };
     // Proposals before decisions: one that is decided in between is then seen twice, not missed.
-    let proposals = session.client.list_proposals(proposals).await?.proposals;
-    let mut declarations = session.client.list_decisions(declarations).await?.decisions;
+    let proposals = proposal::list::all(session, proposals, usize::MAX).await?.proposals;
+    // One page searches a bounded part of the log. A cluster with a survivor has a declaration.
+    let declaration = loop {
+        let mut page = session.client.list_decisions(declarations.clone()).await?;
+        let found = page.decisions.pop();
+        if found.is_some() || page.next_page_token.is_empty() || cluster.survivor.is_empty() {
+            break found;
+        }
+        declarations.page_token = page.next_page_token;
+    };
     Ok(Situation {
         cluster,
         facts: session.client.list_facts(facts).await?.facts,
         proposals,
-        declaration: declarations.pop(),
+        declaration,
         contexts: &session.context.contexts,
         context: None,
         names_cluster: false,

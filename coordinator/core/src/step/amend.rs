@@ -5,18 +5,17 @@
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ProposalId;
-use quorate_attest::leaf::{Leaf, VoidCause};
+use quorate_attest::leaf::{CanonicalLeaf, Leaf, VoidCause};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
 
-use crate::effect::Effect;
 use crate::ledger::Ledger;
 use crate::outcome::Outcome;
 use crate::rejection::Rejection;
 use crate::request::Requests;
-use crate::step::{Step, refused};
+use crate::step::{Step, entries, leaf_refused, refused};
 
 impl Step<'_> {
     /// Starts the log.
@@ -24,14 +23,15 @@ impl Step<'_> {
         if self.state.ledger.is_some() {
             return Err(Rejection::AlreadyFounded);
         }
-        let leaf = Leaf::Charter(canonical(charter)?);
+        let leaf = CanonicalLeaf::of(&Leaf::Charter(canonical(charter)?))
+            .map_err(|error| leaf_refused(&error.into()))?;
         let ledger = Ledger::found(&leaf, Signatures::Trust).map_err(refused)?;
         let epoch = ledger.history().epoch();
         self.state.observations.watch(ledger.charter(), self.state.time);
         self.state.versions.follow(ledger.charter());
         self.state.ledger = Some(ledger);
-        let index = LeafIndex::MIN;
-        self.effects.push(Effect::Leaf { index, bytes: leaf.to_bytes() });
+        let index = LeafIndex::new(leaf.entries().len() as u64 - 1).unwrap_or(LeafIndex::MIN);
+        self.effects.extend(entries(&leaf, index));
         Ok(Outcome::Chartered { epoch, index })
     }
 

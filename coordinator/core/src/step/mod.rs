@@ -115,7 +115,7 @@ impl<'a> Step<'a> {
         let ledger = self.state.ledger.as_mut().ok_or(Rejection::NotFounded)?;
         let (before, known) = (escalated(ledger), unverified(ledger));
         let index = ledger.append(&leaf, Signatures::Trust).map_err(refused)?;
-        self.effects.push(Effect::Leaf { index, bytes: leaf.into_bytes() });
+        self.effects.extend(entries(&leaf, index));
         for ((cluster, incident), severity) in escalated(ledger) {
             if !before.contains_key(&(cluster.clone(), incident.clone())) {
                 let alarm = Alarm::Escalated { cluster, incident, severity };
@@ -209,6 +209,13 @@ fn unverified(ledger: &Ledger) -> BTreeMap<(ClusterId, IncidentId), DecisionNumb
             Some(((cluster.clone(), id.clone()), incident.unverified?.number))
         })
         .collect()
+}
+
+/// Lists the effects that store `leaf`, whose last entry has the index `last`.
+fn entries(leaf: &CanonicalLeaf, last: LeafIndex) -> impl Iterator<Item = Effect> {
+    let first = last.get() + 1 - leaf.entries().len() as u64;
+    let indexes = (first..=last.get()).filter_map(|index| LeafIndex::new(index).ok());
+    indexes.zip(leaf.entries()).map(|(index, entry)| Effect::Leaf { index, bytes: entry.to_vec() })
 }
 
 fn one_line(lines: &[SignatureLine]) -> Result<&SignatureLine, Rejection> {

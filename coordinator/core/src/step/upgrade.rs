@@ -7,6 +7,9 @@ use crate::command::MachineVersion;
 use crate::rejection::Rejection;
 use crate::step::Step;
 
+/// The most bytes of names in a refusal. One name always fits.
+const NAMES_BYTES_MAX: usize = 280;
+
 impl Step<'_> {
     /// Refuses a higher version until every process that must follow it has reported support.
     ///
@@ -36,12 +39,22 @@ impl Step<'_> {
         if behind.is_empty() {
             return Ok(());
         }
+        // A refusal's text is cut at 512 bytes, and must keep its advice.
+        let mut bytes = 0;
+        let fits = |name: &&String| {
+            bytes += name.len() + 2;
+            bytes <= NAMES_BYTES_MAX
+        };
+        let mut named: Vec<String> = behind.iter().take_while(fits).cloned().collect();
+        if named.len() < behind.len() {
+            named.push(format!("and {} more", behind.len() - named.len()));
+        }
         Err(Rejection::LeafRefused {
             rule: "UpgradeIncomplete".to_owned(),
             why: format!(
                 "no support for rules version {version} was reported by {}; upgrade and start \
                  them, or remove them from the charter, then submit the amendment again",
-                behind.join(", ")
+                named.join(", ")
             ),
         })
     }

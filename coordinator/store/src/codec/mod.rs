@@ -24,8 +24,8 @@ pub const VERSION_MIN: u8 = 1;
 
 /// The largest term, index or node id: 2^63 - 1, so that `+ 1` can never overflow.
 pub const NUMBER_MAX: u64 = i64::MAX as u64;
-/// The largest encoded command in bytes. Larger proposals are refused at the door.
-pub const COMMAND_BYTES_MAX: usize = 256 << 10;
+/// The largest encoded command in bytes. The longest signed charter fits.
+pub const COMMAND_BYTES_MAX: usize = 1_000 << 10;
 /// The budget of one AppendEntries in bytes of entries; one larger entry still travels alone.
 pub const APPEND_BYTES_BUDGET: usize = 1 << 20;
 /// The largest message between coordinators in bytes.

@@ -6,6 +6,7 @@
 //! one person or member would make a class unreachable.
 
 mod capacity;
+mod limits;
 mod line;
 mod reach;
 mod reset_time;
@@ -14,9 +15,11 @@ mod timing;
 mod validate;
 mod version;
 
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 pub use capacity::ClusterLimits;
+pub use limits::{Excess, Limit};
 pub use line::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, ClassLine, ClassPolicy, ClusterLine, Gate,
     Limited, MemberLine, OperatorLine, PlaybookLine, RuleLine,
@@ -36,7 +39,7 @@ use crate::operator_statement::Scope;
 use crate::remediation::Class;
 use crate::text::{Repeat, Statement, TextError, TextReader, TextWriter, borsh_as_text, unless};
 
-/// Longest charter in bytes.
+/// Longest charter of version 1 in bytes. [`Limit::Bytes`] gives it for every version.
 pub const CHARTER_BYTES_MAX: usize = 40_000;
 
 /// `quorate-charter/v1`.
@@ -106,7 +109,7 @@ impl Charter {
 
     /// The line of a cluster.
     pub fn cluster(&self, cluster: &ClusterId) -> Option<&ClusterLine> {
-        self.cluster.iter().find(|line| line.name == *cluster)
+        find_sorted(&self.cluster, |line| line.name.as_str().cmp(cluster.as_str()))
     }
 
     /// The members of a cluster.
@@ -116,7 +119,8 @@ impl Charter {
 
     /// The line of one member.
     pub fn member(&self, cluster: &ClusterId, member: &MemberId) -> Option<&MemberLine> {
-        self.member.iter().find(|line| line.cluster == *cluster && line.member == *member)
+        let wanted = (cluster.as_str(), member.as_str());
+        find_sorted(&self.member, |line| (line.cluster.as_str(), line.member.as_str()).cmp(&wanted))
     }
 
     /// The agents of a cluster, mute ones too.
@@ -253,6 +257,13 @@ impl Charter {
     }
 }
 
+/// Finds a line by binary search. The lines of a charter built by hand may be out of order, so a miss
+/// is confirmed by a scan.
+fn find_sorted<L>(lines: &[L], compare: impl Fn(&L) -> Ordering) -> Option<&L> {
+    let found = lines.binary_search_by(&compare).ok().and_then(|at| lines.get(at));
+    found.or_else(|| lines.iter().find(|line| compare(line).is_eq()))
+}
+
 fn names(key: &VerifierKey, line: &SignatureLine) -> bool {
     key.id() == line.key_id && key.name().as_str() == line.name
 }
@@ -265,7 +276,8 @@ fn ring<'a>(keys: impl Iterator<Item = &'a VerifierKey>) -> KeyRing {
 
 impl Statement for Charter {
     const FIRST_LINE: &'static str = "quorate-charter/v1";
-    const BYTES_MAX: usize = CHARTER_BYTES_MAX;
+    /// The longest text that [`Limit::Bytes`] allows, with room for its signature lines.
+    const BYTES_MAX: usize = 999 << 10;
 
     fn write(&self, writer: &mut TextWriter) {
         let previous =
@@ -307,15 +319,12 @@ impl Statement for Charter {
             agent: reader.values_with("agent", Repeat::SOME, AgentLine::read)?,
             class: reader.values_with("class", Repeat::SOME, ClassLine::read)?,
             budget: reader.values_with("budget", Repeat::SOME, BudgetLine::read)?,
-            rule: reader.values_with("rule", Repeat::up_to(RULES_MAX), RuleLine::read)?,
+            rule: reader.values_with("rule", Repeat::up_to(usize::MAX), RuleLine::read)?,
             playbook: reader.values_with("playbook", Repeat::up_to(64), PlaybookLine::read)?,
         };
         charter.validate()?;
         Ok(charter)
     }
 }
-
-/// Most `rule` lines of a charter: 16 would not do for several clusters.
-const RULES_MAX: usize = 256;
 
 borsh_as_text!(Charter);

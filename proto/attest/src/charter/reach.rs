@@ -1,10 +1,13 @@
 //! Which classes can be won at all, and which only while nobody is missing.
+//!
+//! A tally cannot tell apart two members whose voices have equally many observers. So one member
+//! of each [`Group`] is tried, and the result holds for the whole group.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Formatter};
 
 use super::{Charter, CharterError};
-use crate::id::{ClusterId, KeyName, MemberId};
+use crate::id::{ClusterId, Domain, KeyName, MemberId};
 use crate::quorum::Electorate;
 use crate::remediation::{Class, Kind};
 
@@ -75,14 +78,15 @@ impl Charter {
             return Err(CharterError::CharterUnreachable { have: tally.have, need: tally.need });
         }
         for line in &self.cluster {
-            for (kind, target, electorate) in self.electorates(&line.name) {
+            let groups = self.groups(&line.name);
+            for (kind, target, electorate) in self.electorates(&line.name, &groups) {
                 let tally = electorate.everybody();
                 if !tally.is_won() {
                     return Err(CharterError::Unreachable {
                         cluster: line.name.clone(),
                         class: kind.class(),
                         kind,
-                        target: target.cloned(),
+                        target: target.map(|seat| seat.member.clone()),
                         have: tally.have,
                         need: tally.need,
                         operators_have: tally.operators_have,
@@ -97,61 +101,102 @@ impl Charter {
     /// Where losing one member or operator makes a class unreachable. For `init` and `doctor`.
     pub fn warnings(&self) -> BTreeSet<CharterWarning> {
         let mut warnings = BTreeSet::new();
-        if let Some(electorate) = Electorate::of_charter(self) {
-            for missing in &electorate.operators {
-                if !without(&electorate, missing) {
-                    let missing = missing.clone();
-                    warnings.insert(CharterWarning::CharterFragile { missing });
-                }
-            }
+        let operators = || self.operator.iter().map(|line| line.key.name().clone());
+        let needs_every_operator = |electorate: &Electorate| {
+            electorate.operators.first().is_some_and(|one| !without(electorate, one))
+        };
+        if Electorate::of_charter(self).is_some_and(|it| needs_every_operator(&it)) {
+            warnings.extend(operators().map(|missing| CharterWarning::CharterFragile { missing }));
         }
         for line in &self.cluster {
             let cluster = &line.name;
-            for (kind, target, electorate) in self.electorates(cluster) {
-                for (key, missing) in self.losable(cluster, target) {
-                    if electorate.has(key) && !without(&electorate, key) {
-                        warnings.insert(CharterWarning::ClassFragile {
-                            cluster: cluster.clone(),
-                            class: kind.class(),
-                            kind,
-                            missing,
-                        });
-                    }
+            let groups = self.groups(cluster);
+            for (kind, target, electorate) in self.electorates(cluster, &groups) {
+                let mut fragile = Vec::new();
+                if needs_every_operator(&electorate) {
+                    fragile.extend(operators().map(Missing::Operator));
                 }
+                for group in groups.iter().filter(|group| group.is_needed(&electorate, target)) {
+                    fragile.extend(group.0.iter().map(|seat| Missing::Member(seat.member.clone())));
+                }
+                warnings.extend(fragile.into_iter().map(|missing| CharterWarning::ClassFragile {
+                    cluster: cluster.clone(),
+                    class: kind.class(),
+                    kind,
+                    missing,
+                }));
             }
         }
         warnings
     }
 
-    /// Everyone who can be lost besides the target itself.
-    fn losable<'a>(
-        &'a self,
-        cluster: &'a ClusterId,
-        target: Option<&'a MemberId>,
-    ) -> impl Iterator<Item = (&'a KeyName, Missing)> {
-        let members = self
-            .observers(cluster)
-            .filter(move |line| Some(&line.member) != target)
-            .map(|line| (line.key.name(), Missing::Member(line.member.clone())));
-        let operators = self.operator.iter().map(|line| line.key.name());
-        members.chain(operators.map(|name| (name, Missing::Operator(name.clone()))))
+    /// Groups the members of a cluster by the number of observers in their voice, in the order of
+    /// each group's first member.
+    fn groups<'a>(&'a self, cluster: &'a ClusterId) -> Vec<Group<'a>> {
+        let observers: BTreeMap<_, _> =
+            self.observers(cluster).map(|line| (&line.member, line.key.name())).collect();
+        let seat = |line: &'a super::MemberLine| Seat {
+            member: &line.member,
+            domain: line.domain.as_ref(),
+            observer: observers.get(&line.member).copied(),
+        };
+        let seats: Vec<Seat<'a>> = self.members(cluster).map(seat).collect();
+        let mut sizes: BTreeMap<&Domain, usize> = BTreeMap::new();
+        for domain in seats.iter().filter_map(|seat| seat.observer.and(seat.domain)) {
+            *sizes.entry(domain).or_default() += 1;
+        }
+        let mut groups: Vec<(usize, Group<'a>)> = Vec::new();
+        for seat in seats {
+            let of_domain = seat.domain.and_then(|domain| sizes.get(domain).copied());
+            let size = seat.observer.map_or(0, |_| of_domain.unwrap_or(1));
+            match groups.iter_mut().find(|(known, _)| *known == size) {
+                Some((_, group)) => group.0.push(seat),
+                None => groups.push((size, Group(vec![seat]))),
+            }
+        }
+        groups.into_iter().map(|(_, group)| group).collect()
     }
 
-    /// Every electorate of a cluster: for no member, and for each member as the target.
+    /// Lists the distinct electorates of a cluster: without a target, and with each group's first
+    /// member as the target.
     fn electorates<'a>(
         &'a self,
         cluster: &'a ClusterId,
-    ) -> impl Iterator<Item = (Kind, Option<&'a MemberId>, Electorate)> {
-        let targets = || {
-            let members = self.members(cluster).map(|line| Some(&line.member));
-            std::iter::once(None).chain(members)
-        };
+        groups: &'a [Group<'a>],
+    ) -> impl Iterator<Item = (Kind, Option<&'a Seat<'a>>, Electorate)> {
         KINDS.into_iter().flat_map(move |kind| {
-            targets().filter_map(move |target| {
-                let out = BTreeSet::new();
-                let electorate = Electorate::of(self, cluster, kind, target, &out)?;
+            let firsts = groups.iter().map(|group| group.0.first());
+            std::iter::once(None).chain(firsts).filter_map(move |target| {
+                let member = target.map(|seat| seat.member);
+                let electorate = Electorate::of(self, cluster, kind, member, &BTreeSet::new())?;
                 Some((kind, target, electorate))
             })
+        })
+    }
+}
+
+/// A member and its place in an electorate.
+struct Seat<'a> {
+    member: &'a MemberId,
+    domain: Option<&'a Domain>,
+    observer: Option<&'a KeyName>,
+}
+
+/// The members whose voices have one number of observers, or all members without an observer.
+struct Group<'a>(Vec<Seat<'a>>);
+
+impl Group<'_> {
+    /// Returns whether the loss of one member other than the target can lose the vote. The target's
+    /// own domain has one observer fewer, so it is tried separately.
+    fn is_needed(&self, electorate: &Electorate, target: Option<&Seat<'_>>) -> bool {
+        let domain = target.and_then(|target| target.domain);
+        [true, false].into_iter().any(|beside_target| {
+            let mut others = self.0.iter().filter(|seat| {
+                target.is_none_or(|target| target.member != seat.member)
+                    && beside_target == (domain.is_some() && seat.domain == domain)
+            });
+            let key = others.next().and_then(|seat| seat.observer);
+            key.is_some_and(|key| electorate.has(key) && !without(electorate, key))
         })
     }
 }

@@ -203,6 +203,9 @@ pub enum CharterError {
         /// The line, without its key.
         line: String,
     },
+    /// A charter that is too large.
+    #[error("{0}")]
+    Limit(super::Excess),
 }
 
 impl Charter {
@@ -212,6 +215,7 @@ impl Charter {
     /// The first thing found.
     pub fn validate(&self) -> Result<(), CharterError> {
         self.check_version()?;
+        self.check_limits()?;
         self.check_numbers()?;
         self.check_keys()?;
         self.check_roster()?;
@@ -330,8 +334,9 @@ impl Charter {
                 self.check_cluster(key, cluster)?;
             }
         }
+        let peopled: BTreeSet<_> = self.member.iter().map(|line| &line.cluster).collect();
         for line in &self.cluster {
-            if self.members(&line.name).next().is_none() {
+            if !peopled.contains(&line.name) {
                 return Err(CharterError::NoMember { cluster: line.name.clone() });
             }
         }

@@ -121,7 +121,7 @@ pub struct History {
 /// A leaf that was appended.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Recorded {
-    /// Where.
+    /// Its index; for a charter in parts, that of the last part.
     pub index: LeafIndex,
     /// Its hash.
     pub hash: Hash,
@@ -174,8 +174,9 @@ impl History {
         };
         let charter = amend::judge_founding(signed, signatures)?;
         let mut frontier = Frontier::new();
-        let (index, hash) = (frontier.size().next_index(), leaf_hash(leaf.bytes()));
-        let nodes = frontier.append(hash);
+        let mut nodes = append_leading_parts(&mut frontier, &leaf);
+        let (index, hash) = (frontier.size().next_index(), leaf.last_hash());
+        nodes.extend(frontier.append(hash));
         let history = Self {
             frontier,
             charter_id: charter.id(),
@@ -226,7 +227,7 @@ impl History {
     /// The first rule it breaks.
     pub fn judge(&self, leaf: &Leaf, signatures: Signatures) -> Result<(), LeafRefused> {
         let leaf = CanonicalLeaf::of(leaf)?;
-        self.change(&leaf, leaf_hash(leaf.bytes()), signatures).map(drop)
+        self.change(&leaf, leaf.last_hash(), signatures).map(drop)
     }
 
     /// The same as [`append`](Self::append) for a leaf whose bytes are known.
@@ -238,10 +239,10 @@ impl History {
         leaf: &CanonicalLeaf,
         signatures: Signatures,
     ) -> Result<Recorded, LeafRefused> {
-        self.append_hashed(leaf, leaf_hash(leaf.bytes()), signatures)
+        self.append_hashed(leaf, leaf.last_hash(), signatures)
     }
 
-    /// The same, for who has computed the hash of its bytes already.
+    /// The same, for a caller that has computed the hash of its last entry.
     pub(crate) fn append_hashed(
         &mut self,
         leaf: &CanonicalLeaf,
@@ -249,6 +250,7 @@ impl History {
         signatures: Signatures,
     ) -> Result<Recorded, LeafRefused> {
         let mut change = self.change(leaf, hash, signatures)?;
+        let mut nodes = append_leading_parts(&mut self.frontier, leaf);
         self.record_aftermath(leaf, &mut change);
         let index = self.frontier.size().next_index();
         let freed = self.freed_by(&change);
@@ -267,7 +269,7 @@ impl History {
         self.note_supersession(leaf);
         self.note_roster(leaf, &change, index);
         self.apply(change);
-        let nodes = self.frontier.append(hash);
+        nodes.extend(self.frontier.append(hash));
         Ok(Recorded { index, hash, nodes, freed })
     }
 
@@ -406,4 +408,11 @@ impl History {
         self.pauses.forget(now);
         self.incidents.forget(now);
     }
+}
+
+/// Appends every entry of `leaf` but the last, and returns the subtrees that they complete.
+fn append_leading_parts(frontier: &mut Frontier, leaf: &CanonicalLeaf) -> Vec<Node> {
+    let mut entries = leaf.entries();
+    entries.next_back();
+    entries.flat_map(|entry| frontier.append(leaf_hash(entry))).collect()
 }

@@ -2,13 +2,16 @@
 
 use std::ops::Deref;
 
-use super::{Leaf, LeafError};
+use super::{Leaf, LeafError, parts};
+use crate::merkle::{Hash, leaf_hash};
 
 /// A leaf with the canonical bytes that the log hashes: made once, checked once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CanonicalLeaf {
     leaf: Leaf,
     bytes: Vec<u8>,
+    /// The log entries of a charter that is too long for one.
+    parts: Option<Vec<Vec<u8>>>,
 }
 
 impl CanonicalLeaf {
@@ -25,7 +28,18 @@ impl CanonicalLeaf {
     /// # Errors
     /// The first thing that is not of the grammar.
     pub fn parse(bytes: &[u8]) -> Result<Self, LeafError> {
-        Ok(Self { leaf: Leaf::parse(bytes)?, bytes: bytes.to_vec() })
+        let leaf = Leaf::parse(bytes)?;
+        Ok(Self { parts: parts::split(&leaf, bytes), leaf, bytes: bytes.to_vec() })
+    }
+
+    /// Lists its log entries: its bytes, or the [parts](super::CharterPart) of a long charter.
+    pub fn entries(&self) -> impl DoubleEndedIterator<Item = &[u8]> + ExactSizeIterator {
+        self.parts.as_deref().unwrap_or(std::slice::from_ref(&self.bytes)).iter().map(Vec::as_slice)
+    }
+
+    /// Returns the hash of its last entry.
+    pub(crate) fn last_hash(&self) -> Hash {
+        leaf_hash(self.entries().next_back().unwrap_or_default())
     }
 
     /// The bytes.

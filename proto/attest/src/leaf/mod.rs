@@ -9,6 +9,7 @@ mod block;
 mod canonical;
 mod decision;
 mod outcome;
+mod parts;
 mod void;
 
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -18,6 +19,7 @@ pub(crate) use block::Blocks;
 pub use canonical::CanonicalLeaf;
 pub use decision::Decision;
 pub use outcome::Outcome;
+pub use parts::{Assembler, CharterPart};
 pub use void::{CancelCause, Void, VoidCause};
 
 use crate::charter::Charter;
@@ -84,6 +86,15 @@ impl LeafKind {
         Self::Act,
         Self::Incarnation,
     ];
+
+    /// Returns the kind of a log entry by its first line. Each part of a charter is a `Charter`.
+    pub fn of_entry(entry: &[u8]) -> Option<Self> {
+        let first = entry.split(|byte| *byte == b'\n').next()?;
+        if first == CharterPart::FIRST_LINE.as_bytes() {
+            return Some(Self::Charter);
+        }
+        Self::ALL.into_iter().find(|kind| kind.first_line().as_bytes() == first)
+    }
 
     /// The first line of a leaf of this kind.
     pub const fn first_line(self) -> &'static str {
@@ -178,7 +189,7 @@ impl Leaf {
     /// # Errors
     /// The first thing that is not of the grammar.
     pub fn parse(bytes: &[u8]) -> Result<Self, LeafError> {
-        if bytes.len() > MAX_ENTRY_BYTES {
+        if bytes.len() > MAX_ENTRY_BYTES && !parts::may_be_split(bytes) {
             return Err(LeafError::TooLong { length: bytes.len() });
         }
         let text = std::str::from_utf8(bytes)
@@ -189,7 +200,7 @@ impl Leaf {
             return Err(LeafError::UnknownKind { found: first.chars().take(64).collect() });
         };
         let leaf = match kind {
-            LeafKind::Charter => Self::Charter(Signed::parse(bytes)?),
+            LeafKind::Charter => Self::Charter(parts::parse_charter(bytes)?),
             LeafKind::Decision => Self::Decision(Decision::parse(text)?),
             LeafKind::Void => Self::Void(Void::parse(text)?),
             LeafKind::Outcome => Self::Outcome(Outcome::parse(text)?),
@@ -220,9 +231,10 @@ impl Leaf {
         }
     }
 
-    /// Its hash in the log.
+    /// Its hash in the log; for a charter in [parts](CharterPart), that of the last part.
     pub fn hash(&self) -> Hash {
-        leaf_hash(&self.to_bytes())
+        let bytes = self.to_bytes();
+        leaf_hash(&parts::split(self, &bytes).and_then(|mut parts| parts.pop()).unwrap_or(bytes))
     }
 
     /// The kind.

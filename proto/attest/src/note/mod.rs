@@ -164,6 +164,11 @@ pub(crate) fn split(bytes: &[u8]) -> Result<(&str, Vec<SignatureLine>), NoteErro
     if bytes.len() > MAX_NOTE_BYTES {
         return Err(NoteError::TooLarge { len: bytes.len() });
     }
+    split_any_length(bytes)
+}
+
+/// [`split`] for a caller that has bounded the length.
+pub(crate) fn split_any_length(bytes: &[u8]) -> Result<(&str, Vec<SignatureLine>), NoteError> {
     let note = check_characters(bytes)?;
     if !note.ends_with('\n') {
         return Err(NoteError::NoFinalNewline);

@@ -11,6 +11,7 @@ mod evidence;
 mod examples;
 mod export;
 mod fixture;
+mod fleet;
 mod grammar;
 mod ladder;
 mod last;
