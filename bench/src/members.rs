@@ -137,8 +137,8 @@ async fn observe(deployment: &Deployment, world: &World) -> Result<()> {
         let request = ObserveRequest { note: agent.signer.signed(observe).to_bytes() };
         let folder = deployment.root().join(format!("agent-{}", agent.member));
         let client = deployment.client_of(&folder, deployment.ids())?;
-        for answer in client.observe_everywhere(request).await {
-            answer.result.with_context(|| format!("the observation of {}", agent.member))?;
+        for (_, answer) in client.observe_everywhere(request).await {
+            answer.with_context(|| format!("the observation of {}", agent.member))?;
         }
     }
     let (client, begun) = (deployment.client(deployment.ids())?, Instant::now());
@@ -156,7 +156,8 @@ impl Report {
     /// Returns each figure's name, its values at both sizes, the judged value and its limit.
     fn bars(&self) -> [(&'static str, [f64; 2], f64, f64); 4] {
         let Self { small, large, .. } = self;
-        let ratio = |name, small: f64, large: f64, limit| (name, [small, large], large / small, limit);
+        let ratio =
+            |name, small: f64, large: f64, limit| (name, [small, large], large / small, limit);
         [
             ratio("init_ms", small.init_ms, large.init_ms, 40.0),
             ratio("start_ms", small.start_ms, large.start_ms, 15.0),

@@ -362,7 +362,8 @@ mod tests {
 
     #[test]
     fn leaves_name_the_decision_that_they_are_about() {
-        let of = |kind, lines: &str| about(kind, &format!("x\ncluster east\n{lines}")).map(|it| it.1);
+        let of =
+            |kind, lines: &str| about(kind, &format!("x\ncluster east\n{lines}")).map(|it| it.1);
         assert_eq!(of(LeafKind::Outcome, "number 3\n"), Some(3));
         assert_eq!(of(LeafKind::Void, "detail cancelled 4 silent\n"), Some(4));
         assert_eq!(of(LeafKind::Void, "detail -\n"), None);

@@ -63,7 +63,11 @@ fn connections() -> Section {
     let peers = Limits::peers();
     let stay = peers.strangers.expect("strangers do not stay");
     let rows = vec![
-        row("connections, `limits.connections`; an agent keeps two", public.connections, "closed at once"),
+        row(
+            "connections, `limits.connections`; an agent keeps two",
+            public.connections,
+            "closed at once",
+        ),
         row(
             "of them from one address, `limits.connections_per_address`",
             public.per_address,
@@ -184,7 +188,11 @@ fn charter() -> Section {
             (_, None) => "as many as fit".to_owned(),
         };
         let most = format!("{} (version 1: {})", of(Version::V2), of(Version::V1));
-        row(&format!("`{limit}`: {what}"), most, "`init` and the amendment are refused by this name")
+        row(
+            &format!("`{limit}`: {what}"),
+            most,
+            "`init` and the amendment are refused by this name",
+        )
     };
     let rows = vec![
         limit(Limit::MembersPerCluster, "members of one cluster, each with one agent at most"),
@@ -228,7 +236,11 @@ fn answers() -> Section {
             bytes(room::PREFLIGHTS_BYTES_MAX),
             "later ones show their verdict and figures, and count the rest as `omitted`",
         ),
-        row("leaves searched for one page", service::SCAN_MAX, "the page may be empty, and has a token"),
+        row(
+            "leaves searched for one page",
+            service::SCAN_MAX,
+            "the page may be empty, and has a token",
+        ),
         row(
             "search for an ended proposal or incident",
             &scan,

@@ -1,7 +1,7 @@
 //! Agents: facts in, claims before a start, reports after it.
 
 use quorate_attest::{
-    agent_statement::{Claim, Fact, Observe, Report},
+    agent_statement::{Claim, Observe, Report},
     id::{ClusterId, KeyName},
     signed::Signed,
 };
@@ -10,10 +10,9 @@ use quorate_proto::{
     error_code::Retry,
     page::Page,
     pb::v1::{
-        self as pb, ClaimRequest, ClaimResponse, GetRecordRequest, GetRecordResponse,
-        ListAgentsRequest, ListAgentsResponse, ListFactsRequest, ListFactsResponse, ObserveRequest,
-        ObserveResponse, PutRecordRequest, PutRecordResponse, ReportRequest, ReportResponse,
-        agents_server::Agents,
+        ClaimRequest, ClaimResponse, GetRecordRequest, GetRecordResponse, ListAgentsRequest,
+        ListAgentsResponse, ListFactsRequest, ListFactsResponse, ObserveRequest, ObserveResponse,
+        PutRecordRequest, PutRecordResponse, ReportRequest, ReportResponse, agents_server::Agents,
     },
     problem::Problem,
 };
@@ -137,7 +136,7 @@ impl Agents for Context {
     ) -> Result<Response<ListAgentsResponse>, Status> {
         let request = request.into_inner();
         let wanted: Option<ClusterId> = parse_optional("cluster", &request.cluster)?;
-        let filter = format!("agents {}", request.cluster);
+        let filter = format!("agents {} {}", self.epoch(), request.cluster);
         let page = Page::parse(request.page_size, &request.page_token, filter.as_bytes())?;
         let read = self.read(request.consistency).await?;
         let (from, size) = (page.after_index()?.map_or(0, |after| after + 1), page.size());
@@ -166,40 +165,7 @@ impl Agents for Context {
         &self,
         request: Request<ListFactsRequest>,
     ) -> Result<Response<ListFactsResponse>, Status> {
-        let request = request.into_inner();
-        let cluster: Option<ClusterId> = parse_optional("cluster", &request.cluster)?;
-        let agent: Option<KeyName> = parse_optional("agent", &request.agent)?;
-        let read = self.read(request.consistency).await?;
-        // Only what says something new is replicated. Whoever has to agree on a member that stays dead
-        // asks for the newest word, and that is held here.
-        let held = match read.consistency() {
-            pb::Consistency::Stale => self.signer.held().await.observations,
-            pb::Consistency::Linearizable | pb::Consistency::Unspecified => Vec::new(),
-        };
-        let now = self.now();
-        let (facts, notes) = self.machine(move |machine| {
-            let Some(ledger) = machine.state().ledger() else { return Default::default() };
-            let charter = ledger.charter();
-            let newest = |agent: &KeyName| {
-                let held = held.iter().filter(|held| held.statement.epoch == charter.epoch);
-                held.chain(machine.state().observations().signed())
-                    .filter(|seen| seen.statement.agent == *agent)
-                    .max_by_key(|seen| seen.statement.sequence)
-            };
-            let lines = charter
-                .agent
-                .iter()
-                .filter(|line| cluster.as_ref().is_none_or(|wanted| line.cluster == *wanted))
-                .filter(|line| agent.as_ref().is_none_or(|wanted| line.key.name() == wanted));
-            let seen: Vec<_> = lines.filter_map(|line| newest(line.key.name())).collect();
-            let said = seen.iter().flat_map(|seen| {
-                let seen = &seen.statement;
-                let fresh = now.since(seen.observed) <= charter.freshness(&seen.cluster);
-                seen.fact.iter().map(move |said| fact(seen, said, fresh))
-            });
-            (said.collect(), seen.iter().map(|seen| seen.to_bytes()).collect())
-        })?;
-        Ok(Response::new(ListFactsResponse { facts, notes, read: Some(read) }))
+        self.facts(request.into_inner()).await.map(Response::new)
     }
 }
 
@@ -256,17 +222,5 @@ impl Context {
     fn unknown(&self, why: &str) -> Status {
         let why = why.to_owned();
         error::propose_status(ProposeError::OutcomeUnknown { why }, &self.handle)
-    }
-}
-
-fn fact(observe: &Observe, fact: &Fact, fresh: bool) -> pb::Fact {
-    pb::Fact {
-        agent: observe.agent.to_string(),
-        cluster: observe.cluster.to_string(),
-        key: fact.key.to_string(),
-        values: std::iter::once(&fact.value).chain(&fact.extra).map(ToString::to_string).collect(),
-        observed: Some(observe.observed.into()),
-        sequence: observe.sequence.get(),
-        fresh,
     }
 }

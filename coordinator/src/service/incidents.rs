@@ -39,7 +39,8 @@ impl Context {
     /// Lists the incidents that follow a playbook and are not over, however old their leaves are.
     pub(super) fn unclosed_incidents(&self, cluster: &str) -> Result<Vec<pb::Incident>, Status> {
         self.machine(|machine| {
-            let known = machine.state().ledger().into_iter().flat_map(|it| it.history().incidents());
+            let known =
+                machine.state().ledger().into_iter().flat_map(|it| it.history().incidents());
             known
                 .filter(|(of, ..)| cluster.is_empty() || of.as_str() == cluster)
                 .map(|(of, id, _)| pb::Incident {

@@ -26,8 +26,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::{
-    Context, caller, error::unless_behind, leaves, log_watch::LogWatch, malformed, room::Room, show,
-    story::TOGETHER_MAX, watch,
+    Context, caller, error::unless_behind, leaves, log_watch::LogWatch, malformed, room::Room,
+    show, story::TOGETHER_MAX, watch,
 };
 use crate::signer::Certified;
 

@@ -14,6 +14,7 @@ mod decisions;
 pub(crate) mod error;
 mod executors;
 mod explain;
+mod facts;
 pub(crate) mod feed;
 pub(crate) mod forwarded;
 mod incidents;
@@ -336,6 +337,11 @@ impl Context {
         compare("epoch", expect.epoch, epoch)?;
         compare("token", expect.token, token)?;
         compare("answering", expect.answering, current.unwrap_or(answering))
+    }
+
+    /// Returns the epoch in force, or 0. A page token that counts agents is valid in one epoch only.
+    fn epoch(&self) -> u64 {
+        self.handle.in_force().map_or(0, |known| known.charter.epoch.get())
     }
 
     /// The present time, for reading.

@@ -254,7 +254,8 @@ impl Context {
         let (view, catalog) = (self.view()?, self.catalog.clone());
         let placed = blocking::run(move || story::place(&view, &catalog, &newest)).await;
         let mut shown = Vec::new();
-        for placed in placed.map_err(|error| Status::internal(error.to_string()))?.into_iter().rev() {
+        for placed in placed.map_err(|error| Status::internal(error.to_string()))?.into_iter().rev()
+        {
             shown.push(self.show_decision(placed, false).await?);
         }
         Ok((shown, !indexes.is_empty()))

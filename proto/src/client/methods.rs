@@ -180,12 +180,13 @@ impl Client {
         let mut all = pb::ListFactsResponse::default();
         // Each page has an agent, so a coordinator that never ends the list is not followed for ever.
         for _ in 0..Limit::Members.max(Version::LATEST).unwrap_or(usize::MAX) {
-            let page = self.call(route, "", message.clone(), |channel: Channel, request| async move {
-                pb::agents_client::AgentsClient::new(channel)
-                    .max_decoding_message_size(DECODE_BYTES_MAX)
-                    .list_facts(request)
-                    .await
-            });
+            let page =
+                self.call(route, "", message.clone(), |channel: Channel, request| async move {
+                    pb::agents_client::AgentsClient::new(channel)
+                        .max_decoding_message_size(DECODE_BYTES_MAX)
+                        .list_facts(request)
+                        .await
+                });
             let page = page.await?;
             all.facts.extend(page.facts);
             all.notes.extend(page.notes);

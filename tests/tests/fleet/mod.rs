@@ -35,8 +35,10 @@ fn grow(charter: &mut Charter, cluster: &str, count: usize) {
     }
     for id in (first..first + count).map(|at| host(cluster, at)) {
         let key_name = format!("{}/agent/{id}", charter.origin.network).parse().expect("a name");
-        let key = NoteSigner::new(key_name, SecretKey::from_seed(random::<32>().into())).vkey().clone();
-        let line = MemberLine { cluster: name.clone(), member: id.parse().expect("an id"), domain: None };
+        let key =
+            NoteSigner::new(key_name, SecretKey::from_seed(random::<32>().into())).vkey().clone();
+        let line =
+            MemberLine { cluster: name.clone(), member: id.parse().expect("an id"), domain: None };
         let (cluster, member) = (name.clone(), line.member.clone());
         charter.agent.push(AgentLine { cluster, member, key, mode: charter.agent[0].mode });
         charter.member.push(line);
@@ -57,7 +59,8 @@ fn refound(deployment: &mut Deployment, change: impl FnOnce(&mut Charter)) {
     let coordinators = deployment.coordinators.values().map(|one| &one.folder);
     let agents = deployment.agents.values().map(|one| &one.folder);
     for folder in coordinators.chain(agents).chain([&deployment.root]) {
-        std::fs::write(folder.join("charter.leaf"), deployment.charter.to_bytes()).expect("written");
+        std::fs::write(folder.join("charter.leaf"), deployment.charter.to_bytes())
+            .expect("written");
     }
 }
 
@@ -127,7 +130,8 @@ async fn a_fleet_of_100_clusters_and_1000_agents_starts_decides_and_is_amended()
     let shown = deployment.stdout("o1", &["charter", "show", "--epoch", "1", "--note"]);
     assert_eq!(shown, std::fs::read(deployment.root.join("charter.leaf")).expect("the file"));
     let first = file(&deployment, "1.charter", shown);
-    let second = file(&deployment, "2.charter", deployment.stdout("o1", &["charter", "show", "--note"]));
+    let second =
+        file(&deployment, "2.charter", deployment.stdout("o1", &["charter", "show", "--note"]));
     let export = file(&deployment, "log.txt", deployment.stdout("o1", &["log", "export"]));
     let decision = format!("{}/{number}", deployment.cluster);
     let certificate = deployment.stdout("o1", &["decision", "certificate", &decision]);
@@ -139,7 +143,10 @@ async fn a_fleet_of_100_clusters_and_1000_agents_starts_decides_and_is_amended()
     let mut charter = next(&deployment);
     grow(&mut charter, "chain", 1);
     let note = signed(&deployment, charter.clone()).to_bytes();
-    assert_names(&amend(&mut deployment, charter).expect_err("201"), "`members-per-cluster` is 200");
+    assert_names(
+        &amend(&mut deployment, charter).expect_err("201"),
+        "`members-per-cluster` is 200",
+    );
     let request = AmendCharterRequest { note, ..AmendCharterRequest::default() };
     let refused = reader.client.amend_charter(request).await.expect_err("201");
     assert!(refused.to_string().contains("`members-per-cluster` is 200"), "{refused}");
@@ -152,8 +159,16 @@ fn init_writes_200_fully_qualified_members_and_refuses_201_by_the_limits_name() 
         let members: Vec<_> = (0..count).map(|at| host("chain", at)).collect();
         let root = directory.path().join(count.to_string());
         let (path, members) = (root.display().to_string(), members.join(","));
-        let arguments =
-            ["init", &path, "--network", "example.org/prod", "--cluster", "chain", "--members", &members];
+        let arguments = [
+            "init",
+            &path,
+            "--network",
+            "example.org/prod",
+            "--cluster",
+            "chain",
+            "--members",
+            &members,
+        ];
         (binary::run(&arguments, None), root)
     };
     let (written, root) = init(200);
@@ -247,7 +262,7 @@ async fn a_ninth_proposal_is_refused_with_the_reason_that_the_manual_states() {
         open(at).await.expect("it opens");
     }
     let refused = reason(&open(8).await.expect_err("the ninth")).expect("a reason");
-    let row = format!("| open proposals of a proposer | 8 | `{}`", refused.as_str());
+    let row = format!("| open proposals of a proposer | 8 | `{}`", refused.reason());
     assert!(include_str!("../../../docs/reference/limits.md").contains(&row), "{row}");
     let listed = deployment.quorate("o1", &["proposal", "list", "--limit", "3"]);
     assert!(String::from_utf8_lossy(&listed.stderr).contains("raise --limit"));

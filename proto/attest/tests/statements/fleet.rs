@@ -174,14 +174,22 @@ fn exhaustive_warnings(charter: &Charter) -> (bool, BTreeSet<CharterWarning>) {
                     Electorate::of(charter, cluster, kind, target, &BTreeSet::new()).unwrap();
                 is_reachable &= voters.everybody().is_won();
                 let observers = charter.observers(cluster).filter(|it| Some(&it.member) != target);
-                let observers = observers.map(|it| (it.key.name(), Missing::Member(it.member.clone())));
-                let operators = voters.operators.iter().map(|it| (it, Missing::Operator(it.clone())));
-                for (key, missing) in observers.chain(operators).filter(|(key, _)| voters.has(key)) {
+                let observers =
+                    observers.map(|it| (it.key.name(), Missing::Member(it.member.clone())));
+                let operators =
+                    voters.operators.iter().map(|it| (it, Missing::Operator(it.clone())));
+                for (key, missing) in observers.chain(operators).filter(|(key, _)| voters.has(key))
+                {
                     let all = voters.observers.values().flatten().chain(&voters.operators);
                     let rest = all.filter(|name| *name != key).cloned().collect();
                     if !voters.tally(&rest, &BTreeSet::new(), &BTreeSet::new()).is_won() {
                         let (cluster, class) = (cluster.clone(), kind.class());
-                        warnings.insert(CharterWarning::ClassFragile { cluster, class, kind, missing });
+                        warnings.insert(CharterWarning::ClassFragile {
+                            cluster,
+                            class,
+                            kind,
+                            missing,
+                        });
                     }
                 }
             }
@@ -208,9 +216,11 @@ fn the_warnings_by_groups_are_those_of_trying_everybody() {
             if is_last_mute {
                 charter.agent.last_mut().unwrap().mode = AgentMode::Mute;
             }
-            let mut line = charter.class.iter().find(|it| it.class == Kind::Resync.class()).cloned();
+            let mut line =
+                charter.class.iter().find(|it| it.class == Kind::Resync.class()).cloned();
             if let Some(line) = &mut line {
-                line.scope = quorate_attest::operator_statement::Scope::Cluster("a".parse().unwrap());
+                line.scope =
+                    quorate_attest::operator_statement::Scope::Cluster("a".parse().unwrap());
                 (line.policy.min, line.policy.operators) = (min, 2);
             }
             charter.class.extend(line.clone());
