@@ -12,7 +12,7 @@ use quorate_attest::redact;
 use quorate_attest::signed::Signed;
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
 use quorate_proto::identity::Identity;
-use quorate_proto::pb::v1::{Consistency, GetCharterRequest, View};
+use quorate_proto::pb::v1::{Consistency, Fact, GetCharterRequest, ListFactsRequest, View};
 use quorate_proto::tls::{TlsError, TlsMaterial};
 use serde::Deserialize;
 
@@ -254,6 +254,27 @@ impl Session {
         Signed::parse(&note).map(|signed| signed.statement).map_err(|error| {
             Failure::unverified(format!("the charter of the coordinator: {error}"))
         })
+    }
+
+    /// Returns the newest facts of a cluster's agents, or of one `agent` if it is not empty.
+    ///
+    /// An observation that repeats the previous one is not replicated, so a linearizable read
+    /// reports unchanged facts as outdated. Only a stale read includes the repetitions.
+    ///
+    /// # Errors
+    /// No coordinator answers.
+    pub(crate) async fn newest_facts(
+        &self,
+        cluster: &str,
+        agent: &str,
+    ) -> Result<Vec<Fact>, Failure> {
+        let request = ListFactsRequest {
+            cluster: cluster.to_owned(),
+            agent: agent.to_owned(),
+            consistency: Consistency::Stale.into(),
+            ..ListFactsRequest::default()
+        };
+        Ok(self.client.list_facts(request).await?.facts)
     }
 
     /// The cluster meant: the one named, the context's, or the charter's only one.

@@ -21,8 +21,9 @@ const LOST: [usize; 2] = [1, 2];
 const AGE: Duration = Duration::from_secs(125);
 const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
-/// The time for which returned hosts keep their old disks while clients try to write to them.
-const RETURN_SPAN: Duration = Duration::from_secs(10);
+/// The time for which returned hosts keep their old disks while clients try to write to them. It is longer
+/// than facts stay fresh, as an operator's pause between two commands is.
+const RETURN_SPAN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(500);
 /// The exit code of a gate that refuses.
 const GATE_REFUSED: i32 = 7;

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::TcpListener;
 use std::path::Path;
 
-use quorate_proto::pb::v1::DecisionState;
+use quorate_proto::pb::v1::{DecisionState, ListFactsRequest};
 use quorate_tests::deployment::{Adapter, Holds, Options};
 use quorate_tests::etcd_stage::{Stage, WITHIN};
 use quorate_tests::process::code_of;
@@ -181,6 +181,16 @@ async fn two_members_rejoin_a_survivor_although_one_agent_crashes_half_way() {
     // Like `mv DIRECTORY/* ...`, this leaves the old marker behind.
     let data = stage.deployment.seat("n3").data.clone();
     fs::rename(data.join("member"), data.with_extension("old")).expect("the data is moved aside");
+
+    // An operator takes longer than a script: by then the replicated report of n2's directory is old.
+    let (client, agent) =
+        (stage.deployment.operator("o1").client, &stage.deployment.agents["n2"].name);
+    wait::until("the report of n2 is old", WITHIN, async || {
+        let request = ListFactsRequest { agent: agent.to_string(), ..Default::default() };
+        let facts = client.list_facts(request).await.ok()?.facts;
+        facts.iter().any(|fact| fact.key == "place" && !fact.fresh).then_some(())
+    })
+    .await;
 
     // A socket in the peer port's place keeps the learner from starting until its agent is killed.
     let seat = stage.deployment.seat("n2").clone();

@@ -7,7 +7,7 @@ use quorate_attest::id::KeyName;
 use quorate_node::detect::Agreement;
 use quorate_node::executors::Roster;
 use quorate_node::link::peer_fact;
-use quorate_proto::pb::v1::{Consistency, ListAgentsRequest, ListFactsRequest};
+use quorate_proto::pb::v1::{Consistency, ListAgentsRequest};
 
 use super::Draft;
 use crate::clock;
@@ -25,12 +25,9 @@ pub(super) async fn choose(
     if !draft.executors.is_empty() || charter.cluster(&draft.cluster).is_none() {
         return Ok(draft);
     }
-    // Only a stale read includes the observations that repeat earlier ones and are not replicated.
     let (cluster, consistency) = (draft.cluster.to_string(), Consistency::Stale.into());
-    let request =
-        ListFactsRequest { cluster: cluster.clone(), consistency, ..ListFactsRequest::default() };
     let mut facts = Agreement::default();
-    for fact in session.client.list_facts(request).await?.facts.iter().filter_map(peer_fact) {
+    for fact in session.newest_facts(&cluster, "").await?.iter().filter_map(peer_fact) {
         facts.take(fact);
     }
     let mut tombstoned = BTreeSet::new();

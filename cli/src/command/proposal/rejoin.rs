@@ -6,7 +6,6 @@ use clap::Args;
 use quorate_attest::remediation::Kind;
 use quorate_node::observe::PLACE_FACT;
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::pb::v1::ListFactsRequest;
 use tokio::time::Instant;
 
 use super::CreateArgs;
@@ -100,19 +99,18 @@ async fn reported(args: &CreateArgs, member: &str, env: &Env) -> Result<Vec<Stri
              add --host and --directory",
         ));
     }
-    let request = ListFactsRequest {
-        cluster: cluster.to_string(),
-        agent: agent.key.name().to_string(),
-        consistency: session.consistency,
-    };
     let end = Instant::now() + PATIENCE;
-    while Instant::now() < end {
-        let facts = session.client.list_facts(request.clone()).await?.facts;
-        let place = facts.into_iter().find(|fact| fact.key == PLACE_FACT && fact.fresh);
-        if let Some(place) = place.filter(|place| place.values.len() == 2) {
-            return Ok(place.values);
+    loop {
+        let facts = session.newest_facts(cluster.as_str(), agent.key.name().as_str()).await?;
+        let is_late = Instant::now() >= end;
+        // An idle agent does not repeat itself, so an old report is used if no newer one comes.
+        let place =
+            facts.into_iter().find(|fact| fact.key == PLACE_FACT && (fact.fresh || is_late));
+        match place.filter(|place| place.values.len() == 2) {
+            Some(place) => return Ok(place.values),
+            None if is_late => break,
+            None => tokio::time::sleep(POLL).await,
         }
-        tokio::time::sleep(POLL).await;
     }
     let message = format!(
         "the agent of {member} reported no host and data directory within {} s: it is not running, \

@@ -3,7 +3,6 @@
 use quorate_attest::remediation::Kind;
 use quorate_node::observe::PLACE_FACT;
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::pb::v1::ListFactsRequest;
 use tokio::time::Instant;
 
 use super::CreateArgs;
@@ -40,12 +39,7 @@ pub(super) async fn complete(mut args: CreateArgs, env: &Env) -> Result<CreateAr
     let end = Instant::now() + PATIENCE;
     while Instant::now() < end {
         for (member, agent) in &agents {
-            let request = ListFactsRequest {
-                cluster: cluster.to_string(),
-                agent: agent.clone(),
-                consistency: session.consistency,
-            };
-            let facts = session.client.list_facts(request).await?.facts;
+            let facts = session.newest_facts(cluster.as_str(), agent).await?;
             let Some(place) = facts.into_iter().find(|fact| fact.key == PLACE_FACT && fact.fresh)
             else {
                 continue;

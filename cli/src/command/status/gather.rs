@@ -2,8 +2,7 @@
 
 use quorate_attest::remediation::Kind;
 use quorate_proto::pb::v1::{
-    ClusterStatus, GetStatusResponse, ListDecisionsRequest, ListFactsRequest, ListProposalsRequest,
-    ProposalState,
+    ClusterStatus, GetStatusResponse, ListDecisionsRequest, ListProposalsRequest, ProposalState,
 };
 
 use super::advice::{self, Situation};
@@ -41,7 +40,6 @@ async fn situation<'a>(
     cluster: &'a ClusterStatus,
 ) -> Result<Situation<'a>, Failure> {
     let (name, consistency) = (&cluster.name, session.consistency);
-    let facts = ListFactsRequest { cluster: name.clone(), consistency, ..Default::default() };
     let proposals = ListProposalsRequest {
         cluster: name.clone(),
         states: vec![ProposalState::Open.into(), ProposalState::Approved.into()],
@@ -68,7 +66,7 @@ async fn situation<'a>(
     };
     Ok(Situation {
         cluster,
-        facts: session.client.list_facts(facts).await?.facts,
+        facts: session.newest_facts(name, "").await?,
         proposals,
         declaration,
         contexts: &session.context.contexts,
