@@ -164,7 +164,11 @@ fn messages() -> Section {
         row("what agents hand in", bytes(service::AGENT_BYTES_MAX), "`OUT_OF_RANGE`"),
         row("every other request", bytes(service::REQUEST_BYTES_MAX), "`OUT_OF_RANGE`"),
         row("an answer", bytes(service::ANSWER_BYTES_MAX), "see [answers](#answers)"),
-        row("the text of a proposal", bytes(service::proposals::TEXT_BYTES_MAX), "`MALFORMED`"),
+        row(
+            "the text of a proposal",
+            format!("{} bytes", service::proposals::TEXT_BYTES_MAX),
+            "`MALFORMED`",
+        ),
         row(
             "a reason or comment as signed, version 2; any 1,000 characters fit",
             format!("{} bytes", Sentence::REASON_BYTES_MAX),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe};
-use quorate_attest::id::{ClusterId, ProposalId};
+use quorate_attest::id::{ClusterId, MemberId, ProposalId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::position::Position;
@@ -287,8 +287,17 @@ impl Quorum for Link {
     }
 
     async fn facts(&self, cluster: &ClusterId) -> Result<Vec<PeerFact>, Asked> {
+        self.facts_about(cluster, &[]).await
+    }
+
+    async fn facts_about(
+        &self,
+        cluster: &ClusterId,
+        members: &[MemberId],
+    ) -> Result<Vec<PeerFact>, Asked> {
         let request = pb::ListFactsRequest {
             cluster: cluster.to_string(),
+            about: members.iter().map(ToString::to_string).collect(),
             consistency: pb::Consistency::Stale.into(),
             ..pb::ListFactsRequest::default()
         };

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_attest::agent_statement::Fact;
-use quorate_attest::charter::{Charter, VERSION_RULE, Version};
+use quorate_attest::agent_statement::{Fact, OMITTED_FACT, UNVERSIONED_FACTS_MAX};
+use quorate_attest::charter::{VERSION_RULE, Version};
 use quorate_attest::id::{Digest, MemberId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 
@@ -27,8 +27,8 @@ pub const RELEASED_FACT: &str = "released";
 pub const FENCED_FACT: &str = "fenced";
 /// The key of the fact `place <host> <directory>`: where this agent's member would be readmitted.
 pub const PLACE_FACT: &str = "place";
-/// Most facts of one observation.
-pub(crate) const FACTS_MAX: usize = 16;
+/// An upper bound for an observation's header and its facts `version` and `omitted`.
+const HEADER_BYTES: usize = 700;
 
 /// Whether anything rests on fresh facts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,29 +99,53 @@ pub fn facts<'a>(
         .iter()
         .filter_map(|(member, digest)| fact(FENCED_FACT, member, Some(&digest.to_string())));
     let said = stands.into_iter().chain(cut_off).chain(seen);
-    let mut facts: Vec<Fact> = said.take(FACTS_MAX).collect();
+    let mut facts: Vec<Fact> = said.collect();
     facts.sort_by_key(ToString::to_string);
     facts.dedup();
     facts
 }
 
-/// Adds `version <n>` while the charter is older than the rules that this agent implements.
-///
-/// The amendment that raises the version needs this fact from every agent. It never displaces a
-/// fact about a member.
-pub(crate) fn add_supported_version(facts: &mut Vec<Fact>, charter: &Charter) {
-    if charter.version() < Version::LATEST && (1..FACTS_MAX).contains(&facts.len()) {
-        facts.extend(format!("{VERSION_RULE} {}", Version::LATEST).parse::<Fact>());
-        facts.sort_by_key(ToString::to_string);
-    }
+/// Adds the fact `place`.
+pub(crate) fn add_place(facts: &mut Vec<Fact>, (host, directory): &(Word, Word)) {
+    facts.extend(format!("{PLACE_FACT} {host} {directory}").parse::<Fact>());
 }
 
-/// Adds the fact `place`, unless that would leave no room for the fact `roster`.
-pub(crate) fn add_place(facts: &mut Vec<Fact>, (host, directory): &(Word, Word)) {
-    if facts.len() + 1 < FACTS_MAX {
-        facts.extend(format!("{PLACE_FACT} {host} {directory}").parse::<Fact>());
-        facts.sort_by_key(ToString::to_string);
+/// Returns the facts of one observation under the rules of `version`, in the order of the grammar.
+///
+/// Under version 2 all `facts` of the largest cluster fit. If they do not, those about the `own` member
+/// and signs of life stay, and `omitted <count>` says that the rest is missing. The `optional` ones take
+/// the room that is left.
+pub(crate) fn fit(
+    mut facts: Vec<Fact>,
+    optional: impl IntoIterator<Item = Fact>,
+    own: &MemberId,
+    version: Version,
+) -> Vec<Fact> {
+    let mut room = version.limits().observation_bytes - HEADER_BYTES;
+    let mut fits = |fact: &Fact| {
+        let line = "fact \n".len() + fact.to_string().len();
+        room.checked_sub(line).map(|left| room = left).is_some()
+    };
+    facts.sort_by_key(|fact| {
+        let of_other = matches!(fact.key.as_str(), MEMBER_FACT | FENCED_FACT)
+            && fact.value.as_str() != own.as_str();
+        let is_up = fact.extra.as_ref().is_some_and(|word| word.as_str() == Reading::Up.word());
+        (of_other, !is_up)
+    });
+    let all = facts.len();
+    facts.retain(&mut fits);
+    if facts.len() < all {
+        facts.extend(format!("{OMITTED_FACT} {}", all - facts.len()).parse::<Fact>());
     }
+    facts.extend(optional.into_iter().filter(fits));
+    // An amendment to a higher version needs this fact from every agent. It also tells a complete
+    // observation from one that an older agent has cut.
+    let may_upgrade = version < Version::LATEST && !facts.is_empty();
+    if may_upgrade || facts.len() >= UNVERSIONED_FACTS_MAX {
+        facts.extend(format!("{VERSION_RULE} {}", Version::LATEST).parse::<Fact>());
+    }
+    facts.sort_unstable();
+    facts
 }
 
 #[cfg(test)]
@@ -162,6 +186,37 @@ mod tests {
         let facts = facts(readings, (&n2, Standstill::Stopped(None)), &BTreeMap::new());
         let lines: Vec<String> = facts.iter().map(ToString::to_string).collect();
         assert_eq!(lines, ["member n10 down", "member n2 up", "stopped n2"]);
+    }
+
+    /// Returns the lines that the last of 200 members with long names reports; the 150th is up.
+    fn of_a_large_cluster(version: Version) -> Vec<String> {
+        let members: Vec<MemberId> =
+            (1..=200).map(|n| format!("m{n:062}").parse().expect("a member")).collect();
+        let reading = |member| if member == &members[149] { Reading::Up } else { Reading::Down };
+        let fenced = members[..149].iter().map(|it| (it.clone(), Digest::of(b"off"))).collect();
+        let readings = members.iter().map(|member| (member, reading(member)));
+        let all = facts(readings, (&members[199], Standstill::Stopped(None)), &fenced);
+        fit(all, [], &members[199], version).iter().map(ToString::to_string).collect()
+    }
+
+    #[test]
+    fn every_fact_of_the_largest_cluster_fits_under_version_2() {
+        let lines = of_a_large_cluster(Version::V2);
+        assert_eq!(lines.len(), 200 + 149 + 2);
+        assert!(lines.is_sorted());
+        assert_eq!(lines.last().map(String::as_str), Some("version 2"));
+    }
+
+    #[test]
+    fn version_1_keeps_the_signs_of_life_and_counts_what_does_not_fit() {
+        let lines = of_a_large_cluster(Version::V1);
+        let omitted = format!("omitted {}", 200 + 149 + 1 - (lines.len() - 2));
+        let (up, own) = (format!("member m{:062} up", 150), format!("stopped m{:062}", 200));
+        for line in [omitted, up, own, "version 2".to_owned()] {
+            assert!(lines.contains(&line), "{line}");
+        }
+        let bytes: usize = lines.iter().map(|line| line.len() + 6).sum();
+        assert!(bytes < 8_192 - 600, "{bytes}");
     }
 
     /// Whoever sees nobody still takes its stop back.

@@ -6,7 +6,7 @@ use std::fmt;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe};
-use quorate_attest::id::{ClusterId, Nonce, ProposalId};
+use quorate_attest::id::{ClusterId, MemberId, Nonce, ProposalId};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::position::Position;
 use quorate_attest::proposal::Proposal;
@@ -168,6 +168,16 @@ pub trait Quorum: Send + Sync + fmt::Debug {
 
     /// The newest facts of the cluster's agents about its members.
     async fn facts(&self, cluster: &ClusterId) -> Result<Vec<PeerFact>, Asked>;
+
+    /// Like [`facts`](Self::facts), but a report that a member is up may be missing unless the member is
+    /// among `members` or the reporting agent's own.
+    async fn facts_about(
+        &self,
+        cluster: &ClusterId,
+        _members: &[MemberId],
+    ) -> Result<Vec<PeerFact>, Asked> {
+        self.facts(cluster).await
+    }
 
     /// Fetches the last known positions of the cluster's members, unverified and perhaps several of
     /// one agent.

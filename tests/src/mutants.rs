@@ -433,6 +433,12 @@ pub const ALL: &[Planted] = &[
         "a member that does not answer counts as dead at once",
     ),
     planted(
+        "cut-report-counts-as-silence",
+        "floor",
+        "blind-spot",
+        "a member that a cut report leaves out counts as silent",
+    ),
+    planted(
         "override-lifts-every-rule",
         "floor",
         "debate",

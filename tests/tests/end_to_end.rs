@@ -2,6 +2,7 @@
 //! says two things, a person votes on a machine without a network, an executor is lost for a while.
 
 mod fleet;
+mod large;
 mod preflight;
 mod slot;
 

@@ -7,7 +7,6 @@ use quorate_attest::id::{ClusterId, KeyName, MemberId, ProposalId, Word};
 use quorate_attest::key::VerifierKey;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
-use quorate_attest::note::MAX_LINES;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::quorum::{Electorate, Tally};
@@ -215,7 +214,7 @@ pub(crate) fn is_new_approval(state: &State, signed: &Signed<Vote>) -> bool {
     };
     *vote == open.vote(Verdict::Approve)
         && !lines.is_empty()
-        && open.number_of(Verdict::Approve) + lines.len() <= MAX_LINES
+        && open.number_of(Verdict::Approve) + lines.len() <= ledger.charter().version().limits().votes
         && lines.iter().all(is_first_word)
         // A lost tally needs a leaf, which the ledger may refuse. No approval loses one.
         && !Count::of(ledger, open, &electorate).tally.is_lost()
@@ -262,6 +261,9 @@ pub(crate) fn contradiction(
         && let Some(why) = rule::already_so(&scene(&verified), Need::ToRepair)
     {
         return Ok(Some(Rejection::Superseded { proposal: running.proposal_id(), why }));
+    }
+    if let Some(refusal) = rule::unobserved_under_v1(&scene(&verified)) {
+        return Ok(Some(refusal));
     }
     // Empty but for rules whose override or word is no longer on record.
     let had: BTreeSet<String> = rule::refusals_on_facts(&scene(grounds.observations()))

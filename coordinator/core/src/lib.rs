@@ -1,12 +1,14 @@
 #![doc = include_str!("protocol.md")]
 #![deny(clippy::float_arithmetic)] // Rounding differs between machines.
 
+mod admission;
 mod cancel;
 mod claim;
 mod command;
 mod deadline;
 mod display;
 mod effect;
+mod fit;
 mod grounds;
 mod judge;
 mod ledger;

@@ -101,6 +101,14 @@ impl Machine {
         self.clone().run(self.state.applied, command)
     }
 
+    /// Checks whether `body` may enter the Raft log under the version of the rules in force.
+    ///
+    /// # Errors
+    /// It is past the limits of version 1, or declares a member dead that is not observed.
+    pub fn admit(&self, now: LogTime, body: &Body) -> Result<(), Rejection> {
+        crate::admission::check(&self.state, now, body)
+    }
+
     /// Whether `body` is a vote that [`consider`](Self::consider), at the machine's own log time, is sure to
     /// find worth an entry. It changes no copy, and knows only the usual case: an approval by keys that
     /// have said nothing yet. `false` says nothing.

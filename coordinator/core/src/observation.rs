@@ -323,10 +323,25 @@ fn member_fact(fact: &Fact) -> Option<(MemberId, Seen)> {
 /// What one observation says of one member.
 #[must_use]
 pub fn seen(observe: &Observe, member: &MemberId) -> Option<Seen> {
-    // Asked for every member by every rule: names are compared as they stand.
-    let of_member =
-        |fact: &&Fact| fact.key.as_str() == "member" && fact.value.as_str() == member.as_str();
-    observe.fact.iter().filter(of_member).find_map(|fact| Seen::read(fact.extra.as_ref()?.as_str()))
+    about(observe, "member", member).find_map(|fact| Seen::read(fact.extra.as_ref()?.as_str()))
+}
+
+/// Returns the facts with this key about a member.
+fn about<'a>(
+    observe: &'a Observe,
+    key: &'static str,
+    member: &'a MemberId,
+) -> impl Iterator<Item = &'a Fact> + use<'a> {
+    /// Up to this many facts are scanned. More are searched: a parsed observation is sorted.
+    const SCANNED: usize = 32;
+    let wanted = (key, member.as_str());
+    let order = move |fact: &Fact| (fact.key.as_str(), fact.value.as_str()).cmp(&wanted);
+    let mut facts = observe.fact.as_slice();
+    if facts.len() > SCANNED {
+        facts = &facts[facts.partition_point(|fact| order(fact).is_lt())..];
+        facts = &facts[..facts.iter().take_while(|fact| order(fact).is_eq()).count()];
+    }
+    facts.iter().filter(move |fact| order(fact).is_eq())
 }
 
 /// Under which hold an observation of the member's own agent says that it keeps it stopped. One that
@@ -352,13 +367,7 @@ fn digests<'a>(
     key: &'static str,
     member: &'a MemberId,
 ) -> impl Iterator<Item = Digest> + use<'a> {
-    let of_member =
-        move |fact: &&Fact| fact.key.as_str() == key && fact.value.as_str() == member.as_str();
-    observe
-        .fact
-        .iter()
-        .filter(of_member)
-        .filter_map(|fact| fact.extra.as_ref()?.as_str().parse().ok())
+    about(observe, key, member).filter_map(|fact| fact.extra.as_ref()?.as_str().parse().ok())
 }
 
 /// Who could say something of a member: the agent beside it, and how many others.

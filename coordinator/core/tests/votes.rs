@@ -1,6 +1,7 @@
 //! The short ways of a vote say what the long ones say.
 
 mod common;
+mod large;
 
 use common::{Checked, Draft, World, at, key_name, signer};
 use proptest::prelude::*;

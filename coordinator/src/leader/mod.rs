@@ -16,6 +16,7 @@ use std::{
     time::{Duration, SystemTime},
 };
 
+use futures::future::join_all;
 use quorate_attest::{
     agent_statement::Observe,
     charter::Charter,
@@ -51,6 +52,8 @@ const BEHIND_MAX: Span = Span::from_secs(10);
 const HAND_OVER_EVERY: Duration = Duration::from_secs(30);
 /// No longer than this.
 const HAND_OVER_MAX: Duration = Duration::from_secs(600);
+/// Observations that are replicated at once.
+const OBSERVATIONS_TOGETHER: usize = 16;
 /// After a proposal of its own that failed.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 
@@ -165,16 +168,8 @@ impl Parts {
         if guard.is_silent() {
             return None;
         }
-        for observe in due.observes {
-            let (agent, sequence) = (observe.statement.agent.clone(), observe.statement.sequence);
-            if memory.rejected.get(&agent) == Some(&sequence) {
-                continue;
-            }
-            match self.propose(Body::Observe(observe)).await {
-                Proposed::Applied => {}
-                Proposed::Rejected => drop(memory.rejected.insert(agent, sequence)),
-                Proposed::NotAppended => return Some(Instant::now() + RETRY_AFTER),
-            }
+        if self.replicate(due.observes, memory).await == Proposed::NotAppended {
+            return Some(Instant::now() + RETRY_AFTER);
         }
         let certified = self.signer.certified().borrow().as_ref().map_or(0, |head| head.size);
         for cancel in memory.cancels.ready(due.cancellable, certified) {
@@ -190,6 +185,30 @@ impl Parts {
             Proposed::Applied | Proposed::Rejected => Some(Instant::now() + TICK_PAUSE),
             Proposed::NotAppended => Some(Instant::now() + RETRY_AFTER),
         }
+    }
+
+    /// Replicates observations, which are sorted by agent and sequence. Those of different agents go
+    /// together: one round trip each would let a large cluster's facts grow stale.
+    async fn replicate(&self, mut observes: Vec<Signed<Observe>>, memory: &mut Memory) -> Proposed {
+        observes.retain(|Signed { statement, .. }| {
+            memory.rejected.get(&statement.agent) != Some(&statement.sequence)
+        });
+        let runs = observes.chunk_by(|one, next| one.statement.agent != next.statement.agent);
+        for together in runs.flat_map(|run| run.chunks(OBSERVATIONS_TOGETHER)) {
+            let proposed = together.iter().map(|it| self.propose(Body::Observe(it.clone())));
+            for (Signed { statement, .. }, proposed) in
+                together.iter().zip(join_all(proposed).await)
+            {
+                match proposed {
+                    Proposed::Applied => {}
+                    Proposed::Rejected => {
+                        memory.rejected.insert(statement.agent.clone(), statement.sequence);
+                    }
+                    Proposed::NotAppended => return Proposed::NotAppended,
+                }
+            }
+        }
+        Proposed::Applied
     }
 
     /// Proposes for ourselves.

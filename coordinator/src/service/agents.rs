@@ -36,7 +36,8 @@ impl Agents for Context {
         let statement = observe.statement.clone();
         own_text(&caller, &statement.agent)?;
         let withdraws = statement.fact.iter().any(|fact| fact.key.as_str() == RELEASED);
-        let body = withdraws.then(|| Body::Observe(observe.clone()));
+        let body = Body::Observe(observe.clone());
+        self.admit(&body)?;
         self.signer.hold_observe(observe).await;
         // The leader's loop replicates it if it says something new.
         self.news.notify_one();
@@ -49,7 +50,7 @@ impl Agents for Context {
         });
         let mut replicated = replicated?;
         // Its agent waits for that, and may not reach the leader, which replicates what it holds itself.
-        if let Some(body) = body.filter(|_| !replicated) {
+        if withdraws && !replicated {
             replicated = self.write(body, &caller, "").await.is_ok();
         }
         let applied_index = if replicated { self.handle.applied_index() } else { 0 };

@@ -277,6 +277,13 @@ impl Context {
             .map_err(|no| (*no).into())
     }
 
+    /// Refuses a command that must not enter the Raft log under the rules in force.
+    pub(crate) fn admit(&self, body: &Body) -> Result<(), Status> {
+        let now = self.now();
+        let admitted = self.machine(|machine| machine.admit(now, body))?;
+        admitted.map_err(|rejection| error::problem(&rejection, now).into())
+    }
+
     /// Has the machine answer; a rejection becomes a status.
     pub(crate) async fn write(
         &self,
@@ -287,6 +294,7 @@ impl Context {
         let request_id = self::request_id(request_id)?;
         // The request may have arrived long after its headers were admitted.
         self.authorize(caller, &body)?;
+        self.admit(&body)?;
         let asked = Asked { body, caller: Some(caller.key_name()), request_id };
         let written = self.handle.propose(asked).await;
         let written = written.map_err(|error| error::propose_status(error, &self.handle))?;
@@ -299,6 +307,7 @@ impl Context {
     /// What the machine would answer, by the same code: changes nothing.
     pub(crate) async fn consider(&self, body: Body) -> Result<Outcome, Status> {
         self.handle.current().await.map_err(|error| error::read_status(&error))?;
+        self.admit(&body)?;
         let now = self.handle.clock().now();
         let applied = self.machine(move |machine| machine.consider(now, &body))?;
         applied.outcome.map_err(|rejection| {

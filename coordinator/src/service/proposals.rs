@@ -25,7 +25,7 @@ use tonic::{Request, Response, Status};
 use super::{Context, caller, leaves, malformed, own_text, parse, room::Room, show, verify, watch};
 
 /// A proposal's text is at most this long.
-pub(crate) const TEXT_BYTES_MAX: usize = 8_192;
+pub(crate) const TEXT_BYTES_MAX: usize = Proposal::BYTES_MAX;
 
 /// Where a page of proposals ended.
 enum Cursor {

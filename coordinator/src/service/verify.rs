@@ -29,8 +29,9 @@ use tonic::Status;
 use super::{authority, error::unless_behind};
 use crate::{admission::Verifiers, handle::Handle};
 
-/// Largest note of a vote, veto, observation, claim, report, override, act or pause.
-pub(crate) const NOTE_BYTES_MAX: usize = 32 * 1024;
+/// Largest note of a vote, veto, observation, claim, report, override, act or pause. The observation of
+/// a large cluster and a note with all its votes come close.
+pub(crate) const NOTE_BYTES_MAX: usize = 60 * 1024;
 
 /// The charter in force with its keys sorted out, made once per epoch.
 #[derive(Debug)]

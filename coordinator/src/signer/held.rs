@@ -3,7 +3,10 @@
 //! Operators and agents send them to every coordinator. They were verified at the door; here they
 //! are kept, bounded, for the check before a cosignature.
 
-use std::collections::{BTreeMap, btree_map::Entry};
+use std::{
+    collections::{BTreeMap, btree_map::Entry},
+    sync::Arc,
+};
 
 use quorate_attest::{
     agent_statement::Observe,
@@ -29,10 +32,10 @@ pub struct Held {
     /// One line of one signer each, with the order in which they came.
     vetoes: BTreeMap<(ProposalId, KeyName), (u64, Signed<Veto>)>,
     came: u64,
-    observations: BTreeMap<KeyName, Signed<Observe>>,
+    observations: BTreeMap<KeyName, Arc<Signed<Observe>>>,
     /// The newest word of each agent that a member is up. A later one that says otherwise takes no
-    /// sign of life back: silence counts from it (*floor*).
-    alive: BTreeMap<(KeyName, MemberId), Signed<Observe>>,
+    /// sign of life back: silence counts from it (*floor*). One observation is shared by all its members.
+    alive: BTreeMap<KeyName, BTreeMap<MemberId, Arc<Signed<Observe>>>>,
 }
 
 impl Held {
@@ -78,15 +81,19 @@ impl Held {
     /// charter; answers whether it is newer than what was held.
     pub fn observe(&mut self, observe: Signed<Observe>, charter: &Charter) -> bool {
         let agent = observe.statement.agent.clone();
-        self.alive.retain(|(agent, _), _| charter.agent(agent).is_some());
+        let observe = Arc::new(observe);
+        // Only a new agent makes the map grow.
+        if !self.alive.contains_key(&agent) {
+            self.alive.retain(|agent, _| charter.agent(agent).is_some());
+        }
+        let alive = self.alive.entry(agent.clone()).or_default();
         for line in charter.members(&observe.statement.cluster) {
             if seen(&observe.statement, &line.member) != Some(Seen::Up) {
                 continue;
             }
-            let key = (agent.clone(), line.member.clone());
-            let known = self.alive.get(&key).map(|held| held.statement.sequence);
+            let known = alive.get(&line.member).map(|held| held.statement.sequence);
             if known.is_none_or(|known| known < observe.statement.sequence) {
-                self.alive.insert(key, observe.clone());
+                alive.insert(line.member.clone(), Arc::clone(&observe));
             }
         }
         let newer = self
@@ -137,12 +144,14 @@ impl Held {
 
     /// The newest observation of every agent, and before it those of which it hides a sign of life.
     pub fn observations(&self) -> impl Iterator<Item = &Signed<Observe>> {
-        let place =
-            |held: &&Signed<Observe>| (held.statement.agent.clone(), held.statement.sequence);
-        let mut all: Vec<_> = self.alive.values().chain(self.observations.values()).collect();
-        all.sort_by_key(place);
-        all.dedup_by_key(|held| place(held));
-        all.into_iter()
+        self.observations.iter().flat_map(|(agent, newest)| {
+            let older = self.alive.get(agent).into_iter().flat_map(BTreeMap::values);
+            let mut all = vec![&**newest];
+            all.extend(older.filter(|held| !Arc::ptr_eq(held, newest)).map(|held| &**held));
+            all.sort_by_key(|held| held.statement.sequence);
+            all.dedup_by_key(|held| held.statement.sequence);
+            all
+        })
     }
 }
 

@@ -60,7 +60,7 @@ async fn refusals_have_their_reason_and_change_nothing() {
     assert_eq!(reason(ana.submit_vote(vote(forged)).await), ErrorCode::SignatureInvalid);
     // Not a note, not canonical, too large.
     assert_eq!(reason(ana.submit_vote(vote(b"hello".to_vec())).await), ErrorCode::Malformed);
-    let huge = vote([good.clone(), vec![b'\n'; 40_000]].concat());
+    let huge = vote([good.clone(), vec![b'\n'; 62_000]].concat());
     assert_eq!(reason(ana.submit_vote(huge).await), ErrorCode::Malformed);
     // A stranger's key, another log, another epoch.
     let other = Deployment::with(3, 0, |charter| charter.origin.salt = [8; 16]);

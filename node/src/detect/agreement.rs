@@ -23,16 +23,18 @@ pub struct PeerFact {
 /// The newest fact of each agent about each member.
 #[derive(Debug, Clone, Default)]
 pub struct Agreement {
-    facts: BTreeMap<(MemberId, KeyName), (Reading, LogTime)>,
+    facts: BTreeMap<MemberId, BTreeMap<KeyName, (Reading, LogTime)>>,
+    heard: BTreeMap<KeyName, LogTime>,
 }
 
 impl Agreement {
     /// Takes a fact; an older one than is held changes nothing.
     pub fn take(&mut self, fact: PeerFact) {
-        let key = (fact.member, fact.agent);
-        let newer = self.facts.get(&key).is_none_or(|(_, observed)| *observed <= fact.observed);
-        if newer {
-            self.facts.insert(key, (fact.reading, fact.observed));
+        let heard = self.heard.entry(fact.agent.clone()).or_insert(fact.observed);
+        *heard = fact.observed.max(*heard);
+        let of_member = self.facts.entry(fact.member).or_default();
+        if of_member.get(&fact.agent).is_none_or(|(_, observed)| *observed <= fact.observed) {
+            of_member.insert(fact.agent, (fact.reading, fact.observed));
         }
     }
 
@@ -62,14 +64,13 @@ impl Agreement {
     /// Returns an agent's newest reading of a member and its time, however old.
     #[must_use]
     pub fn of(&self, agent: &KeyName, member: &MemberId) -> Option<(Reading, LogTime)> {
-        self.facts.get(&(member.clone(), agent.clone())).copied()
+        self.facts.get(member)?.get(agent).copied()
     }
 
     /// Returns the time of an agent's newest fact about any member.
     #[must_use]
     pub fn last_heard(&self, agent: &KeyName) -> Option<LogTime> {
-        let own = self.facts.iter().filter(|((_, by), _)| by == agent);
-        own.map(|(_, (_, observed))| *observed).max()
+        self.heard.get(agent).copied()
     }
 
     fn fresh<'a>(
@@ -80,10 +81,12 @@ impl Agreement {
         freshness: Span,
     ) -> impl Iterator<Item = Reading> + 'a {
         self.facts
-            .iter()
-            .filter(move |((of, by), (_, observed))| {
+            .get(member)
+            .into_iter()
+            .flatten()
+            .filter(move |(by, (_, observed))| {
                 // Also not far ahead: a fast clock must not keep an old fact fresh.
-                of == member && by != own && now.distance(*observed) <= freshness
+                *by != own && now.distance(*observed) <= freshness
             })
             .map(|(_, (reading, _))| *reading)
     }

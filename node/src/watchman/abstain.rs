@@ -34,11 +34,8 @@ impl Abstentions {
         self.0.retain(|proposal, _| is_undecided(proposal));
     }
 
-    /// Adds one fact for each reason, as far as the observation has room. The log has them all.
-    pub(super) fn add_to(&self, facts: &mut Vec<Fact>) {
-        let room = crate::observe::FACTS_MAX.saturating_sub(facts.len());
-        let reasons = self.0.iter().filter_map(|(id, (why, _))| Abstention::fact(*id, why));
-        facts.extend(reasons.take(room));
-        facts.sort_by_key(ToString::to_string);
+    /// Returns one fact for each reason.
+    pub(super) fn facts(&self) -> impl Iterator<Item = Fact> {
+        self.0.iter().filter_map(|(id, (why, _))| Abstention::fact(*id, why))
     }
 }

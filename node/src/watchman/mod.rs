@@ -34,7 +34,6 @@ use crate::detect::{Agreement, Change, Liveness, PeerFact, Settings};
 use crate::hold::{Standstill, Told};
 use crate::journal::{Journal, JournalClosed, JournalFault, JournalHandle};
 use crate::observe::{Attention, Observer};
-use crate::offline::report_roster;
 use crate::playbook::Shelf;
 use crate::probe::Reading;
 use crate::quorum::{Asked, OpenProposal, Quorum, Taken};
@@ -255,12 +254,13 @@ impl Watchman {
         }
         beliefs.asking = Asking::Yes;
         let (quorum, cluster) = (Arc::clone(&self.quorum), self.cluster.clone());
-        let suspects = !beliefs.liveness.suspicions(self.clock.now()).is_empty();
+        let suspicions = beliefs.liveness.suspicions(self.clock.now());
+        let suspects: Vec<MemberId> = suspicions.into_iter().map(|it| it.member).collect();
         let tell = tell.clone();
         beside(async move {
             let proposals = quorum.proposals(&cluster).await;
-            if suspects {
-                let facts = quorum.facts(&cluster).await;
+            if !suspects.is_empty() {
+                let facts = quorum.facts_about(&cluster, &suspects).await;
                 let _stopped = tell.send(News::Facts(facts)).await;
             }
             let _stopped = tell.send(News::Proposals(proposals)).await;
@@ -361,11 +361,7 @@ impl Watchman {
             && !self.has_incident(now)
             && !self.may_be_cancelled();
         let attention = if calm { Attention::Idle } else { Attention::Open };
-        let (said, mut facts) = self.own_facts(beliefs, own, now);
-        report_roster(&self.view.borrow(), &self.cluster, &mut facts);
-        if self.view.borrow().history().is_some_and(|history| history.charter().is_v2()) {
-            beliefs.abstentions.add_to(&mut facts);
-        }
+        let (said, facts) = self.own_facts(beliefs, own, now);
         let due = beliefs.observer.is_due(&facts, attention, now);
         if !due || beliefs.publishing == Asking::Yes {
             return Ok(());

@@ -5,7 +5,8 @@ use quorate_attest::log_time::LogTime;
 
 use super::{Beliefs, Watchman};
 use crate::hold::{Standstill, Told, enough};
-use crate::observe::{Observer, add_place, add_supported_version, facts};
+use crate::observe::{Observer, add_place, facts, fit};
+use crate::offline::report_roster;
 use crate::probe::Reading;
 use crate::quorum::Taken;
 
@@ -23,8 +24,8 @@ impl Watchman {
         let fenced = self.fenced.borrow();
         let mut facts = facts(beliefs.liveness.readings(now), (&self.member, said), &fenced);
         facts.extend(beliefs.guard.fact());
-        if let Some(history) = self.view.borrow().history() {
-            add_supported_version(&mut facts, history.charter());
+        let view = self.view.borrow();
+        if let Some(history) = view.history() {
             if let Some(place) = self.adapters.place().filter(|_| history.charter().is_v2()) {
                 add_place(&mut facts, place);
             }
@@ -32,6 +33,9 @@ impl Watchman {
             if facts.is_empty() && history.charter().is_v2() {
                 facts.extend(format!("agent {} running", self.member).parse::<Fact>().ok());
             }
+            report_roster(&view, &self.cluster, &mut facts);
+            let abstentions = beliefs.abstentions.facts().filter(|_| history.charter().is_v2());
+            facts = fit(facts, abstentions, &self.member, history.charter().version());
         }
         (said, facts)
     }

@@ -5,6 +5,7 @@ use std::str::FromStr;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
+use crate::charter::{VERSION_RULE, Version};
 use crate::id::{
     ClusterId, Digest, FactKey, JournalInstance, KeyName, Nonce, Origin, ProposalId, Word,
 };
@@ -30,8 +31,22 @@ pub struct Observe {
     pub fact: Vec<Fact>,
 }
 
+/// The key of the fact `omitted <count>`: so many facts did not fit in the observation.
+pub const OMITTED_FACT: &str = "omitted";
+/// The number of facts at which agents that report no `version` cut their observations without notice.
+pub const UNVERSIONED_FACTS_MAX: usize = 16;
+
+impl Observe {
+    /// Returns whether the agent may know of members that this observation does not mention.
+    pub fn may_omit_members(&self) -> bool {
+        let has = |key| self.fact.iter().any(|fact| fact.key.as_str() == key);
+        has(OMITTED_FACT) || (self.fact.len() == UNVERSIONED_FACTS_MAX && !has(VERSION_RULE))
+    }
+}
+
 impl Statement for Observe {
     const FIRST_LINE: &'static str = "quorate-observe/v1";
+    const BYTES_MAX: usize = Version::LATEST.limits().observation_bytes;
 
     fn write(&self, writer: &mut TextWriter) {
         writer

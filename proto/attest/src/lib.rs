@@ -32,6 +32,7 @@
 #![deny(clippy::float_arithmetic)] // A verdict must not depend on rounding.
 
 pub mod agent_statement;
+mod capacity;
 pub mod certificate;
 pub mod charter;
 pub mod checkpoint;

@@ -24,8 +24,9 @@ use crate::number::{LeafIndex, NumberError};
 /// Bytes a proof file may have.
 pub const MAX_PROOF_FILE_BYTES: usize = 204_800;
 
-/// Bytes an entry may have. Its `extra` line then stays below the 64 KiB of the Go reader.
-pub const MAX_ENTRY_BYTES: usize = 48_000;
+/// Bytes an entry may have: the most that an entry bundle of tlog-tiles can hold. Up to 48,000, the
+/// limit of rules version 1, its `extra` line stays below the 64 KiB of the Go reader.
+pub const MAX_ENTRY_BYTES: usize = 65_535;
 
 const HEADER: &str = "c2sp.org/tlog-proof@v1\n";
 

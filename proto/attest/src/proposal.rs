@@ -3,9 +3,12 @@
 //! Its id is the digest of its text, so a vote on the id is a vote on every word of it, the
 //! charter's content included (*authority*). It is not signed: coordinators vouch for `proposer`.
 
+mod lists;
+
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
+use crate::capacity::ClusterLimits;
 use crate::id::{
     CharterId, ClusterId, Digest, IncidentId, KeyName, MemberId, Nonce, Origin, ParamKey,
     ProposalId, Sentence, Word,
@@ -17,7 +20,8 @@ use crate::text::{
     Repeat, Statement, TextError, TextReader, TextWriter, UnknownWord, borsh_as_text,
 };
 
-/// Most executors and most parameters of one proposal.
+/// Most executors and most parameters of one proposal under rules version 1. Longer lists have a
+/// shorter spelling.
 pub const LIST_MAX: usize = 64;
 
 /// The parameter that gives a decision a time to live, in milliseconds.
@@ -94,6 +98,31 @@ impl Proposal {
         (says || self.kind.must_end_by_itself()) && self.ttl().is_none()
     }
 
+    /// Checks the lists and the length of the text against `limits`.
+    ///
+    /// # Errors
+    /// The first limit that it exceeds.
+    pub fn check_size(&self, limits: &ClusterLimits) -> Result<(), TextError> {
+        self.check_lists(limits)?;
+        let (length, max) = (self.text().len(), limits.proposal_bytes);
+        if length > max { Err(TextError::TooLong { length, max }) } else { Ok(()) }
+    }
+
+    pub(crate) fn check_lists(&self, limits: &ClusterLimits) -> Result<(), TextError> {
+        /// The lines before the first `executor`.
+        const BEFORE: usize = 9;
+        let executors = self.executor.len();
+        let too_many =
+            |key, before: usize, max| TextError::TooMany { line: before + max + 1, key, max };
+        if executors > limits.agents {
+            return Err(too_many("executor", BEFORE, limits.agents));
+        }
+        if self.param.len() > limits.params {
+            return Err(too_many("param", BEFORE + executors, limits.params));
+        }
+        Ok(())
+    }
+
     /// The plan's rollback: present exactly if `param rollback <digest>` is.
     pub fn rollback(&self) -> Option<Digest> {
         self.single("rollback").and_then(|param| param.value.as_str().parse().ok())
@@ -102,6 +131,7 @@ impl Proposal {
 
 impl Statement for Proposal {
     const FIRST_LINE: &'static str = "quorate-proposal/v1";
+    const BYTES_MAX: usize = ClusterLimits::LARGEST.proposal_bytes;
 
     fn write(&self, writer: &mut TextWriter) {
         writer
@@ -112,9 +142,10 @@ impl Statement for Proposal {
             .line("incident", &self.incident)
             .line("kind", self.kind)
             .line("target", &self.target)
-            .line("proposer", &self.proposer)
-            .lines("executor", &self.executor)
-            .lines("param", &self.param)
+            .line("proposer", &self.proposer);
+        lists::write_executors(writer, &self.origin, &self.executor);
+        lists::write_params(writer, &self.param);
+        writer
             .line("plan", self.plan)
             .line("reason", &self.reason)
             .lines("evidence", &self.evidence)
@@ -123,8 +154,8 @@ impl Statement for Proposal {
     }
 
     fn read(reader: &mut TextReader<'_>) -> Result<Self, TextError> {
+        let origin: Origin = reader.value("origin")?;
         let proposal = Self {
-            origin: reader.value("origin")?,
             epoch: reader.value("epoch")?,
             charter: reader.value("charter")?,
             cluster: reader.value("cluster")?,
@@ -132,8 +163,9 @@ impl Statement for Proposal {
             kind: reader.value("kind")?,
             target: reader.value("target")?,
             proposer: reader.value("proposer")?,
-            executor: reader.values("executor", Repeat::up_to(LIST_MAX))?,
-            param: reader.values("param", Repeat::up_to(LIST_MAX))?,
+            executor: lists::read_executors(reader, &origin)?,
+            param: lists::read_params(reader)?,
+            origin,
             plan: reader.value("plan")?,
             reason: reader.reason()?,
             evidence: reader.values("evidence", Repeat::FEW)?,

@@ -140,9 +140,9 @@ impl<S: Statement> Signed<S> {
     pub fn parse(bytes: &[u8]) -> Result<Self, SignedError> {
         // Only a charter may be longer than a log entry; its bound includes the signature lines.
         let (text, lines) = if S::BYTES_MAX <= note::MAX_NOTE_BYTES {
-            note::split(bytes)?
+            note::split(bytes, S::SIGNERS_MAX)?
         } else if bytes.len() <= S::BYTES_MAX {
-            note::split_any_length(bytes)?
+            note::split_any_length(bytes, S::SIGNERS_MAX)?
         } else {
             return Err(TextError::TooLong { length: bytes.len(), max: S::BYTES_MAX }.into());
         };

@@ -7,6 +7,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 use crate::id::{Origin, ProposalId, Sentence};
 use crate::log_time::LogTime;
+use crate::note::MAX_VOTE_LINES;
 use crate::number::Epoch;
 use crate::proposal::Proposal;
 use crate::text::{Statement, TextError, TextReader, TextWriter, borsh_as_text, words};
@@ -55,6 +56,7 @@ impl Vote {
 
 impl Statement for Vote {
     const FIRST_LINE: &'static str = "quorate-vote/v1";
+    const SIGNERS_MAX: usize = MAX_VOTE_LINES;
 
     fn write(&self, writer: &mut TextWriter) {
         writer

@@ -60,8 +60,12 @@ pub struct Options {
     pub coordinators: u16,
     /// Their ids are `o1`, `o2`, ….
     pub operators: usize,
-    /// Their names are `n1`, `n2`, …; each is a process with an agent beside it.
+    /// Each is a process with an agent beside it.
     pub members: usize,
+    /// Names a member by its number, from 1; by default `n1`, `n2`, ….
+    pub member_name: fn(usize) -> String,
+    /// How long facts count; as `quorate init` wrote it if `None`.
+    pub freshness: Option<Span>,
     /// What carries decisions out.
     pub adapter: Adapter,
     /// How much may be done.
@@ -94,6 +98,8 @@ impl Options {
             coordinators,
             operators: 3,
             members: 3,
+            member_name: |id| format!("n{id}"),
+            freshness: None,
             adapter: Adapter::Process,
             budgets: Budgets::Generous,
             start: None,
@@ -141,7 +147,7 @@ impl<'a> Builder<'a> {
             root: PathBuf::new(),
             tag: format!("t{}-{count}", std::process::id()),
             operators: (1..=options.operators).map(|id| format!("o{id}")).collect(),
-            members: (1..=options.members).map(|id| format!("n{id}")).collect(),
+            members: (1..=options.members).map(options.member_name).collect(),
             port: ports::block(2 * options.coordinators + members + 2 * (members + etcd::SPARE)),
         }
     }
@@ -229,6 +235,11 @@ impl<'a> Builder<'a> {
             let storms = first.rule.iter_mut().filter(|line| line.rule.as_str() == "storm");
             for line in storms.filter(|_| self.options.adapter == Adapter::Etcd) {
                 line.value = "50/1000".parse().expect("a word");
+            }
+        }
+        if let Some(freshness) = self.options.freshness {
+            for line in first.rule.iter_mut().filter(|line| line.rule.as_str() == "freshness") {
+                line.value = freshness.get().to_string().parse().expect("a word");
             }
         }
         for line in &mut first.cluster {

@@ -17,6 +17,7 @@ pub mod crew;
 pub mod desk;
 pub mod people;
 
+mod blind_spot;
 mod cached_heads;
 mod crash;
 mod cut_off;
@@ -59,7 +60,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 31] = [
+pub const ALL: [Scene; 32] = [
     scene("debate", "everybody proposes, votes, vetoes and reports at once", debate::play),
     scene("rush", "everything is approved at once, and the budget alone says no", rush::play),
     scene("forgery", "a leader puts votes into the log that nobody signed", forgery::play),
@@ -73,6 +74,11 @@ pub const ALL: [Scene; 31] = [
         "lagging",
         "a survivor lags, and its preflight is missing, too bad or forged",
         lagging::play,
+    ),
+    scene(
+        "blind-spot",
+        "a member that a cut report leaves out is listed as dead",
+        blind_spot::play,
     ),
     scene("relapse", "a restart does harm, and the next one is approved at once", relapse::play),
     scene("lone-signer", "one coordinator certifies what the others do not", lone_signer::play),

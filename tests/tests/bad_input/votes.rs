@@ -97,7 +97,7 @@ async fn a_vote_that_proves_nothing_changes_nothing() {
         ("nothing at all", Vec::new(), MALFORMED),
         ("no note", b"approve, please\n".to_vec(), MALFORMED),
         ("bytes that are no text", vec![0xff; 300], MALFORMED),
-        ("a note of 40 kB", [text.as_bytes(), &vec![b'x'; 40_000]].concat(), MALFORMED),
+        ("a note of 62 kB", [text.as_bytes(), &vec![b'x'; 62_000]].concat(), MALFORMED),
         ("a text without a signature", good.statement.text().into_bytes(), MALFORMED),
         ("a veto in the place of a vote", veto.into_bytes(), MALFORMED),
         ("an expiry below every number", past.into_bytes(), MALFORMED),

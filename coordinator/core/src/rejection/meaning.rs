@@ -240,6 +240,13 @@ impl RuleRefused {
                 let who = self.fact("who").unwrap_or("the member");
                 return Some(format!("quorate agent hold --reason WHY, on the old host of {who}"));
             }
+            "partition-not-death" if self.fact("left_out_by").is_some() => {
+                let agent = self.fact("left_out_by").unwrap_or("the agent");
+                return Some(format!(
+                    "replace the program of {agent} with this release and restart it; if it runs \
+                     this release already, raise the rules with `quorate charter next --upgrade`"
+                ));
+            }
             "left-alone" => {
                 let target = self.fact("target").unwrap_or("TARGET");
                 return Some(reset_command(target, &self.cluster).into());

@@ -49,6 +49,7 @@ mod hold;
 mod ladder;
 mod left_alone;
 mod min_healthy;
+mod observed;
 mod once_open;
 mod one_survivor;
 mod operators_first;
@@ -161,6 +162,16 @@ pub(crate) fn refusals_on_facts(scene: &Scene<'_>) -> Vec<Rejection> {
 /// Only the rules that refuse already the opening.
 pub(crate) fn refusals_at_the_door(scene: &Scene<'_>) -> Vec<Rejection> {
     judge(scene, |name| AT_THE_DOOR.contains(&name))
+}
+
+/// Returns the refusal of a declaration whose dead are not all observed, under rules version 1. The
+/// machine of that version does not ask, so admission and cosigners do, and no override lifts it.
+pub(crate) fn unobserved_under_v1(scene: &Scene<'_>) -> Option<Rejection> {
+    if scene.ledger.is_v2() {
+        return None;
+    }
+    let refused = named(scene, "partition-not-death", observed::judge(scene).err()?);
+    Some(Rejection::from(RuleRefused { lifted_by: Lift::Nothing, ..refused }))
 }
 
 fn judge(scene: &Scene<'_>, applies: impl Fn(&str) -> bool) -> Vec<Rejection> {

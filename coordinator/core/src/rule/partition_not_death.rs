@@ -5,6 +5,8 @@
 //! the wrong side of a cut. A removal or a failover needs its target to be known gone, known alive
 //! (then the floors judge it), or silent for the grace.
 
+use std::collections::BTreeSet;
+
 use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::{LogTime, Span};
@@ -15,10 +17,14 @@ use crate::observation::{Health, Seen, seen};
 use crate::rule::{Refused, Scene};
 
 pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
+    if scene.ledger.is_v2() {
+        super::observed::judge(scene)?;
+    }
     if Declaration::declares(scene.proposal) {
+        let exempt = exempt_from_grace(scene);
         for member in listed(scene, "dead") {
             no_sign_of_life(scene, &member)?;
-            if needs_grace(scene, &member) {
+            if !exempt.contains(&member) {
                 silent(scene, &member)?;
             }
         }
@@ -52,18 +58,21 @@ pub(crate) fn heard_since(scene: &Scene<'_>, opened: LogTime) -> Option<(MemberI
 
 /// Returns when the last grace of a declaration's dead ends, if they stay silent.
 pub(crate) fn grace_ends(scene: &Scene<'_>) -> LogTime {
-    let waiting = listed(scene, "dead").into_iter().filter(|member| needs_grace(scene, member));
+    let exempt = exempt_from_grace(scene);
+    let waiting = listed(scene, "dead").into_iter().filter(|member| !exempt.contains(member));
     let ends = waiting.filter_map(|member| silent(scene, &member).err()?.next_allowed);
     ends.max().unwrap_or(scene.now)
 }
 
-/// Returns whether a member listed as dead must be silent for the grace. Under version 2 a signed stop
-/// or a fencing proof, which `stop-proven` checks, replaces the grace.
-fn needs_grace(scene: &Scene<'_>, member: &MemberId) -> bool {
-    let is_proven = |(listed, how): (MemberId, How)| {
-        listed == *member && matches!(how, How::Stop(_) | How::Proof(_))
-    };
-    !(scene.charter().is_v2() && Declaration::hows(scene.proposal).any(is_proven))
+/// Returns the members that need not be silent for the grace. Under version 2 a signed stop or a
+/// fencing proof, which `stop-proven` checks, replaces it.
+fn exempt_from_grace(scene: &Scene<'_>) -> BTreeSet<MemberId> {
+    if !scene.charter().is_v2() {
+        return BTreeSet::new();
+    }
+    let hows = Declaration::hows(scene.proposal);
+    let proven = hows.filter(|(_, how)| matches!(how, How::Stop(_) | How::Proof(_)));
+    proven.map(|(member, _)| member).collect()
 }
 
 fn listed(scene: &Scene<'_>, set: &str) -> Vec<MemberId> {

@@ -14,7 +14,7 @@ use quorate_attest::signed::Signed;
 use quorate_attest::vote::Verdict;
 
 use crate::ledger::{Ledger, Outage, Outages, Setbacks};
-use crate::observation::{Health, Observations, Observers, health};
+use crate::observation::{Health, Observations, Observers, Seen, health, seen};
 
 /// What a rule needs to know of the proposal's own way so far.
 #[derive(Debug, Clone, Default)]
@@ -149,8 +149,19 @@ fn believed_since(
     now: LogTime,
 ) -> Health {
     let charter = ledger.charter();
-    let dead = ledger.tombstoned(cluster);
     let own = charter.agents(cluster).find(|line| line.member == *member);
+    // The own agent's word settles it, which saves reading every other report of a large cluster.
+    let said = own.and_then(|line| observations.latest(line.key.name())).filter(|observe| {
+        observe.cluster == *cluster
+            && observe.observed > since
+            && now.since(observe.observed) <= charter.freshness(cluster)
+    });
+    match said.and_then(|observe| seen(observe, member)) {
+        Some(Seen::Up) => return Health::Healthy,
+        Some(Seen::Down) => return Health::Down,
+        Some(Seen::Unreachable) | None => {}
+    }
+    let dead = ledger.tombstoned(cluster);
     let others = charter
         .agents(cluster)
         .filter(|line| line.member != *member && !dead.contains(&line.member))

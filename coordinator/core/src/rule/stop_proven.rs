@@ -74,5 +74,6 @@ fn proofs_of(scene: &Scene<'_>, member: &MemberId) -> Vec<Digest> {
     let is_open = scene.circumstances.opened.is_some();
     let window = if is_open { scene.freshness() } else { Span::from_millis(u64::MAX) };
     let said = scene.observations.fresh(cluster, window, scene.now);
-    said.filter(|seen| counts(&seen.agent)).flat_map(|seen| fenced(seen, member)).collect()
+    let proving = said.filter(|seen| fenced(seen, member).next().is_some() && counts(&seen.agent));
+    proving.flat_map(|seen| fenced(seen, member)).collect()
 }

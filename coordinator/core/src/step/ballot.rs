@@ -9,7 +9,7 @@ use quorate_attest::id::{KeyName, ProposalId};
 use quorate_attest::key::VerifierKey;
 use quorate_attest::leaf::{Leaf, VoidCause};
 use quorate_attest::mutant;
-use quorate_attest::note::{MAX_LINES, Note, SignatureLine};
+use quorate_attest::note::{Note, SignatureLine};
 use quorate_attest::number::LeafIndex;
 use quorate_attest::quorum::Electorate;
 use quorate_attest::remediation::Kind;
@@ -113,10 +113,11 @@ impl Step<'_> {
             }));
         }
         let Some((said, first)) = open.votes().of(key.name()) else {
-            if open.number_of(vote.verdict) >= MAX_LINES {
+            let limit = self.charter()?.version().limits().votes;
+            if open.number_of(vote.verdict) >= limit {
                 return Err(Rejection::Overloaded {
                     cluster: open.proposal().cluster.clone(),
-                    limit: MAX_LINES as u64,
+                    limit: limit as u64,
                     next_allowed: open.proposal().expires,
                 });
             }

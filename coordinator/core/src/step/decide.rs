@@ -17,9 +17,10 @@ use quorate_attest::mutant;
 use quorate_attest::number::{DecisionNumber, LeafIndex};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::vote::{Verdict, Veto, Vote};
+use quorate_attest::vote::{Veto, Vote};
 
 use crate::effect::{Alarm, Effect};
+use crate::fit;
 use crate::grounds::Grounds;
 use crate::judge;
 use crate::ledger::{Ledger, Running};
@@ -96,7 +97,7 @@ impl Step<'_> {
             expires = expires.min(proposal.expires);
         }
         let votes =
-            open.note(Verdict::Approve).ok_or(Rejection::UnknownProposal { proposal: id })?;
+            fit::approvals(ledger, open).ok_or(Rejection::UnknownProposal { proposal: id })?;
         let number = next_number(ledger, &proposal.cluster)?;
         let made = (&proposal.cluster, number, now);
         let grounds = Grounds::take(made, ledger, &self.state.observations, open.need);
@@ -262,8 +263,8 @@ fn next_number(ledger: &Ledger, cluster: &ClusterId) -> Result<DecisionNumber, R
     })
 }
 
-/// The leaf of a proposal that ends without effect: with every vote counted, so that it can be
-/// judged alone.
+/// The leaf of a proposal that ends without effect: with the votes that were counted, so that it
+/// can be judged alone.
 pub(super) fn void(
     ledger: &Ledger,
     time: LogTime,
@@ -272,6 +273,7 @@ pub(super) fn void(
     detail: &str,
     veto: Option<Signed<Veto>>,
 ) -> Void {
+    let (approve, reject) = fit::void_notes(ledger, open, cause, veto.as_ref());
     Void {
         origin: ledger.history().origin().clone(),
         epoch: ledger.history().epoch(),
@@ -280,8 +282,8 @@ pub(super) fn void(
         cause,
         detail: sentence(detail),
         proposal: open.proposal().clone(),
-        approve: open.note(Verdict::Approve),
-        reject: open.note(Verdict::Reject),
+        approve,
+        reject,
         veto,
     }
 }

@@ -14,6 +14,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::text::Statement;
 
+use crate::fit;
 use crate::judge;
 use crate::ledger::{Bars, question};
 use crate::outcome::{Ending, Novelty, Outcome};
@@ -43,6 +44,7 @@ impl Step<'_> {
             return Err(self.closed(id));
         }
         self.check_text(&proposal)?;
+        fit::check(self.charter()?, &proposal)?;
         let opener = self.opener(&proposal)?;
         if let Opener::Automation = opener {
             if let Some(first) = self.same_question(&proposal) {

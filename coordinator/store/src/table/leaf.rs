@@ -16,7 +16,7 @@ pub(crate) const NODE: TableDefinition<'_, (u8, u64), &[u8; 32]> = TableDefiniti
 pub(crate) const INCOMING: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("incoming");
 
 /// The largest leaf in bytes; a certificate with it still fits its own limit.
-pub const LEAF_BYTES_MAX: usize = 48_000;
+pub const LEAF_BYTES_MAX: usize = 65_535;
 
 /// Levels of the tree whose nodes lie together.
 const BAND: u8 = 6;

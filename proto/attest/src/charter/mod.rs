@@ -5,7 +5,6 @@
 //! that could not work or would weaken a guarantee; [`Charter::warnings`] says where the loss of
 //! one person or member would make a class unreachable.
 
-mod capacity;
 mod limits;
 mod line;
 mod reach;
@@ -18,7 +17,7 @@ mod version;
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-pub use capacity::ClusterLimits;
+pub use crate::capacity::ClusterLimits;
 pub use limits::{Excess, Limit};
 pub use line::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, ClassLine, ClassPolicy, ClusterLine, Gate,

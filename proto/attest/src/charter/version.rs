@@ -3,6 +3,7 @@
 use std::fmt;
 
 use super::{Charter, CharterError, RuleLine};
+use crate::capacity::ClusterLimits;
 use crate::operator_statement::Scope;
 
 /// The name of the rule that selects the version.
@@ -29,6 +30,15 @@ impl Version {
     #[must_use]
     pub fn from_number(number: u32) -> Option<Self> {
         [Self::V1, Self::V2].into_iter().find(|version| version.number() == number)
+    }
+
+    /// Returns the limits under this version.
+    #[must_use]
+    pub const fn limits(self) -> ClusterLimits {
+        match self {
+            Self::V1 => ClusterLimits::V1,
+            Self::V2 => ClusterLimits::V2,
+        }
     }
 
     /// Returns the number that the charter line carries.

@@ -30,6 +30,7 @@ mod refusers;
 mod reset_time;
 mod response;
 mod roster;
+mod size;
 mod stored;
 mod supersede;
 mod texts;
@@ -275,10 +276,12 @@ impl History {
 
     fn change(
         &self,
-        leaf: &Leaf,
+        leaf: &CanonicalLeaf,
         hash: Hash,
         signatures: Signatures,
     ) -> Result<Change, LeafRefused> {
+        size::check(leaf, self.charter.version())?;
+        let leaf: &Leaf = leaf;
         if let Some(incarnation) = &self.incarnation
             && !matches!(leaf, Leaf::Charter(_))
         {

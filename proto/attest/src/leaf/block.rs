@@ -63,7 +63,7 @@ impl<'a> Blocks<'a> {
         &mut self,
         expected: &'static str,
     ) -> Result<Signed<S>, LeafError> {
-        let (text, lines) = note::split(self.next_two(expected)?)?;
+        let (text, lines) = note::split(self.next_two(expected)?, S::SIGNERS_MAX)?;
         Ok(Signed { statement: parse_any_spelling(text)?, lines })
     }
 

@@ -115,7 +115,7 @@ impl LeafKind {
 /// Why bytes are no leaf.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum LeafError {
-    /// Over 48,000 bytes.
+    /// Over [`MAX_ENTRY_BYTES`].
     #[error("the leaf has {length} bytes, more than {MAX_ENTRY_BYTES}")]
     TooLong {
         /// Bytes of the leaf.

@@ -24,8 +24,11 @@ use thiserror::Error;
 use crate::key::{KeyId, KeyType, VerifierKey};
 use crate::scan::{ended_lines, first_bad};
 
-/// Signature lines a note may have. The standard wants at least 16 accepted.
+/// Signature lines a note may have, unless it holds votes. The standard wants at least 16 accepted.
 pub const MAX_LINES: usize = 64;
+
+/// Signature lines under a vote, from rules version 2 on.
+pub const MAX_VOTE_LINES: usize = 512;
 
 /// Bytes a note may have: what one entry of a tile bundle can hold.
 pub const MAX_NOTE_BYTES: usize = 65_535;
@@ -62,8 +65,11 @@ pub enum NoteError {
     /// Nothing follows the last empty line.
     #[error("the note has no signature line")]
     NoSignature,
-    /// More lines than [`MAX_LINES`].
-    #[error("the note has {count} signature lines, at most {MAX_LINES} are allowed")]
+    /// More lines than [`MAX_LINES`], or than the rules allow under a vote.
+    #[error(
+        "the note has {count} signature lines, at most {MAX_LINES} are allowed ({MAX_VOTE_LINES} \
+         votes under rules version 2)"
+    )]
     TooManyLines {
         /// Lines given.
         count: usize,
@@ -132,7 +138,7 @@ impl Note {
     /// # Errors
     /// Every variant of [`NoteError`] but the last three.
     pub fn parse(bytes: &[u8]) -> Result<Self, NoteError> {
-        let (text, lines) = split(bytes)?;
+        let (text, lines) = split(bytes, MAX_LINES)?;
         Ok(Self { text: text.to_owned(), lines })
     }
 
@@ -160,15 +166,21 @@ impl fmt::Display for Note {
 }
 
 /// [`Note::parse`] without a copy of the text.
-pub(crate) fn split(bytes: &[u8]) -> Result<(&str, Vec<SignatureLine>), NoteError> {
+pub(crate) fn split(
+    bytes: &[u8],
+    lines_max: usize,
+) -> Result<(&str, Vec<SignatureLine>), NoteError> {
     if bytes.len() > MAX_NOTE_BYTES {
         return Err(NoteError::TooLarge { len: bytes.len() });
     }
-    split_any_length(bytes)
+    split_any_length(bytes, lines_max)
 }
 
 /// [`split`] for a caller that has bounded the length.
-pub(crate) fn split_any_length(bytes: &[u8]) -> Result<(&str, Vec<SignatureLine>), NoteError> {
+pub(crate) fn split_any_length(
+    bytes: &[u8],
+    lines_max: usize,
+) -> Result<(&str, Vec<SignatureLine>), NoteError> {
     let note = check_characters(bytes)?;
     if !note.ends_with('\n') {
         return Err(NoteError::NoFinalNewline);
@@ -181,7 +193,7 @@ pub(crate) fn split_any_length(bytes: &[u8]) -> Result<(&str, Vec<SignatureLine>
         return Err(NoteError::NoSignature);
     }
     let count = lines.len();
-    if count > MAX_LINES {
+    if count > lines_max {
         return Err(NoteError::TooManyLines { count });
     }
     let lines = lines

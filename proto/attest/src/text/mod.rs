@@ -23,7 +23,7 @@ use crate::redact;
 
 /// Longest line of a statement, without its line feed. A reason has its own limit.
 pub const LINE_BYTES_MAX: usize = 1_024;
-/// Longest statement other than a charter.
+/// Longest statement, unless its kind sets [`Statement::BYTES_MAX`].
 pub const STATEMENT_BYTES_MAX: usize = 8_192;
 /// Longest veto, override, act or pause. Only a long reason takes one past [`STATEMENT_BYTES_MAX`].
 pub(crate) const WITH_REASON_BYTES_MAX: usize = STATEMENT_BYTES_MAX + Sentence::REASON_BYTES_MAX;
@@ -34,6 +34,8 @@ pub trait Statement: Sized {
     const FIRST_LINE: &'static str;
     /// Longest text of this kind, in bytes.
     const BYTES_MAX: usize = STATEMENT_BYTES_MAX;
+    /// Most signature lines under a text of this kind.
+    const SIGNERS_MAX: usize = crate::note::MAX_LINES;
 
     /// Writes the lines after the first one, in the order of the grammar.
     fn write(&self, writer: &mut TextWriter);

@@ -109,8 +109,8 @@ fn lines_and_texts_have_a_longest_length() {
     assert!(matches!(refused(&long), TextError::LineTooLong { line: 5, .. }));
     let long = format!("{VOTE}{}", "x y\n".repeat(3_000));
     assert!(matches!(refused(&long), TextError::TooLong { .. }));
-    let leaf = vec![b'a'; 48_001];
-    assert!(matches!(Leaf::parse(&leaf), Err(LeafError::TooLong { length: 48_001 })));
+    let leaf = vec![b'a'; 65_536];
+    assert!(matches!(Leaf::parse(&leaf), Err(LeafError::TooLong { length: 65_536 })));
 }
 
 #[test]

@@ -1,0 +1,47 @@
+//! A part of `partition-not-death`: silence in a report that was cut short is not silence (*floor*).
+//!
+//! Released agents report at most 16 facts, and under rules version 1 a report is too short for a very
+//! large cluster. Such an agent may see a member alive without saying so. No member that its report
+//! leaves out is declared dead or replaced.
+
+use quorate_attest::declaration::{Declaration, How};
+use quorate_attest::id::MemberId;
+use quorate_attest::mutant;
+
+use crate::observation::seen;
+use crate::rule::{Refused, Scene};
+
+pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
+    if mutant::is("cut-report-counts-as-silence") {
+        return Ok(());
+    }
+    let members = presumed_gone(scene);
+    if members.is_empty() {
+        return Ok(());
+    }
+    let (proposal, is_open) = (scene.proposal, scene.circumstances.opened.is_some());
+    for observe in scene.observations.signed().map(|signed| &signed.statement) {
+        // Idle agents report only changes, so before the opening the survivor's report may be old.
+        let counts = scene.now.since(observe.observed) <= scene.freshness()
+            || (!is_open && proposal.executor.contains(&observe.agent));
+        if observe.cluster == proposal.cluster
+            && counts
+            && observe.may_omit_members()
+            && let Some(member) = members.iter().find(|member| seen(observe, member).is_none())
+        {
+            return Err(Refused::because("who", member).and("left_out_by", &observe.agent));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the members of which a sign of life would stop the proposal.
+fn presumed_gone(scene: &Scene<'_>) -> Vec<MemberId> {
+    let proposal = scene.proposal;
+    if !Declaration::declares(proposal) {
+        return scene.ledger.history().replaces(proposal).into_iter().collect();
+    }
+    let dead = proposal.params("dead").filter_map(|param| param.value.as_str().parse().ok());
+    let proven = Declaration::hows(proposal).filter(|(_, how)| !matches!(how, How::Attest(_)));
+    dead.chain(proven.map(|(member, _)| member)).collect()
+}
