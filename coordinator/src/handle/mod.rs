@@ -191,11 +191,6 @@ impl Handle {
         self.inner.commit_lag.sample(index, self.applied_index());
     }
 
-    /// Returns how long a silent peer is waited for.
-    pub(crate) fn patience(&self) -> Duration {
-        self.inner.parts.patience
-    }
-
     /// Samples the Raft log, and returns whether an entry of an earlier sample is overdue: still not
     /// flushed or not applied after [`Self::patience`].
     pub(crate) fn is_stalled(&self) -> bool {
