@@ -19,6 +19,7 @@ use quorate_attest::{
     log_time::{CosignTime, LogTime, Span},
     mutant,
 };
+use quorate_proto::file;
 use tokio::sync::watch;
 
 use self::holdover::Holdover;
@@ -178,7 +179,7 @@ fn millis(span: Duration) -> i64 {
 
 /// Returns the time since boot, which includes the time spent suspended, if the kernel shows it.
 fn uptime() -> Option<Duration> {
-    let text = std::fs::read_to_string("/proc/uptime").ok()?;
+    let text = file::read_text("/proc/uptime", file::LINE_BYTES_MAX).ok()?;
     Duration::try_from_secs_f64(text.split(' ').next()?.parse().ok()?).ok()
 }
 

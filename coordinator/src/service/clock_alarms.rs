@@ -27,14 +27,15 @@ impl Context {
         let Some(in_force) = self.handle.in_force() else { return Ok(alarms(messages)) };
         let charter = &in_force.charter;
         if let Some(lead) = lead(self.machine(|machine| machine.state().time())?) {
-            let reset = ["quorate", "charter", "reset-time", "--key", "KEY1", "--key", "KEY2"];
-            let upgrade = (!charter.is_v2()).then_some("--upgrade");
+            let reset = shell::quorate("charter reset-time")
+                .option("--key", "KEY1")
+                .option("--key", "KEY2");
+            let reset = if charter.is_v2() { reset } else { reset.flag("--upgrade") };
             messages.push(format!(
                 "the log's time is {} ahead of the clock of coordinator {own}, and nothing is \
-                 certified until then; if that clock is right, run `{}` with the key files of a \
+                 certified until then; if that clock is right, run `{reset}` with the key files of a \
                  majority of the operators",
                 rounded(lead),
-                shell::command(reset.into_iter().chain(upgrade)),
             ));
         }
         if let Some(lead) = self.signer.signed_time().and_then(|time| lead(time.to_log_time())) {

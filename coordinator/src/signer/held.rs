@@ -113,8 +113,9 @@ impl Held {
         let newest = self.observations.get(&next.agent);
         if !is_ahead(next) && newest.is_some_and(|held| is_ahead(&held.statement)) {
             self.observations.remove(&next.agent);
-            self.alive
-                .retain(|_, held| held.statement.agent != next.agent || !is_ahead(&held.statement));
+            if let Some(alive) = self.alive.get_mut(&next.agent) {
+                alive.retain(|_, held| !is_ahead(&held.statement));
+            }
         }
     }
 

@@ -40,7 +40,10 @@ impl Agreement {
 
     /// Forgets facts that are dated after `latest`: they would hide their agents' next ones.
     pub(crate) fn forget_after(&mut self, latest: LogTime) {
-        self.facts.retain(|_, (_, observed)| *observed <= latest);
+        self.heard.retain(|_, observed| *observed <= latest);
+        for of_member in self.facts.values_mut() {
+            of_member.retain(|_, (_, observed)| *observed <= latest);
+        }
     }
 
     /// How many agents other than `own` say, freshly, that `member` does not work.
