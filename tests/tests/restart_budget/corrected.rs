@@ -58,8 +58,8 @@ async fn a_step_of_all_clocks_leaves_no_trace_in_the_log() {
     // Not quite a year: new connections need TLS certificates that have not expired.
     clocks.iter().for_each(|clock| clock.ahead(Span::from_millis(YEAR.get() - DAY.get())));
     alarm(&deployment, "keeps time by its monotonic clock").await;
-    deployment.stdout("o1", &["automation", "pause", "--reason", "a test", "--for", "10m"]);
-    deployment.stdout("o1", &["automation", "resume", "--reason", "a test"]);
+    drop(deployment.stdout("o1", &["automation", "pause", "--reason", "a test", "--for", "10m"]));
+    drop(deployment.stdout("o1", &["automation", "resume", "--reason", "a test"]));
     deployment.certified(3).await;
     clocks.iter().for_each(WallClock::right);
     recovers(&mut deployment).await;
@@ -84,7 +84,9 @@ async fn after_a_start_on_wrong_clocks_the_alarm_names_the_command_that_resets_t
     let confirm = format!("--confirm={}", deployment.network);
     let alone = deployment.quorate("o1", &["charter", "reset-time", "--key", &first, &confirm]);
     assert!(!alone.status.success(), "one operator resets nothing");
-    deployment
-        .stdout("o1", &["charter", "reset-time", "--key", &first, "--key", &second, &confirm]);
+    drop(
+        deployment
+            .stdout("o1", &["charter", "reset-time", "--key", &first, "--key", &second, &confirm]),
+    );
     recovers(&mut deployment).await;
 }
