@@ -15,6 +15,7 @@ use quorate_attest::preflight::{Check, CheckResult, Preflight, Purpose};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::Verdict;
+use quorate_proto::client::Route;
 use quorate_proto::pb::v1::{self as pb, DecisionState};
 use quorate_tests::client::{Party, now, vote_note};
 use quorate_tests::deployment::{Deployment, Holds, Options};
@@ -190,7 +191,7 @@ async fn a_ban_a_view_change_and_a_declaration_are_certified_at_200_members() {
     preflight.check.push(Check::new(CheckResult::Passed, "witness", "faked"));
     let preflight = survivor.signer().signed(preflight).to_bytes();
     let request = pb::SubmitPreflightRequest { preflight };
-    survivor.client.submit_preflight(request).await.expect("the preflight is taken");
+    survivor.client.submit_preflight(Route::Leader, request).await.expect("the preflight is taken");
     for operator in &deployment.operators {
         let approve = ["vote", "approve", &declaration.id().to_string()];
         confirmed(deployment, operator, &approve).expect("the vote counts");
