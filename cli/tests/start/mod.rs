@@ -1,6 +1,7 @@
 //! Start-up: read-only and mounted keys, unwritable places, damaged state files and oversized files.
 
 use std::fs::{self, Permissions};
+use std::net::TcpListener;
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
@@ -16,6 +17,8 @@ const NOBODY: u32 = 65_534;
 /// The output of `init` for etcd. No coordinator runs: an agent starts without them.
 struct Host {
     directory: tempfile::TempDir,
+    /// Stands in for every peer, and never answers.
+    silent: TcpListener,
 }
 
 impl Drop for Host {
@@ -28,12 +31,20 @@ impl Drop for Host {
 
 impl Host {
     fn new() -> Self {
-        let host = Self { directory: tempfile::tempdir().expect("a directory") };
+        let silent = TcpListener::bind("127.0.0.1:0").expect("a port");
+        let host = Self { directory: tempfile::tempdir().expect("a directory"), silent };
         let prod = host.at("");
         let init = ["init", text(&prod), "--network", "example.org/prod", "--cluster", "kv"];
-        // Nothing listens on these ports.
-        let members = ["--members", "n1=127.0.0.1:1,n2=127.0.0.1:3,n3=127.0.0.1:5"];
-        quorate(&[&init[..], &members, &["--adapter", "etcd", "--port", "31900"]].concat()).good();
+        let members = ["--members", "n1=127.0.0.1:9001,n2=127.0.0.1:9003,n3=127.0.0.1:9005"];
+        quorate(&[&init[..], &members, &["--adapter", "etcd"]].concat()).good();
+        let address = host.silent.local_addr().expect("an address").to_string();
+        for name in ["agent-n1/agent.toml", "agent-n1/etcd.toml", "coordinator-1/coordinator.toml"]
+        {
+            let before = fs::read_to_string(host.at(name)).expect("a configuration");
+            let parts =
+                before.split("127.0.0.1:").map(|it| it.trim_start_matches(char::is_numeric));
+            fs::write(host.at(name), parts.collect::<Vec<_>>().join(&address)).expect("written");
+        }
         host.edit("agent-n1/agent.toml", "\nlisten = ", "\nlisten = \"127.0.0.1:0\" # ");
         for key in ["listen", "peer_listen"] {
             let to = format!("\n{key} = \"127.0.0.1:0\" # ");
@@ -72,7 +83,6 @@ impl Host {
     fn starts(&self, mut daemon: Command) -> Result<(), String> {
         // Each daemon creates one of these after its checks.
         let signs = [self.at("agent-n1/data/gate.sock"), self.at("coordinator-1/data/heads")];
-        drop((fs::remove_file(&signs[0]), fs::remove_dir(&signs[1])));
         let log = self.directory.path().join("log");
         let stderr = fs::File::create(&log).expect("a log");
         let mut child = daemon.stdout(Stdio::null()).stderr(stderr).spawn().expect("it runs");
@@ -82,6 +92,7 @@ impl Host {
             if signs.iter().any(|sign| sign.exists()) || is_late {
                 child.kill().and_then(|()| child.wait()).expect("it ends");
                 assert!(!is_late, "it neither started nor ended");
+                drop((fs::remove_file(&signs[0]), fs::remove_dir_all(&signs[1])));
                 return Ok(());
             }
             std::thread::sleep(Duration::from_millis(20));
@@ -203,7 +214,6 @@ fn daemons_start_from_mounted_secrets_and_an_old_guard_still_binds() {
             &["cannot write", text(&data)],
         );
         chmod(&data, 0o700);
-        drop(fs::remove_dir(data.join("heads")));
     }
     // The next version of the secret lacks the old guard. The agent has copied it.
     chmod(&host.at("agent-n1"), 0o755);
