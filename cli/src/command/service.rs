@@ -132,8 +132,7 @@ impl Server {
 
     /// A coordinator's store is lost. Any older or empty one could make it vote or sign twice.
     fn data_lost(&self, id: u64, error: &dyn std::error::Error) -> Failure {
-        let remove =
-            quorate_proto::shell::command(["quorate", "quorum", "remove", &id.to_string()]);
+        let remove = quorate_proto::shell::quorate("quorum remove").argument(id);
         self.failed(&format!("a store is missing, empty or damaged: {}", chain(error))).help(format!(
             "if the volume is only unmounted, mount it. Otherwise keep this coordinator stopped, and \
              never restore or copy a store: it could sign twice. The others continue while they have \

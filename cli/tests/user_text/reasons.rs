@@ -1,10 +1,11 @@
 //! Reasons as people type and paste them.
 
 use crate::support::site::Site;
+use crate::support::text;
 
 #[test]
 fn a_reason_comes_back_as_it_was_typed() {
-    let site = Site::new(3);
+    let mut site = Site::new(3);
     let longest = "🔥д障".repeat(333) + ".";
     let reasons = [
         "approved by Jürgen – see “INC-7”",
@@ -44,4 +45,12 @@ fn a_reason_comes_back_as_it_was_typed() {
     assert!(error["message"].as_str().is_some_and(|it| it.contains("8000")), "{error}");
     // A forgotten reason must not turn a dry run into a real one.
     pause("--dry-run").refused(2, "BAD_ARGUMENT");
+
+    site.guard();
+    let config = site.prod().join("agent-n1/agent.toml");
+    let hold = ["agent", "hold", "--config", text(&config), "--reason", &reason];
+    site.wait("an agent that knows the log", |site| {
+        (site.quorate(&hold).code == Some(0)).then_some(())
+    });
+    assert_eq!(site.json(&hold)["reason"], reason);
 }

@@ -25,7 +25,7 @@ fn no_error_quotes_a_misplaced_key() {
     let commands: [&[&str]; 9] = [
         &["vote", "sign", "--key", KEY, "wrong"],
         &["charter", "next", "--file", "wrong"],
-        &["log", "verify", "wrong"],
+        &["log", "verify", "wrong", "--charter", "p/charter.leaf"],
         &["log", "verify", "p/charter.leaf", "--charter", "wrong"],
         &["playbook", "check", "wrong"],
         &["status", "--client-config", "wrong"],

@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use super::{amend, pasted, read, run_in};
+use super::{amend, init, pasted, read, run_in};
 use crate::support::site::Site;
 use crate::support::text;
 
@@ -20,11 +20,12 @@ fn assert_inert(shown: &str) {
 #[test]
 fn files_and_arguments_are_escaped_in_every_format() {
     let directory = tempfile::tempdir().expect("a directory");
+    init(directory.path(), "p");
     let write = |name, text: String| fs::write(directory.path().join(name), text).expect("written");
     write("evidence.json", json!({ FOREIGN: 1 }).to_string());
     write("playbook.toml", format!("{} = 1\n", json!(FOREIGN)).replace('\u{7f}', ""));
     let commands: [&[&str]; 5] = [
-        &["log", "verify", "evidence.json"],
+        &["log", "verify", "evidence.json", "--charter", "p/charter.leaf"],
         &["playbook", "check", "playbook.toml"],
         &["log", "verify", FOREIGN],
         &["status", "--timeout", FOREIGN],

@@ -1,7 +1,7 @@
 //! Proposals, vetoes and charters that are refused.
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::Digest;
+use quorate_attest::id::{Digest, Sentence};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
@@ -49,6 +49,12 @@ async fn a_proposal_that_could_never_be_decided_is_not_opened() {
     let rows: Vec<(&str, Vec<u8>, After, Refusal)> = vec![
         ("no text", Vec::new(), After::Untouched, CANONICAL),
         ("9 kB of text", vec![b'a'; 9_000], After::Untouched, MALFORMED),
+        (
+            "a reason that only version 2 allows",
+            with(&site, |p| p.reason = Sentence::from_text(&"a".repeat(257)).expect("a reason")),
+            After::Untouched,
+            MALFORMED,
+        ),
         ("not UTF-8", vec![0xc0, 0x80], After::Untouched, MALFORMED),
         ("an empty target", with_target(&site, ""), After::Untouched, MALFORMED),
         ("a NUL in the target", with_target(&site, "service:\0a"), After::Untouched, MALFORMED),

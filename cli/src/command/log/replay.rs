@@ -158,14 +158,14 @@ pub(crate) fn stream(
             break;
         }
         let bytes = chunk.get(..read).unwrap_or_default();
-        replay.push(bytes, &mut on_leaf).map_err(|error| refused(&error))?;
+        replay.push(bytes, &mut on_leaf).map_err(|error| refused(path, &error))?;
     }
-    replay.finish(verify::latest()?).map_err(|error| refused(&error))
+    replay.finish(verify::latest()?).map_err(|error| refused(path, &error))
 }
 
-fn refused(error: &ReplayError) -> Failure {
+fn refused(path: &Path, error: &ReplayError) -> Failure {
     match error {
-        ReplayError::Export(refused) => verify::bad_entry(refused),
+        ReplayError::Export(refused) => verify::bad_entry(path, refused),
         ReplayError::Ledger { index, .. } => Failure::unverified(chain(error)).with("entry", index),
     }
 }

@@ -233,10 +233,10 @@ fn stream(
     }
     // An entry with a false signature comes before the one that was judged last.
     if let Some(refused) = checkers.first_false() {
-        return Err(bad_entry(&refused));
+        return Err(bad_entry(path, &refused));
     }
     let latest = latest()?;
-    judged.and_then(|()| verifier.finish(latest)).map_err(|refused| bad_entry(&refused))
+    judged.and_then(|()| verifier.finish(latest)).map_err(|refused| bad_entry(path, &refused))
 }
 
 /// The latest cosignature time that is believed: coordinators' clocks may be a little ahead of this
@@ -245,8 +245,11 @@ pub(crate) fn latest() -> Result<CosignTime, Failure> {
     Ok(clock::now()?.saturating_add(Span::from_secs(10)).to_cosign_time())
 }
 
-/// Exit 3, naming the entry.
-pub(super) fn bad_entry(error: &ExportRefused) -> Failure {
+/// Exit 3, naming the entry, or the file if it is no export at all.
+pub(super) fn bad_entry(path: &Path, error: &ExportRefused) -> Failure {
+    if matches!(error, ExportRefused::Header { .. }) {
+        return Failure::unverified(format!("{}: {error}", path.display()));
+    }
     let failure = Failure::unverified(chain(error));
     match error.entry() {
         Some(index) => failure.with("entry", index),

@@ -70,7 +70,7 @@ fn leaves(world: &mut World, reason: &Sentence) -> Vec<Leaf> {
 
 #[test]
 fn only_version_2_takes_a_reason_above_256_bytes() {
-    for (version, length) in [(Version::V1, 256), (Version::V1, 257), (Version::V2, 7_000)] {
+    for (version, length) in [(Version::V1, 256), (Version::V1, 257), (Version::V2, 8_000)] {
         let mut charter = charter();
         if version == Version::V2 {
             charter.set_version(version);
