@@ -48,7 +48,7 @@ async fn a_proposal_that_could_never_be_decided_is_not_opened() {
     let not_yours = refusal("NOT_YOURS", Code::PermissionDenied, 8, &["owner"]);
     let rows: Vec<(&str, Vec<u8>, After, Refusal)> = vec![
         ("no text", Vec::new(), After::Untouched, CANONICAL),
-        ("9 kB of text", vec![b'a'; 9_000], After::Untouched, MALFORMED),
+        ("text past the limit", vec![b'a'; Proposal::BYTES_MAX + 1], After::Untouched, MALFORMED),
         (
             "a reason that only version 2 allows",
             with(&site, |p| p.reason = Sentence::from_text(&"a".repeat(257)).expect("a reason")),
