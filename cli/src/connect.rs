@@ -133,7 +133,8 @@ fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context,
     let Some(name) = name.or(file.default.as_deref()) else { return Ok(Context::default()) };
     let entry = file.context.get(name).ok_or_else(|| {
         let known: Vec<&str> = file.context.keys().map(String::as_str).collect();
-        wrong(format!("no context {name:?}; there are {}", known.join(", ")))
+        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        wrong(format!("no context {name:?}; there are {known}"))
     })?;
     let folder = path.parent().unwrap_or(Path::new("."));
     let beside = |path: &PathBuf| folder.join(path);

@@ -114,7 +114,8 @@ pub(crate) fn read_text(path: &Path) -> Result<String, Failure> {
 /// # Errors
 /// It cannot be read, is larger than a mebibyte, or has another encoding.
 pub(crate) fn read_edited(path: &Path) -> Result<String, Failure> {
-    file::decode(read_bytes(path)?).map_err(|error| Failure::file(path, error))
+    let text = file::decode(read_bytes(path)?).map_err(|error| Failure::file(path, error))?;
+    Ok(file::tidy(&text))
 }
 
 /// Reads a file of bounded size; `-` is standard input.

@@ -278,7 +278,8 @@ fn an_agent_that_cannot_record_a_vote_raises_an_alarm_and_votes_after_the_repair
     });
     site.wait("the alarm", |site| shows(site, &["status"], "cannot-vote")?.then_some(()));
     site.wait("a failed vote", |site| {
-        shows(site, &["proposal", "show", &id], "vote guard")?.then_some(())
+        let said = site.quorate(&["proposal", "show", &id]).err;
+        said.contains("abstains: cannot use the vote guard").then_some(())
     });
     for guard in guards {
         fs::rename(&guard, guard.with_extension("damaged")).expect("moved aside");

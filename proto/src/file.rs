@@ -70,12 +70,36 @@ pub fn read_text(path: impl AsRef<Path>, max: u64) -> io::Result<String> {
     utf8(read(path, max)?)
 }
 
-/// Reads a file that people edit. See [`decode`].
+/// Reads a TOML file that people edit. See [`decode`] and [`tidy`].
 ///
 /// # Errors
 /// As [`read`] and [`decode`].
 pub fn read_edited(path: impl AsRef<Path>, max: u64) -> io::Result<String> {
-    decode(read(path, max)?)
+    decode(read(path, max)?).map(|text| tidy(&text))
+}
+
+/// Repairs what copying and pasting does to TOML: a code fence around the text, carriage returns
+/// alone as line ends, and no-break spaces before a line's first string.
+///
+/// None of these is valid TOML, so a valid file keeps its meaning. Line numbers stay as they are.
+#[must_use]
+pub fn tidy(text: &str) -> String {
+    let lines: Vec<String> = text.split("\r\n").map(|part| part.replace('\r', "\n")).collect();
+    let text = lines.join("\r\n");
+    let content = text.trim();
+    let is_fenced = content.starts_with("```") && content.ends_with("```");
+    // Inside a string of several lines, anything is a value.
+    if text.contains("\"\"\"") || text.contains("'''") {
+        return text;
+    }
+    let repair = |line: &str| {
+        if is_fenced && line.trim_start().starts_with("```") {
+            return String::new();
+        }
+        let (before, rest) = line.split_at(line.find(['"', '\'']).unwrap_or(line.len()));
+        before.replace('\u{a0}', " ") + rest
+    };
+    text.split('\n').map(repair).collect::<Vec<_>>().join("\n")
 }
 
 /// Decodes text as editors save it: UTF-8, or UTF-16 with a byte-order mark. The mark is dropped.

@@ -356,8 +356,15 @@ fn configurations_are_read_as_editors_save_them() {
         "config.toml",
     ];
     let texts = names.map(|name| fs::read_to_string(host.at(name)).expect("a file"));
-    let encodings: [fn(&str) -> Vec<u8>; 3] = [
+    let encodings: [fn(&str) -> Vec<u8>; 6] = [
         |text| text.as_bytes().to_vec(),
+        |text| text.replace("\r\n", "\r").into_bytes(),
+        |text| {
+            text.replace("\nid = ", "\nid\u{a0}=\u{a0}")
+                .replace("\nname ", "\nname\u{a0}")
+                .into_bytes()
+        },
+        |text| format!("```toml\n{}```\n", text.trim_start_matches('\u{feff}')).into_bytes(),
         |text| text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
         |text| text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
     ];
@@ -370,4 +377,6 @@ fn configurations_are_read_as_editors_save_them() {
     }
     fs::write(host.at("agent-n1/etcd.toml"), b"\n# caf\xe9\n").expect("written");
     refusal(host.agent(), &["etcd.toml", "line 2 is not UTF-8"]);
+    fs::write(host.at("agent-n1/etcd.toml"), "").expect("written");
+    refusal(host.agent(), &["etcd.toml", "it is empty"]);
 }

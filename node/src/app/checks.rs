@@ -8,7 +8,7 @@ use quorate_proto::file;
 
 use super::AgentError;
 use crate::config::Config;
-use crate::gate::{held, used};
+use crate::gate::{held, resolved, used};
 use crate::record::Records;
 use crate::vote::Guard;
 
@@ -47,17 +47,31 @@ pub(super) fn files(config: &Config, guard: &Guard, can_hold: bool) -> Result<()
         let purpose = format!("forensic copies (adapter.{key})");
         file::check_creatable(&directory).map_err(|why| unwritable(&directory, &purpose, &why))?;
     }
-    if let Some(directory) = &config.gate.directory
+    warn_of_member_directory(config);
+    Ok(())
+}
+
+/// Neither fault is fatal: the agent can still vote, and restart its member.
+fn warn_of_member_directory(config: &Config) {
+    let gate = config.gate.directory.as_deref();
+    if let Some(directory) = gate
         && let Err(why) = file::check_creatable(directory)
     {
-        // Not fatal: the member may run as another user, and the agent can still vote and restart it.
         tracing::warn!(
             directory = %directory.display(), %why,
             "cannot write the member's data directory, so a rejoin or rollback here would fail; \
              check its owner and the unit's ReadWritePaths="
         );
     }
-    Ok(())
+    if let Some(data) = path(config, "etcd.data_dir")
+        && gate.is_none_or(|gate| resolved(gate) != resolved(&data))
+    {
+        tracing::warn!(
+            data_dir = %data.display(),
+            "[gate] directory is not etcd's data_dir, so the gate cannot recognise this member's \
+             disk; set both to the same directory"
+        );
+    }
 }
 
 fn member_process(config: &Config) -> Result<(), AgentError> {

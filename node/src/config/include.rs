@@ -59,6 +59,10 @@ pub(super) fn read(path: &Path) -> Result<ConfigBuilder<DefaultState>, ConfigErr
 fn parse(path: &Path) -> Result<Map<String, Value>, config::ConfigError> {
     let text = file::read_edited(path, file::TEXT_BYTES_MAX)
         .map_err(|why| config::ConfigError::Message(why.to_string()))?;
+    if text.trim().is_empty() {
+        let why = "it is empty; copy it again from the folder that `quorate init` wrote";
+        return Err(config::ConfigError::Message(why.to_owned()));
+    }
     let uri = Some(path.display().to_string());
     let parsed = config::FileFormat::Toml.parse(uri.as_ref(), &text);
     parsed.map_err(|cause| config::ConfigError::FileParse { uri, cause })

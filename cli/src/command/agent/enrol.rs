@@ -146,6 +146,11 @@ fn create(config: &Config, args: &EnrolArgs) -> Result<JournalInstance, Failure>
             std::fs::remove_file(&path).map_err(|error| Failure::file(&path, error))?;
         }
         Ok(_) | Err(_) if args.replace => move_aside(&path)?,
+        Err(other @ JournalFault::OtherOwner { .. }) => {
+            return Err(Failure::local(LocalReason::FileFailed, chain(&other))
+                .with("path", path.display())
+                .help("check name, cluster and data_dir; if they are right, add --replace"));
+        }
         // The journal may be intact, so replacing it is not the remedy.
         Err(fault @ (JournalFault::Disk { .. } | JournalFault::Format { .. })) => {
             return Err(Failure::local(LocalReason::FileFailed, chain(&fault))
