@@ -64,7 +64,8 @@ impl Assembly {
             }
         }
         if self.stage.phase() < Phase::Over {
-            self.stage.violated("progress", "the scene did not come to its end");
+            let trace = self.stage.trace();
+            self.stage.violated("progress", format_args!("the scene did not end:\n{trace}"));
         }
         self.stage.violations.take()
     }

@@ -32,8 +32,9 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
         while stage.phase() == Phase::Start {
             ana.rest(50, 100).await;
         }
-        let halt = |n| ana.draft(Kind::Halt, &format!("service:s{n}"), &MEMBERS[..1], &[]);
-        let proposals: Vec<_> = (0..PROPOSALS).map(halt).collect();
+        // Observers could still approve a restart, so the equivocation does not end it.
+        let restart = |_| ana.draft(Kind::Restart, "member:n1", &MEMBERS[..1], &[]);
+        let proposals: Vec<_> = (0..PROPOSALS).map(restart).collect();
         for proposal in &proposals {
             ana.open(proposal.clone()).await;
         }

@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use quorate_attest::agent_statement::Answer;
 use quorate_attest::charter::{Charter, Version};
+use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
@@ -24,7 +26,7 @@ use super::assembly::Assembly;
 use crate::seed::Seed;
 use crate::sim::agent::AgentMachine;
 use crate::sim::audit::found;
-use crate::sim::founding::{CLUSTER, Founding, MEMBERS, OPERATORS, host};
+use crate::sim::founding::{Founding, MEMBERS, OPERATORS, host};
 use crate::sim::gates::configure;
 use crate::sim::ground::EPOCH;
 use crate::sim::party::Party;
@@ -167,21 +169,19 @@ async fn end_by_veto(people: &[Party; 3], proposal: &Proposal) {
     people[0].veto(proposal).await;
 }
 
-/// Returns once a new decision has been carried out.
+/// Proposes until a decision that is made from now on has been carried out.
 async fn carried_out(people: &[Party; 3]) {
+    let view = || people[0].stage.live.borrow()[&1].handle.leaves().view().expect("leaves");
+    let from = view().size().get();
     loop {
-        let halt = halt(&people[1], Span::ZERO);
-        approve(people, &halt).await;
-        for _ in 0..40 {
-            sleep(LOOK_EVERY).await;
-            let Some(found) = found(&people[0], &halt.id()).await else { break };
-            let of = pb::DecisionRef { cluster: CLUSTER.to_owned(), number: found.decision_number };
-            let request = pb::GetDecisionRequest { decision: Some(of), ..Default::default() };
-            let decision = people[0].client.get_decision(request).await.ok();
-            let state = decision.and_then(|answer| Some(answer.decision?.state()));
-            if state == Some(pb::DecisionState::Effective) {
-                return;
-            }
+        approve(people, &halt(&people[1], Span::ZERO)).await;
+        sleep(10 * LOOK_EVERY).await;
+        let view = view();
+        let leaves = view.range(from..view.size().get(), usize::MAX).expect("leaves");
+        let leaves = leaves.iter().map(|(_, bytes)| Leaf::parse(bytes).expect("a leaf"));
+        let was_applied = |leaf: Leaf| matches!(leaf, Leaf::Outcome(it) if it.report.statement.answer == Answer::Applied);
+        if leaves.skip_while(|leaf| !matches!(leaf, Leaf::Decision(_))).any(was_applied) {
+            return;
         }
     }
 }
