@@ -35,7 +35,7 @@ impl ClusterLimits {
 
     pub(crate) const V2: Self = Self {
         members: 200,
-        agents: 256,
+        agents: 200,
         params: 664,
         votes: MAX_VOTE_LINES,
         // A void holds the proposal and a veto, whose reason can be long.

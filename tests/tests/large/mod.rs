@@ -26,11 +26,18 @@ fn options(members: usize) -> Options {
     Options { members, member_name: qualified, pace: Pace::AsInit, ..Options::of(3) }
 }
 
-/// Starts the coordinators. All agents share one address here, which they do not in a real deployment.
+/// Starts the coordinators. All agents share one address here, which they do not in a real deployment, and
+/// one processor, so elections wait longer.
 async fn start_coordinators(deployment: &mut Deployment) {
     for coordinator in deployment.coordinators.values() {
         settings::edit(&coordinator.folder.join("coordinator.toml"), |table| {
             settings::sub(table, "limits").insert("connections_per_address".into(), 1_024.into());
+            let raft = settings::sub(table, "raft");
+            for (key, ms) in
+                [("heartbeat_ms", 500), ("election_min_ms", 3_000), ("election_max_ms", 4_000)]
+            {
+                raft.insert(key.to_owned(), ms.into());
+            }
         });
     }
     deployment.start_coordinators();

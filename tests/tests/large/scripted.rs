@@ -43,8 +43,8 @@ impl Site {
         Self { agents: agents.collect(), deployment }
     }
 
-    /// Submits an agent's facts, and waits until they are replicated.
-    async fn observe(&self, agent: &Party, facts: impl Iterator<Item = String>) {
+    /// Submits an agent's facts to every coordinator.
+    async fn submit(&self, agent: &Party, facts: impl Iterator<Item = String>) {
         let charter = &self.deployment.charter.statement;
         let observe = agent.signer().signed(Observe {
             origin: charter.origin.clone(),
@@ -56,9 +56,25 @@ impl Site {
             fact: facts.map(|fact| fact.parse().expect("a fact")).collect(),
         });
         let request = pb::ObserveRequest { note: observe.to_bytes() };
-        wait::until("an observation is replicated", WITHIN, async || {
+        wait::until("an observation is held", WITHIN, async || {
             let answers = agent.client.observe_everywhere(request.clone()).await;
-            answers.into_iter().any(|(_, it)| it.is_ok_and(|it| it.replicated)).then_some(())
+            answers.into_iter().all(|(_, answer)| answer.is_ok()).then_some(())
+        })
+        .await;
+    }
+
+    /// Waits until `count` replicated observations say that `member` is `state`.
+    async fn replicated(&self, member: &str, state: &str, count: usize) {
+        let mut agents = self.agents[..count].iter().peekable();
+        wait::until("the observations are replicated", WITHIN, async || {
+            while let Some(agent) = agents.peek() {
+                let (agent, about) = (agent.name.to_string(), vec![member.to_owned()]);
+                let request = pb::ListFactsRequest { agent, about, ..Default::default() };
+                let facts = self.agents[0].client.list_facts(request).await.ok()?.facts;
+                facts.iter().find(|fact| fact.values == [member, state])?;
+                agents.next();
+            }
+            Some(())
         })
         .await;
     }
@@ -66,13 +82,12 @@ impl Site {
     /// Has every agent report every member as `state`, and the facts that `more` gives for its own.
     async fn all_observe(&self, state: &str, more: impl Fn(&str) -> Option<String>) {
         let members = || self.deployment.members.keys();
-        let observed = stream::iter(self.agents.iter().zip(members()));
-        observed
-            .for_each_concurrent(8 * TOGETHER, |(agent, own)| {
-                let seen = members().map(|member| format!("member {member} {state}"));
-                self.observe(agent, seen.chain(more(own)))
-            })
-            .await;
+        for (agent, own) in self.agents.iter().zip(members()) {
+            let seen = members().map(|member| format!("member {member} {state}"));
+            self.submit(agent, seen.chain(more(own))).await;
+        }
+        let all = self.agents.len();
+        self.replicated(&qualified(all), state, all).await;
     }
 
     async fn opened(&self, answer: Result<Value, String>) -> Proposal {
@@ -213,10 +228,12 @@ async fn version_1_opens_no_declaration_of_a_member_that_a_released_agent_leaves
     let holds = Holds::Short { grace_ms: 1_000 };
     let site = Site::start(Options { rules: Version::V1, holds, ..options(17) }).await;
     let unreachable = |count| (1..=count).map(|id| format!("member {} unreachable", qualified(id)));
-    site.observe(&site.agents[0], unreachable(16)).await;
+    site.submit(&site.agents[0], unreachable(16)).await;
+    site.replicated(&qualified(16), "unreachable", 1).await;
     let refused = declare(&site.deployment, attested).expect_err("the last one is not observed");
     assert!(refused.contains(&qualified(17)), "{refused}");
     assert!(refused.contains("replace the program of"), "{refused}");
-    site.observe(&site.agents[0], unreachable(17).chain(["version 2".to_owned()])).await;
+    site.submit(&site.agents[0], unreachable(17).chain(["version 2".to_owned()])).await;
+    site.replicated(&qualified(17), "unreachable", 1).await;
     declare(&site.deployment, attested).expect("every member is observed");
 }

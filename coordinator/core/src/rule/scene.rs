@@ -1,5 +1,6 @@
 //! What a rule looks at: one proposal, the ledger, the observations, and a time. Nothing else.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use quorate_attest::agent_statement::Observe;
@@ -88,7 +89,7 @@ impl Scene<'_> {
 
     /// What is believed of a member now.
     pub(crate) fn health(&self, member: &MemberId) -> Health {
-        believed(self.ledger, self.observations, &self.proposal.cluster, member, self.now)
+        Beliefs::new(self.ledger, self.observations, &self.proposal.cluster, self.now).of(member)
     }
 
     /// The cluster's members that are not tombstoned.
@@ -114,8 +115,9 @@ impl Scene<'_> {
         let setback =
             self.setbacks.of(cluster, member).filter(|_| !mutant::is("setback-forgotten"));
         let since = setback.map_or(LogTime::MIN, |at| at.saturating_add(self.charter().skew));
-        let health = believed_since(since, ledger, self.observations, cluster, member, self.now);
-        health == Health::Healthy && self.outages_of(member).next().is_none()
+        let beliefs =
+            Beliefs { since, ..Beliefs::new(ledger, self.observations, cluster, self.now) };
+        beliefs.of(member) == Health::Healthy && self.outages_of(member).next().is_none()
     }
 }
 
@@ -126,52 +128,59 @@ pub(crate) fn roster(ledger: &Ledger, cluster: &ClusterId) -> Vec<MemberId> {
     members.filter(|member| !dead.contains(member)).collect()
 }
 
-/// What is believed of a member, by the fresh facts of the agents that are not tombstoned, and of
-/// its own. Who is declared dead is not among those who should report, so it is not counted among
+/// The health of a cluster's members, by the fresh facts of the agents that are not tombstoned and of
+/// each member's own. The dead are not among those who should report, so they are not counted among
 /// those who did (*floor*).
-pub(crate) fn believed(
-    ledger: &Ledger,
-    observations: &Observations,
-    cluster: &ClusterId,
-    member: &MemberId,
+pub(crate) struct Beliefs<'a> {
+    ledger: &'a Ledger,
+    observations: &'a Observations,
+    cluster: &'a ClusterId,
+    /// Only later observations count.
+    since: LogTime,
     now: LogTime,
-) -> Health {
-    believed_since(LogTime::MIN, ledger, observations, cluster, member, now)
+    /// The observations that count, each with its agent's member. Sorted out when first needed.
+    reports: OnceCell<Vec<(&'a Observe, &'a MemberId)>>,
 }
 
-/// The same by what was seen after `since` alone.
-fn believed_since(
-    since: LogTime,
-    ledger: &Ledger,
-    observations: &Observations,
-    cluster: &ClusterId,
-    member: &MemberId,
-    now: LogTime,
-) -> Health {
-    let charter = ledger.charter();
-    let own = charter.agents(cluster).find(|line| line.member == *member);
-    // The own agent's word settles it, which saves reading every other report of a large cluster.
-    let said = own.and_then(|line| observations.latest(line.key.name())).filter(|observe| {
-        observe.cluster == *cluster
-            && observe.observed > since
-            && now.since(observe.observed) <= charter.freshness(cluster)
-    });
-    match said.and_then(|observe| seen(observe, member)) {
-        Some(Seen::Up) => return Health::Healthy,
-        Some(Seen::Down) => return Health::Down,
-        Some(Seen::Unreachable) | None => {}
+impl<'a> Beliefs<'a> {
+    pub(crate) fn new(
+        ledger: &'a Ledger,
+        observations: &'a Observations,
+        cluster: &'a ClusterId,
+        now: LogTime,
+    ) -> Self {
+        Self { ledger, observations, cluster, since: LogTime::MIN, now, reports: OnceCell::new() }
     }
-    let dead = ledger.tombstoned(cluster);
-    let others = charter
-        .agents(cluster)
-        .filter(|line| line.member != *member && !dead.contains(&line.member))
-        .count();
-    let observers = Observers { own: own.map(|line| line.key.name()), others };
-    let has_voice = |observe: &&Observe| {
-        let beside = charter.agent(&observe.agent).map(|line| &line.member);
-        beside.is_some_and(|beside| beside == member || !dead.contains(beside))
-    };
-    let fresh = observations.fresh(cluster, charter.freshness(cluster), now);
-    let newer = fresh.filter(|observe| observe.observed > since);
-    health(newer.filter(has_voice), observers, member)
+
+    /// Returns what is believed of a member.
+    pub(crate) fn of(&self, member: &MemberId) -> Health {
+        let (charter, cluster) = (self.ledger.charter(), self.cluster);
+        let window = charter.freshness(cluster);
+        let counts = |observe: &&Observe| {
+            observe.cluster == *cluster
+                && observe.observed > self.since
+                && self.now.since(observe.observed) <= window
+        };
+        let own = charter.agents(cluster).find(|line| line.member == *member);
+        let own = own.map(|line| line.key.name());
+        // The own agent's word settles it, which saves reading every other report of a large cluster.
+        let said = own.and_then(|name| self.observations.latest(name)).filter(counts);
+        match said.and_then(|observe| seen(observe, member)) {
+            Some(Seen::Up) => return Health::Healthy,
+            Some(Seen::Down) => return Health::Down,
+            Some(Seen::Unreachable) | None => {}
+        }
+        let reports = self.reports.get_or_init(|| {
+            let all = self.observations.signed().map(|signed| &signed.statement).filter(counts);
+            all.filter_map(|it| Some((it, &charter.agent(&it.agent)?.member))).collect()
+        });
+        let dead = self.ledger.tombstoned(cluster);
+        let others = charter
+            .agents(cluster)
+            .filter(|line| line.member != *member && !dead.contains(&line.member))
+            .count();
+        let voices =
+            reports.iter().filter(|(_, beside)| *beside == member || !dead.contains(*beside));
+        health(voices.map(|(observe, _)| *observe), Observers { own, others }, member)
+    }
 }

@@ -6,7 +6,7 @@ use quorate_attest::log_time::{LogTime, Span};
 
 use crate::ledger::Ledger;
 use crate::observation::{Health, Observations};
-use crate::rule::scene::{believed, roster};
+use crate::rule::scene::{Beliefs, roster};
 use crate::rule::{Refused, Scene};
 
 /// Whether the charter's word reads.
@@ -50,9 +50,10 @@ pub(crate) fn is_stormy(
     let word = ledger.charter().rule(cluster, "storm").map(Word::as_str);
     let Some((percent, _)) = word.and_then(numbers) else { return false };
     let members = roster(ledger, cluster);
+    let beliefs = Beliefs::new(ledger, observations, cluster, now);
     let ill = members
         .iter()
-        .filter(|member| match believed(ledger, observations, cluster, member, now) {
+        .filter(|member| match beliefs.of(member) {
             Health::Down | Health::Unreachable => true,
             Health::Healthy | Health::Unknown => false,
         })
