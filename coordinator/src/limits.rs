@@ -287,6 +287,7 @@ fn work() -> Section {
         row("a current read", time(READ_TIMEOUT), "`NO_QUORUM`"),
         row("open proposals of a cluster", OPEN_PER_CLUSTER, "`OVERLOADED`, by the log"),
         row("open proposals of a proposer", OPEN_PER_PROPOSER, "`CALLER_LIMITED`, by the log"),
+        row("dry runs at once", crate::presence::DRY_RUNS_MAX, "the oldest starts again"),
     ];
     Section { title: "Work", rows }
 }

@@ -30,7 +30,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(2);
 /// A dry run is dropped after this time without a request for it.
 const DRY_RUN_KEPT: Duration = Duration::from_secs(5);
 /// Most dry runs at one time. A further one replaces the one that was requested least recently.
-const DRY_RUNS_MAX: usize = 16;
+pub(crate) const DRY_RUNS_MAX: usize = 16;
 
 /// The last check-in of one agent.
 #[derive(Debug)]

@@ -83,7 +83,7 @@ fn of_machine(machine: &Machine, now: LogTime, with_hashes: bool) -> GetStatusRe
     let charter = ledger.charter();
     status.origin = ledger.history().origin().to_string();
     status.epoch = charter.epoch.get();
-    status.charter_id = charter.id().to_string();
+    status.charter_id = ledger.history().charter_id().to_string();
     status.coordinators = charter.coordinators();
     status.faults = charter.faults;
     status.threshold = charter.threshold;

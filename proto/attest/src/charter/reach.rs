@@ -6,8 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Formatter};
 
-use super::{Charter, CharterError};
+use super::{Charter, CharterError, ClusterLine, MemberLine};
 use crate::id::{ClusterId, Domain, KeyName, MemberId};
+use crate::operator_statement::Scope;
 use crate::quorum::Electorate;
 use crate::remediation::{Class, Kind};
 
@@ -78,8 +79,9 @@ impl Charter {
             return Err(CharterError::CharterUnreachable { have: tally.have, need: tally.need });
         }
         for line in &self.cluster {
-            let groups = self.groups(&line.name);
-            for (kind, target, electorate) in self.electorates(&line.name, &groups) {
+            let part = self.narrowed(line);
+            let groups = part.groups(&line.name);
+            for (kind, target, electorate) in part.electorates(&line.name, &groups) {
                 let tally = electorate.everybody();
                 if !tally.is_won() {
                     return Err(CharterError::Unreachable {
@@ -110,8 +112,9 @@ impl Charter {
         }
         for line in &self.cluster {
             let cluster = &line.name;
-            let groups = self.groups(cluster);
-            for (kind, target, electorate) in self.electorates(cluster, &groups) {
+            let part = self.narrowed(line);
+            let groups = part.groups(cluster);
+            for (kind, target, electorate) in part.electorates(cluster, &groups) {
                 let mut fragile = Vec::new();
                 if needs_every_operator(&electorate) {
                     fragile.extend(operators().map(Missing::Operator));
@@ -130,12 +133,33 @@ impl Charter {
         warnings
     }
 
+    /// Returns the lines that determine the electorates of one cluster, so that building them does not
+    /// scan the whole fleet each time.
+    fn narrowed(&self, line: &ClusterLine) -> Self {
+        let own = Scope::Cluster(line.name.clone());
+        let applies = |scope: &Scope| *scope == Scope::All || *scope == own;
+        Self {
+            origin: self.origin.clone(),
+            coordinator: Vec::new(),
+            log: Vec::new(),
+            operator: self.operator.clone(),
+            cluster: vec![line.clone()],
+            member: self.members(&line.name).cloned().collect(),
+            agent: self.agents(&line.name).cloned().collect(),
+            class: self.class.iter().filter(|line| applies(&line.scope)).cloned().collect(),
+            budget: Vec::new(),
+            rule: self.rule.iter().filter(|line| applies(&line.scope)).cloned().collect(),
+            playbook: Vec::new(),
+            ..*self
+        }
+    }
+
     /// Groups the members of a cluster by the number of observers in their voice, in the order of
     /// each group's first member.
     fn groups<'a>(&'a self, cluster: &'a ClusterId) -> Vec<Group<'a>> {
         let observers: BTreeMap<_, _> =
             self.observers(cluster).map(|line| (&line.member, line.key.name())).collect();
-        let seat = |line: &'a super::MemberLine| Seat {
+        let seat = |line: &'a MemberLine| Seat {
             member: &line.member,
             domain: line.domain.as_ref(),
             observer: observers.get(&line.member).copied(),
@@ -165,7 +189,9 @@ impl Charter {
         groups: &'a [Group<'a>],
     ) -> impl Iterator<Item = (Kind, Option<&'a Seat<'a>>, Electorate)> {
         KINDS.into_iter().flat_map(move |kind| {
-            let firsts = groups.iter().map(|group| group.0.first());
+            // Only observers are ever targets, and a local action leaves them their voices.
+            let has_targets = kind.has_probe() && kind.class() != Class::Local;
+            let firsts = groups.iter().filter(move |_| has_targets).map(|group| group.0.first());
             std::iter::once(None).chain(firsts).filter_map(move |target| {
                 let member = target.map(|seat| seat.member);
                 let electorate = Electorate::of(self, cluster, kind, member, &BTreeSet::new())?;

@@ -2,11 +2,22 @@
 
 use std::cmp::Ordering;
 use std::fmt;
+use std::sync::OnceLock;
 
 use ed25519_dalek::{Signature, SigningKey, VerifyingKey};
 
 use super::KeyError;
 use crate::encoding::hex;
+
+/// Slots of [`LOADED`]: four times the keys of the largest charter.
+const SLOTS: usize = 8_192;
+/// Slots that are tried for one key.
+const PROBES: usize = 8;
+
+/// Keys that passed the checks, in a hash table that never evicts. A charter is parsed several times
+/// on its way into the log, and 1,000 torsion checks each time would delay Raft's heartbeats. The
+/// table changes no result: a key that finds no slot is checked every time.
+static LOADED: [OnceLock<Box<PublicKey>>; SLOTS] = [const { OnceLock::new() }; SLOTS];
 
 /// An Ed25519 public key that is fit to be trusted.
 #[derive(Clone, PartialEq, Eq)]
@@ -18,6 +29,21 @@ impl PublicKey {
     /// # Errors
     /// No point of the curve, weak, not canonical, or not free of torsion.
     pub fn load(bytes: &[u8; 32]) -> Result<Self, KeyError> {
+        let first = usize::from(u16::from_le_bytes([bytes[0], bytes[1]]));
+        let mut slots = (first..first + PROBES).map(|at| &LOADED[at % SLOTS]);
+        let slot = slots.find(|slot| slot.get().is_none_or(|key| key.as_bytes() == bytes));
+        // Another thread may have filled a free slot since, with another key.
+        if let Some(key) = slot.and_then(OnceLock::get).filter(|key| key.as_bytes() == bytes) {
+            return Ok(Self::clone(key));
+        }
+        let key = Self::check(bytes)?;
+        if let Some(slot) = slot {
+            slot.get_or_init(|| Box::new(key.clone()));
+        }
+        Ok(key)
+    }
+
+    fn check(bytes: &[u8; 32]) -> Result<Self, KeyError> {
         let public = || hex(bytes);
         let key =
             VerifyingKey::from_bytes(bytes).map_err(|_| KeyError::NoPoint { public: public() })?;

@@ -44,8 +44,9 @@ fn add(charter: &mut Charter, name: &str, members: usize, domain: impl Fn(usize)
 
 fn large() -> CanonicalLeaf {
     let mut charter = of_version(Version::V2);
-    add(&mut charter, "a", 200, |_| None);
-    add(&mut charter, "b", 200, |_| None);
+    for name in ["a", "b", "c"] {
+        add(&mut charter, name, 200, |_| None);
+    }
     CanonicalLeaf::of(&Leaf::Charter(signed(charter, &OPERATORS))).unwrap()
 }
 
