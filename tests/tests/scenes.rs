@@ -1,6 +1,7 @@
 //! The scenes without any planted bug: no guarantee objects, whatever chance decides. And the planted bugs:
 //! the book lists them, and no release holds one.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::time::Duration;
@@ -8,7 +9,8 @@ use std::time::Duration;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
 use quorate_proto::identity::Role;
-use quorate_proto::pb::v1::OpenProposalRequest;
+use quorate_proto::pb::v1::watch_proposals_response::Event as ProposalEvent;
+use quorate_proto::pb::v1::{OpenProposalRequest, WatchProposalsRequest};
 use quorate_tests::binary;
 use quorate_tests::invariants::text::Leaf;
 use quorate_tests::invariants::{Action, Event};
@@ -164,27 +166,41 @@ $ QUORATE_MUTANT=tombstone-not-asked cargo run --release -p quorate-tests --bin 
 |---|---|
 ";
 
-#[test]
-fn a_leader_whose_disk_hangs_hands_over() {
+/// Hangs the disk of the coordinator that `victim` picks by the leader's id. An operator then opens a
+/// proposal, and must see it in a watch that starts at the victim.
+fn with_a_hung_disk(victim: fn(u64) -> u64) {
     let mut assembly = Assembly::new(1);
-    let stage = Rc::clone(&assembly.stage);
+    let (stage, hung) = (Rc::clone(&assembly.stage), Rc::new(Cell::new(0)));
+    let (ended, first) = (Rc::clone(&stage), Rc::clone(&hung));
     assembly.sim.client("ana", async move {
         let ana = Party::new(&stage, Role::Operator, "ana", Seed::fixed(1));
         while stage.phase() == Phase::Start {
             ana.rest(50, 100).await;
         }
+        let ids = [0, 1, 2].map(|step| (first.get() - 1 + step) % 3 + 1);
+        let client = ana.client_of(ids).with_deadline(Duration::from_secs(40));
+        let mut watch = client.watch(WatchProposalsRequest::default());
         let text = ana.draft(Kind::Halt, "service:s1", &["n1"], &[]).text().into_bytes();
-        let request = OpenProposalRequest { text, ..Default::default() };
-        let client = ana.client.clone().with_deadline(Duration::from_secs(40));
-        if let Err(error) = client.open_proposal(request).await {
-            stage.violated("progress", error);
-        }
+        client.open_proposal(OpenProposalRequest { text, ..Default::default() }).await?;
+        while !matches!(watch.next().await?.event, Some(ProposalEvent::Proposal(_))) {}
         stage.enter(Phase::Over);
         Ok(())
     });
     let violations = assembly.play(|assembly, leader| {
-        let machine = assembly.machines.iter().find(|machine| machine.id == leader);
-        machine.expect("the leader's machine").fsync.send_replace(Duration::from_secs(3_600));
+        hung.set(victim(leader));
+        let machine = assembly.machines.iter().find(|machine| machine.id == hung.get());
+        machine.expect("its machine").fsync.send_replace(Duration::from_secs(3_600));
     });
     assert_eq!(violations, Vec::<String>::new());
+    assert!(ended.phase() == Phase::Over, "the watch never showed the proposal");
+}
+
+#[test]
+fn a_leader_whose_disk_hangs_hands_over() {
+    with_a_hung_disk(|leader| leader);
+}
+
+#[test]
+fn a_watch_leaves_a_follower_whose_disk_hangs() {
+    with_a_hung_disk(|leader| leader % 3 + 1);
 }
