@@ -68,9 +68,15 @@ pub fn answer_of<T>(answered: &Result<T, CallError>) -> Answer {
 #[derive(Debug, Default)]
 pub struct History {
     entries: Vec<(Act, Answer)>,
+    sent: Vec<Act>,
 }
 
 impl History {
+    /// Notes a call before it is made: it can take effect although its caller never gets an answer.
+    pub fn send(&mut self, act: Act) {
+        self.sent.push(act);
+    }
+
     /// Notes what a call answered.
     pub fn note<T>(&mut self, act: Act, answered: &Result<T, CallError>) {
         self.entries.push((act, answer_of(answered)));
@@ -86,9 +92,9 @@ impl History {
         self.entries.push((act, Answer::Unknown));
     }
 
-    /// Everything that was asked for, whatever was answered.
+    /// Everything that was asked for, whether it was answered or is still in flight.
     pub fn asked(&self) -> impl Iterator<Item = &Act> {
-        self.entries.iter().map(|(act, _)| act)
+        self.sent.iter().chain(self.entries.iter().map(|(act, _)| act))
     }
 
     /// What was acknowledged.

@@ -155,25 +155,24 @@ fn replayed(auditor: &Party) -> Option<String> {
 /// Returns the acknowledged proposals and votes that are neither in a leaf nor in the state.
 pub(crate) async fn lost(auditor: &Party) -> Vec<Act> {
     let mut lost = Vec::new();
-    let (acknowledged, both) = {
-        let history = auditor.stage.history.borrow();
-        (history.acknowledged().cloned().collect::<Vec<_>>(), equivocations(&history))
-    };
-    let mut known: BTreeMap<ProposalId, Option<pb::Proposal>> = BTreeMap::new();
+    let acknowledged: Vec<Act> = auditor.stage.history.borrow().acknowledged().cloned().collect();
+    let mut known = BTreeMap::new();
     for act in acknowledged {
         let id = match &act {
-            Act::Vote { proposal, voter, .. } if both.contains(&(*proposal, voter.clone())) => {
-                continue;
-            }
             Act::Open(id) | Act::Vote { proposal: id, .. } => *id,
             Act::Veto(_) | Act::Decide { .. } | Act::Outcome { .. } => continue,
         };
         if let Entry::Vacant(unknown) = known.entry(id) {
-            unknown.insert(found(auditor, &id).await);
+            let found = found(auditor, &id).await;
+            // After the read, because a vote that was sent by now may be part of its answer.
+            unknown.insert((found, equivocators(&auditor.stage.history.borrow(), &id)));
         }
-        let is_there = match (&known[&id], &act) {
+        let (found, equivocated) = &known[&id];
+        let is_there = match (found, &act) {
             (None, _) => false,
-            (Some(found), Act::Vote { voter, verdict, .. }) => holds(found, voter, *verdict),
+            (Some(found), Act::Vote { voter, verdict, .. }) => {
+                holds(found, voter, *verdict) || equivocated.contains(voter)
+            }
             (Some(_), _) => true,
         };
         if !is_there {
@@ -184,15 +183,16 @@ pub(crate) async fn lost(auditor: &Party) -> Vec<Act> {
     lost
 }
 
-/// Who signed both verdicts on one proposal: neither counts any more.
-fn equivocations(history: &History) -> BTreeSet<(ProposalId, KeyName)> {
+/// Returns the voters that have sent both verdicts on a proposal: neither counts any more.
+fn equivocators(history: &History, id: &ProposalId) -> BTreeSet<KeyName> {
     let mut first = BTreeMap::new();
     let mut both = BTreeSet::new();
     for act in history.asked() {
-        let Act::Vote { proposal, voter, verdict } = act else { continue };
-        let question = (*proposal, voter.clone());
-        if first.entry(question.clone()).or_insert(*verdict) != verdict {
-            both.insert(question);
+        if let Act::Vote { proposal, voter, verdict } = act
+            && proposal == id
+            && *first.entry(voter).or_insert(verdict) != verdict
+        {
+            both.insert(voter.clone());
         }
     }
     both

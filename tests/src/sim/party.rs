@@ -156,8 +156,10 @@ impl Party {
         let request_id = self.request_id();
         let request =
             pb::SubmitVoteRequest { note, request_id: request_id.clone(), ..Default::default() };
-        let answered = self.client.submit_vote(request).await;
         let voter = self.signer().vkey().name().clone();
+        let sent = Act::Vote { proposal: id, voter: voter.clone(), verdict };
+        self.stage.history.borrow_mut().send(sent);
+        let answered = self.client.submit_vote(request).await;
         let what = format!("votes {verdict} on {}", short(&id));
         if self.stage.is_lie(&request_id) {
             self.doubt(Act::Vote { proposal: id, voter, verdict }, &what);
