@@ -15,7 +15,7 @@ use std::sync::{
 
 use openraft::{EntryPayload, raft::AppendEntriesRequest};
 use quorate_attest::log_time::LogTime;
-use quorate_store::TypeConfig;
+use quorate_store::{LogId, TypeConfig};
 use tokio::{sync::watch, time::Instant};
 
 use crate::clock::Clock;
@@ -85,8 +85,19 @@ impl ClockDoor {
 
     /// Whether this message may reach Raft.
     pub fn admit(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), AheadOfClock> {
+        self.admit_new(request, |_| false)
+    }
+
+    /// Checks like [`admit`](Self::admit), but skips the entries that this replica `holds`. A new
+    /// leader sends them again, and they stay dated ahead after the clocks are corrected.
+    pub(super) fn admit_new(
+        &self,
+        request: &AppendEntriesRequest<TypeConfig>,
+        holds: impl Fn(&LogId) -> bool,
+    ) -> Result<(), AheadOfClock> {
         let term = request.vote.leader_id().term;
-        let newest = request.entries.iter().filter_map(|entry| match &entry.payload {
+        let new = request.entries.iter().filter(|entry| !holds(&entry.log_id));
+        let newest = new.filter_map(|entry| match &entry.payload {
             EntryPayload::Normal(proposed) => Some((proposed.command().time, entry.log_id.index)),
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         });
@@ -120,7 +131,7 @@ mod tests {
     use openraft::vote::{RaftLeaderId, RaftVote};
     use quorate_attest::log_time::Span;
     use quorate_core::{Body, Command};
-    use quorate_store::{Entry, LeaderId, LogId, Proposed, Vote};
+    use quorate_store::{Entry, LeaderId, Proposed, Vote};
 
     use super::*;
 
@@ -156,6 +167,15 @@ mod tests {
         assert_eq!(note(append(3, &[]), at(3, 7)), None, "we do not have all of it yet");
         assert_eq!(note(append(3, &[clock.now()]), at(3, 1)), Some((3, 1)));
         assert_eq!(note(append(4, &[]), at(4, 0)), Some((4, 0)));
+    }
+
+    #[test]
+    fn an_entry_from_the_future_that_is_held_may_come_again() {
+        let clock = Clock::system();
+        let far = clock.now().saturating_add(Span::from_secs(3_600));
+        let door = ClockDoor::new(clock.clone());
+        assert!(door.admit_new(&append(3, &[far, clock.now()]), |id| id.index <= 1).is_ok());
+        assert!(door.admit_new(&append(3, &[far, far]), |id| id.index <= 1).is_err());
     }
 
     #[test]

@@ -301,7 +301,14 @@ impl Incoming {
             return Err(Status::permission_denied("a coordinator leads in its own name only"));
         }
         self.server.check_term(self.peer, request.vote.leader_id().term)?;
-        self.server.door.admit(&request).map_err(|ahead| {
+        let applied = self.server.handle.applied_index();
+        let last = self.server.handle.raft().data_metrics().borrow_watched().last_log;
+        // Raft replaces neither a committed entry nor one of the same term.
+        let holds = |id: &quorate_store::LogId| {
+            id.index <= applied
+                || last.is_some_and(|last| id.leader_id == last.leader_id && id.index <= last.index)
+        };
+        self.server.door.admit_new(&request, holds).map_err(|ahead| {
             counter!("quorate_raft_clock_refusals_total", "peer" => self.peer.to_string())
                 .increment(1);
             Status::aborted(ahead.to_string())
