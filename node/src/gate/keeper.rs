@@ -167,10 +167,10 @@ impl Gatekeeper {
             // Nothing is believed, so there is nothing a gate could go by.
             return Ok(());
         };
-        if view.is_dated_ahead(self.desk.clock.now()) {
-            self.heard = None;
-        } else if view.is_heard() {
+        if view.is_heard() {
             self.heard = Boot::current();
+        } else if view.is_dated_ahead(self.desk.clock.now()) {
+            self.heard = None;
         }
         let now = Written {
             heard: self.heard.clone(),

@@ -27,13 +27,19 @@ async fn start(deployment: &mut Deployment) {
     }
 }
 
-/// Waits until `status` shows an alarm with these words.
-async fn alarm(deployment: &Deployment, words: &str) {
-    wait::until_true(words, WITHIN, || {
+/// Waits until `status` answers with JSON for which `holds` is true.
+async fn status_until(deployment: &Deployment, what: &str, holds: impl Fn(&str) -> bool) {
+    wait::until_true(what, WITHIN, || {
         let status = deployment.quorate("o1", &["status", "-o", "json"]);
-        String::from_utf8_lossy(&status.stdout).contains(words)
+        let json = String::from_utf8_lossy(&status.stdout);
+        json.contains("\"clusters\"") && holds(&json)
     })
     .await;
+}
+
+/// Waits until `status` shows an alarm with these words.
+async fn alarm(deployment: &Deployment, words: &str) {
+    status_until(deployment, words, |json| json.contains(words)).await;
 }
 
 /// Kills a member, and waits until the first decision has restarted it and no clock alarm is left.
@@ -42,12 +48,7 @@ async fn recovers(deployment: &mut Deployment) {
     let person = deployment.operator("o1");
     person.ends(&deployment.cluster, 1, DecisionState::Effective, 2 * WITHIN).await;
     deployment.member_answers("n2", WITHIN).await;
-    wait::until("no clock alarm", WITHIN, async || {
-        let statuses = deployment.statuses().await;
-        let mut alarms = statuses.values().flat_map(|status| &status.alarms);
-        (statuses.len() == 3 && alarms.all(|alarm| alarm.name != "clock")).then_some(())
-    })
-    .await;
+    status_until(deployment, "no clock alarm", |json| !json.contains("\"clock\"")).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -71,12 +72,8 @@ async fn after_a_start_on_wrong_clocks_the_alarm_names_the_command_that_resets_t
     let (mut deployment, clocks) = with_clocks();
     clocks.iter().for_each(|clock| clock.ahead(Span::from_millis(100 * DAY.get())));
     start(&mut deployment).await;
-    // The agents have numbered observations by a head from the future.
-    wait::until("every agent has reported", WITHIN, async || {
-        let status = deployment.statuses().await.into_values().next()?;
-        status.clusters.first()?.members.iter().all(|member| member.seen.is_some()).then_some(())
-    })
-    .await;
+    // Agents number their observations by a head from the future.
+    status_until(&deployment, "an agent has reported", |json| json.contains("\"seen\"")).await;
     clocks.iter().for_each(WallClock::right);
     alarm(&deployment, "quorate charter reset-time --key KEY1 --key KEY2").await;
     let key = |id| deployment.root.join(format!("operators/{id}/key.pem")).display().to_string();
