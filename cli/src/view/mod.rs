@@ -8,7 +8,7 @@ mod decision;
 mod incident;
 mod leaf;
 mod preflight;
-mod proposal;
+pub(crate) mod proposal;
 mod quorum;
 pub(crate) mod recovery;
 pub(crate) mod status;

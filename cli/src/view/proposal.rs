@@ -34,7 +34,7 @@ fn state(paper: &Paper, raw: i32) -> String {
 /// What an approved proposal waits for, one line each: reason, words, when, command.
 pub(crate) fn waiting(paper: &mut Paper, refusals: &[Refusal]) {
     for refusal in refusals {
-        let mut line = format!("{}: {}", refusal.reason, refusal.message);
+        let mut line = obstacle(refusal);
         if let Some(next) = ms(refusal.next_allowed.as_ref()) {
             line += &format!(" — next allowed {}", paper.time(next));
         }
@@ -43,6 +43,14 @@ pub(crate) fn waiting(paper: &mut Paper, refusals: &[Refusal]) {
         if !refusal.command.is_empty() {
             paper.line(format_args!("    {}", refusal.command));
         }
+    }
+}
+
+/// Describes a refusal. The veto window is a normal wait, so it is shown without an error code.
+pub(crate) fn obstacle(refusal: &Refusal) -> String {
+    match refusal.rule.as_str() {
+        "veto-window" => refusal.message.clone(),
+        _ => format!("{}: {}", refusal.reason, refusal.message),
     }
 }
 

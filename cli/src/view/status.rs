@@ -1,6 +1,6 @@
 //! The first page: what needs a person comes first.
 
-use quorate_proto::pb::v1::{ClusterStatus, GetStatusResponse, MemberState};
+use quorate_proto::pb::v1::{AgentState, ClusterStatus, GetStatusResponse, MemberState, MemberStatus};
 use serde::Serialize;
 
 use super::leaf::head_facts;
@@ -29,6 +29,11 @@ fn draw_attention(paper: &mut Paper, status: &GetStatusResponse) {
     }
 }
 
+/// Returns a member's current health. A released coordinator sends only the state that the rules see.
+fn shown_state(member: &MemberStatus) -> i32 {
+    if member.health() == MemberState::Unspecified { member.state } else { member.health }
+}
+
 fn draw_cluster(paper: &mut Paper, cluster: &ClusterStatus) {
     let token = if cluster.token.is_empty() { "none" } else { &cluster.token };
     paper.heading(format_args!(
@@ -47,25 +52,29 @@ fn draw_cluster(paper: &mut Paper, cluster: &ClusterStatus) {
     let is_known = |state: i32| state != i32::from(MemberState::Unspecified);
     super::stale_facts(
         paper,
-        cluster.members.iter().any(|member| is_known(member.state)),
+        cluster.members.iter().any(|member| is_known(shown_state(member))),
         cluster.members.iter().filter_map(|member| super::ms(member.seen.as_ref())).max(),
     );
     let rows = cluster
         .members
         .iter()
         .map(|member| {
-            let state = word!(MemberState, member.state, "MEMBER_STATE_");
-            let (sign, tone) = match MemberState::try_from(member.state) {
+            let state = word!(MemberState, shown_state(member), "MEMBER_STATE_");
+            let (sign, tone) = match MemberState::try_from(shown_state(member)) {
                 Ok(MemberState::Up) => ("✔", Tone::Good),
                 Ok(MemberState::Down | MemberState::Dead) => ("✖", Tone::Bad),
                 Ok(MemberState::Unreachable | MemberState::Fenced | MemberState::Unspecified)
                 | Err(_) => ("●", Tone::Warn),
             };
             let shown = paper.tone(tone, format!("{sign} {state}"));
+            let agent = match member.agent_state() {
+                AgentState::Silent => paper.tone(Tone::Warn, format!("{} (silent)", last(&member.agent))),
+                AgentState::Live | AgentState::Unspecified => last(&member.agent).to_owned(),
+            };
             vec![
                 member.member.clone(),
                 if member.removed { "- removed".to_owned() } else { shown },
-                last(&member.agent).to_owned(),
+                agent,
                 member.tombstoned_by.clone(),
                 super::at(paper, member.seen.as_ref()),
             ]

@@ -191,6 +191,8 @@ async fn two_members_rejoin_a_survivor_although_one_agent_crashes_half_way() {
         facts.iter().any(|fact| fact.key == "place" && !fact.fresh).then_some(())
     })
     .await;
+    let status = String::from_utf8(stage.run("o1", &words("status")).stdout).expect("text");
+    assert!(status.lines().any(|line| line.starts_with("n1") && line.contains("✔ up")), "{status}");
 
     // A socket in the peer port's place keeps the learner from starting until its agent is killed.
     let seat = stage.deployment.seat("n2").clone();

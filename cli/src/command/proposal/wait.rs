@@ -176,7 +176,7 @@ fn proposal_wait(proposal: &Proposal, now: u64) -> String {
         line += "\n  waiting: more votes";
     }
     for refusal in &proposal.waiting_for {
-        line += &format!("\n  waiting: {}: {}", escape(&refusal.reason), escape(&refusal.message));
+        line += &format!("\n  waiting: {}", escape(&crate::view::proposal::obstacle(refusal)));
         match left(refusal.next_allowed.as_ref()) {
             Some(left) => line += &format!(", {left} left"),
             None if refusal.command.is_empty() => {}
