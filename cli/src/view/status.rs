@@ -1,6 +1,8 @@
 //! The first page: what needs a person comes first.
 
-use quorate_proto::pb::v1::{AgentState, ClusterStatus, GetStatusResponse, MemberState, MemberStatus};
+use quorate_proto::pb::v1::{
+    AgentState, ClusterStatus, GetStatusResponse, MemberState, MemberStatus,
+};
 use serde::Serialize;
 
 use super::leaf::head_facts;
@@ -68,7 +70,9 @@ fn draw_cluster(paper: &mut Paper, cluster: &ClusterStatus) {
             };
             let shown = paper.tone(tone, format!("{sign} {state}"));
             let agent = match member.agent_state() {
-                AgentState::Silent => paper.tone(Tone::Warn, format!("{} (silent)", last(&member.agent))),
+                AgentState::Silent => {
+                    paper.tone(Tone::Warn, format!("{} (silent)", last(&member.agent)))
+                }
                 AgentState::Live | AgentState::Unspecified => last(&member.agent).to_owned(),
             };
             vec![

@@ -51,7 +51,7 @@ pub enum JournalFault {
     /// It was cut off, changed or mixed up.
     #[error(
         "the journal {path} is damaged: {what}; do not restore an older copy, but run `quorate agent \
-         enrol --new-journal agent.toml --replace` with this agent's configuration"
+         enrol --new-journal agent.toml --replace`, with the path of this agent's agent.toml"
     )]
     Damaged {
         /// Which file.
