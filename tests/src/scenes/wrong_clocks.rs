@@ -68,8 +68,9 @@ pub(super) fn step(mut chance: Seed) -> Vec<String> {
         let state = found(&people[0], &waiting.id()).await.map(|found| found.state());
         if !is_open || state != Some(ProposalState::Open) {
             stage.violated("progress", format_args!("a proposal with time left is {state:?}"));
+        } else {
+            carried_out(&people).await;
         }
-        carried_out(&people).await;
         stage.enter(Phase::Over);
         Ok(())
     });
