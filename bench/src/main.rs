@@ -126,6 +126,9 @@ struct RecoverArgs {
 
 #[derive(Debug, Args)]
 struct MembersArgs {
+    /// Rounds of each size; the median counts
+    #[arg(long, default_value_t = 3, value_name = "N")]
+    rounds: usize,
     /// End with 1 if a figure is above its limit
     #[arg(long)]
     assert: bool,
@@ -304,7 +307,7 @@ async fn recover(args: &RecoverArgs) -> Result<()> {
 
 async fn members(args: &MembersArgs) -> Result<()> {
     let place = Place::of(&args.common)?;
-    let report = members::run(&place.binary, &place.directory).await?;
+    let report = members::run(&place.binary, &place.directory, args.rounds).await?;
     report.print(&mut std::io::stdout().lock())?;
     write(&args.common, &report)?;
     let missed = report.missed();

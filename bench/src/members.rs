@@ -18,16 +18,14 @@ use crate::deployment::Deployment;
 use crate::figures::Middle;
 use crate::report::{Machine, as_ms, short};
 use crate::shape::Shape;
-use crate::world::World;
+use crate::world::{Agent, World};
 
 /// The cluster sizes that are compared.
 const SIZES: [usize; 2] = [20, 200];
-/// Rounds of each measurement. The sizes take turns, and the median counts.
-const ROUNDS: usize = 3;
 /// Calls of `status` in one round.
 const STATUS_CALLS: usize = 5;
 /// The longest wait for all observations to be replicated.
-const OBSERVED_WITHIN: Duration = Duration::from_secs(120);
+const OBSERVED_WITHIN: Duration = Duration::from_secs(600);
 
 /// The costs at one size. Times are medians in milliseconds.
 #[derive(Debug, Clone, Copy, Serialize)]
@@ -55,14 +53,14 @@ pub struct Report {
     pub machine: Machine,
 }
 
-/// Measures both sizes in directories under `directory`.
+/// Measures both sizes in turn, `count` times, in directories under `directory`.
 ///
 /// # Errors
 /// A command or a coordinator fails.
-pub async fn run(binary: &Path, directory: &Path) -> Result<Report> {
+pub async fn run(binary: &Path, directory: &Path, count: usize) -> Result<Report> {
     let machine = Machine::now();
     let mut rounds = SIZES.map(|_| Vec::new());
-    for round in 0..ROUNDS {
+    for round in 0..count {
         for (members, costs) in SIZES.into_iter().zip(&mut rounds) {
             let root = directory.join(format!("members-{members}-{round}"));
             costs.push(measure(members, binary, &root).await?);
@@ -118,38 +116,45 @@ fn peak_bytes(deployment: &Deployment) -> Result<u64> {
     deployment.ids().try_fold(0, |peak, id| Ok(deployment.memory_now(id)?.peak_bytes.max(peak)))
 }
 
-/// Has every agent report that every member is up, and waits until all reports are replicated.
+/// Has every agent report that every member is up, until all reports are replicated. Like a real
+/// agent, a scripted one reports again if its observation got lost.
 async fn observe(deployment: &Deployment, world: &World) -> Result<()> {
-    let charter = &world.charter.statement;
-    let facts = world.agents.iter().map(|agent| format!("member {} up", agent.member).parse());
-    let fact: Vec<Fact> = facts.collect::<Result<_, _>>()?;
-    for agent in &world.agents {
-        let now = u64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?;
-        let observe = Observe {
-            origin: charter.origin.clone(),
-            epoch: charter.epoch,
-            cluster: world.cluster.clone(),
-            agent: agent.name.clone(),
-            sequence: Sequence::new(now)?,
-            observed: LogTime::new(now)?,
-            fact: fact.clone(),
-        };
-        let request = ObserveRequest { note: agent.signer.signed(observe).to_bytes() };
-        let folder = deployment.root().join(format!("agent-{}", agent.member));
-        let client = deployment.client_of(&folder, deployment.ids())?;
-        for (_, answer) in client.observe_everywhere(request).await {
-            answer.with_context(|| format!("the observation of {}", agent.member))?;
-        }
-    }
     let (client, begun) = (deployment.client(deployment.ids())?, Instant::now());
     loop {
         let clusters = client.get_status(GetStatusRequest::default()).await?.clusters;
-        if clusters.iter().flat_map(|it| &it.members).all(|member| member.seen.is_some()) {
+        let members = clusters.iter().flat_map(|cluster| &cluster.members);
+        let seen: Vec<_> = members.filter(|it| it.seen.is_some()).map(|it| &*it.member).collect();
+        if seen.len() == world.agents.len() {
             return Ok(());
         }
         ensure!(begun.elapsed() < OBSERVED_WITHIN, "the observations were not replicated in time");
-        tokio::time::sleep(Duration::from_millis(200)).await;
+        for agent in world.agents.iter().filter(|agent| !seen.contains(&agent.member.as_str())) {
+            report(deployment, world, agent).await?;
+        }
+        tokio::time::sleep(Duration::from_secs(2)).await;
     }
+}
+
+async fn report(deployment: &Deployment, world: &World, agent: &Agent) -> Result<()> {
+    let charter = &world.charter.statement;
+    let facts = world.agents.iter().map(|it| format!("member {} up", it.member).parse::<Fact>());
+    let now = u64::try_from(SystemTime::UNIX_EPOCH.elapsed()?.as_millis())?;
+    let observe = Observe {
+        origin: charter.origin.clone(),
+        epoch: charter.epoch,
+        cluster: world.cluster.clone(),
+        agent: agent.name.clone(),
+        sequence: Sequence::new(now)?,
+        observed: LogTime::new(now)?,
+        fact: facts.collect::<Result<_, _>>()?,
+    };
+    let request = ObserveRequest { note: agent.signer.signed(observe).to_bytes() };
+    let folder = deployment.root().join(format!("agent-{}", agent.member));
+    let client = deployment.client_of(&folder, deployment.ids())?;
+    for (_, answer) in client.observe_everywhere(request).await {
+        answer.with_context(|| format!("the observation of {}", agent.member))?;
+    }
+    Ok(())
 }
 
 impl Report {
