@@ -7,9 +7,9 @@ use std::time::Duration;
 use quorate_attest::certificate::verify_certificate;
 use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;
-use quorate_proto::pb::v1::{DecisionState, ListFactsRequest};
+use quorate_proto::pb::v1::{DecisionState, ListFactsRequest, ProposalState};
 use quorate_tests::client::now;
-use quorate_tests::deployment::{Deployment, Holds, Options, Pace};
+use quorate_tests::deployment::{Adapter, Deployment, Holds, Options, Pace};
 use quorate_tests::log::WholeLog;
 use quorate_tests::{settings, wait};
 use serde_json::Value;
@@ -90,7 +90,8 @@ async fn seen_up(deployment: &Deployment, member: &str, count: usize) {
 async fn a_living_seventeenth_member_is_not_declared_dead() {
     for rules in [Version::V1, Version::V2] {
         let holds = Holds::Short { grace_ms: 1_000 };
-        let mut deployment = Options { rules, holds, ..options(17) }.build();
+        let mut deployment =
+            Options { rules, holds, adapter: Adapter::Counted, ..options(17) }.build();
         start_coordinators(&mut deployment).await;
         let (first, last) = (qualified(1), qualified(17));
         deployment.start_member(&first);
@@ -98,16 +99,23 @@ async fn a_living_seventeenth_member_is_not_declared_dead() {
         let agent = deployment.agents.get_mut(&first).expect("an agent");
         settings::edit(&agent.folder.join("agent.toml"), |table| {
             table.insert("automation".to_owned(), "off".into());
+            let exec = settings::sub(settings::sub(table, "adapter"), "exec");
+            exec.insert("kinds".to_owned(), vec!["declare-dead"].into());
         });
         agent.process.start();
         seen_up(&deployment, &last, 1).await;
         let opened = declare(&deployment, attested).expect("it opens, and waits");
         let id = opened["proposal"]["id"].as_str().expect("its id");
+        for operator in &deployment.operators {
+            confirmed(&deployment, operator, &["vote", "approve", id]).expect("the vote counts");
+        }
         let reader = deployment.operator("o1");
-        wait::until("the sign of life holds it back", WITHIN, async || {
+        wait::until("the sign of life stops it", WITHIN, async || {
             let shown = reader.proposal(&id.parse().expect("an id")).await.ok()??;
             let waits = format!("{:?}", shown.waiting_for);
-            (waits.contains("seen_by") && waits.contains(&last)).then_some(())
+            assert_ne!(shown.state(), ProposalState::Decided);
+            let is_held = waits.contains("partition-not-death") && waits.contains(&last);
+            (is_held || shown.state() == ProposalState::Superseded).then_some(())
         })
         .await;
     }
