@@ -124,6 +124,9 @@ impl Options {
     }
 }
 
+/// The members of a larger cluster exchange no heartbeats, which would keep the machine busy.
+const PEERS_MAX: usize = 7;
+
 /// Makes the names of one test run differ from all others of this machine.
 static COUNT: AtomicU32 = AtomicU32::new(0);
 
@@ -330,7 +333,8 @@ impl<'a> Builder<'a> {
         command.extend(["--data".to_owned(), data.display().to_string()]);
         // It ends with this process, however this process ends.
         command.extend(["--leash".to_owned(), std::process::id().to_string()]);
-        for other in (0..self.members.len()).filter(|other| *other != at) {
+        let peers = if self.members.len() > PEERS_MAX { 0 } else { self.members.len() };
+        for other in (0..peers).filter(|other| *other != at) {
             let peer = format!("{}={}", self.members[other], self.member_address(other));
             command.extend(["--peer".to_owned(), peer]);
         }

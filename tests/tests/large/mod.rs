@@ -107,7 +107,8 @@ async fn a_living_seventeenth_member_is_not_declared_dead() {
         let opened = declare(&deployment, attested).expect("it opens, and waits");
         let id = opened["proposal"]["id"].as_str().expect("its id");
         for operator in &deployment.operators {
-            confirmed(&deployment, operator, &["vote", "approve", id]).expect("the vote counts");
+            // The sign of life may end it before the last vote.
+            drop(confirmed(&deployment, operator, &["vote", "approve", id]));
         }
         let reader = deployment.operator("o1");
         wait::until("the sign of life stops it", WITHIN, async || {
