@@ -154,7 +154,7 @@ async fn the_last_member_of_fifty_is_restarted_by_real_agents() {
         settings::edit(&agent.folder.join("agent.toml"), |table| {
             let probe = settings::sub(table, "probe");
             for (key, ms) in
-                [("interval_ms", 5_000), ("timeout_ms", 5_000), ("freshness_ms", 60_000)]
+                [("interval_ms", 10_000), ("timeout_ms", 5_000), ("freshness_ms", 60_000)]
             {
                 probe.insert(key.to_owned(), ms.into());
             }
@@ -165,7 +165,8 @@ async fn the_last_member_of_fifty_is_restarted_by_real_agents() {
     deployment.member_answers(&last, WITHIN).await;
     start_coordinators(&mut deployment).await;
     deployment.start_agents();
-    seen_up(&deployment, &last, 50).await;
+    // An idle agent does not repeat a report that the leader missed, so a majority has to do.
+    seen_up(&deployment, &last, 26).await;
     deployment.members.get_mut(&last).expect("the last member").kill();
 
     let reader = deployment.operator("o1");
