@@ -23,9 +23,13 @@ pub(crate) fn fixture(name: &str) -> PathBuf {
 
 /// Returns the ledger hash that the released coordinators reported.
 pub(crate) fn released_hash() -> String {
+    ledger_hash(&fixture("replay.json"))
+}
+
+/// Returns the ledger hash in the output of `log replay`.
+pub(crate) fn ledger_hash(report: &Path) -> String {
     let report: serde_json::Value =
-        serde_json::from_slice(&fs::read(fixture("replay.json")).expect("the report"))
-            .expect("JSON");
+        serde_json::from_slice(&fs::read(report).expect("the report")).expect("JSON");
     report["ledgerHash"].as_str().expect("the hash").to_owned()
 }
 
@@ -36,13 +40,19 @@ pub(crate) struct WorkingCopy {
 }
 
 impl WorkingCopy {
-    pub(crate) fn new() -> Self {
+    /// Copies a fixture's files, and adds no TLS files.
+    pub(crate) fn of(fixture: &Path) -> Self {
         let copy = Self {
             folder: tempfile::tempdir().expect("a temporary directory"),
-            charter: settings::read_charter(&fixture("charter.leaf")).statement,
+            charter: settings::read_charter(&fixture.join("charter.leaf")).statement,
             port: ports::block(PORTS),
         };
-        copy.copy_folder(&fixture(""), copy.folder.path());
+        copy.copy_folder(fixture, copy.folder.path());
+        copy
+    }
+
+    pub(crate) fn new() -> Self {
+        let copy = Self::of(&fixture(""));
         let authority = Authority::new(&copy.charter.origin.network).expect("an authority");
         for (id, operator) in [(1, "ana"), (2, "ben"), (3, "chen")] {
             copy.issue(

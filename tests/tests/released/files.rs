@@ -1,5 +1,6 @@
 //! Each kind of file that the released version stored opens with its content.
 
+use quorate_attest::charter::AgentLine;
 use quorate_attest::key::{CosignSigner, NoteSigner};
 use quorate_attest::remediation::{Class, Kind};
 use quorate_attest::vote::{Verdict, Vote};
@@ -14,7 +15,7 @@ use quorate_store::{Disk, OpenOptions, Store, WriterMode};
 use crate::copy::{WorkingCopy, released_hash};
 
 /// Opens a coordinator's store and returns its state machine after the snapshot and the log.
-async fn machine_of(copy: &WorkingCopy, id: u64) -> Machine {
+pub(crate) async fn machine_of(copy: &WorkingCopy, id: u64, last_index: u64) -> Machine {
     let origin = copy.charter.origin.clone();
     let name = format!("{}/coordinator/{id}", origin.network).parse().expect("a key name");
     let secret =
@@ -31,7 +32,7 @@ async fn machine_of(copy: &WorkingCopy, id: u64) -> Machine {
     let store = Store::open(&disk, options).expect("the store opens");
     let restored = store.machine.restored();
     let solo = Solo::resume(store.log, store.state_machine, id).await.expect("the log applies");
-    assert_eq!(solo.last_index(), 135);
+    assert_eq!(solo.last_index(), last_index);
     assert!(*restored.borrow() > 0, "coordinator {id} started from its snapshot");
     let machine = store.machine.read(Machine::clone).expect("the machine");
     store.guard.close().await;
@@ -50,11 +51,11 @@ fn operator(copy: &WorkingCopy, id: &str) -> NoteSigner {
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_open_to_the_same_hash_and_decide_the_open_proposal() {
     let copy = WorkingCopy::new();
-    let mut machine = machine_of(&copy, 1).await;
+    let mut machine = machine_of(&copy, 1, 135).await;
     assert_eq!(machine.ledger_hash().map(|hash| hash.to_string()), Some(released_hash()));
     assert_eq!(machine.snapshot()[0], 1, "a log of version 1 keeps snapshot format 1");
     for id in [2, 3] {
-        assert_eq!(machine_of(&copy, id).await.state_hash(), machine.state_hash());
+        assert_eq!(machine_of(&copy, id, 135).await.state_hash(), machine.state_hash());
     }
 
     let cluster = "kv".parse().expect("a cluster");
@@ -80,22 +81,27 @@ async fn stores_open_to_the_same_hash_and_decide_the_open_proposal() {
     assert_eq!(tombstoned(&machine), ["n3"], "the readmit of n2 is decided");
 }
 
+/// Checks that an agent's journal has `done` finished actions, and that its pinned histories keep their bytes.
+pub(crate) fn assert_agent_files_open(copy: &WorkingCopy, line: &AgentLine, done: usize) {
+    let data = copy.path(&format!("agent-{}/data", line.member));
+    let owner = Owner::new(line.key.name().clone(), line.cluster.clone());
+    let journal = Journal::open(&data.join("journal.redb"), &owner).expect("the journal opens");
+    assert_eq!(journal.entries().filter(|entry| entry.phase == Phase::Done).count(), done);
+    let state = GateState::read(&GateState::path(&data), &line.cluster, &line.member)
+        .expect("the gate state");
+    for pinned in [journal.pinned().expect("a head"), &state.pinned] {
+        let history: quorate_attest::history::History =
+            borsh::from_slice(&pinned.history).expect("the history");
+        assert_eq!(borsh::to_vec(&history).expect("bytes"), pinned.history);
+    }
+}
+
 #[test]
 fn journals_and_gate_files_open() {
     let copy = WorkingCopy::new();
     let cluster = "kv".parse().expect("a cluster");
     for (line, done) in copy.charter.agents(&cluster).zip([1, 0, 0]) {
-        let data = copy.path(&format!("agent-{}/data", line.member));
-        let owner = Owner::new(line.key.name().clone(), cluster.clone());
-        let journal = Journal::open(&data.join("journal.redb"), &owner).expect("the journal opens");
-        assert_eq!(journal.entries().filter(|entry| entry.phase == Phase::Done).count(), done);
-        let state = GateState::read(&GateState::path(&data), &cluster, &line.member)
-            .expect("the gate state");
-        for pinned in [journal.pinned().expect("a head"), &state.pinned] {
-            let history: quorate_attest::history::History =
-                borsh::from_slice(&pinned.history).expect("the history");
-            assert_eq!(borsh::to_vec(&history).expect("bytes"), pinned.history);
-        }
+        assert_agent_files_open(&copy, line, done);
     }
     let gate = copy.run("ana", &["gate", "--config", &copy.file("agent-n3/agent.toml")]);
     let stderr = String::from_utf8_lossy(&gate.stderr);

@@ -1,4 +1,4 @@
-//! Compatibility with the released version: its stored data and its Rust API.
+//! Compatibility with the released version's stored data and Rust API, and with each later format.
 
 mod api;
 mod copy;
@@ -6,3 +6,4 @@ mod files;
 // A symbolic link to the frozen file in `fixtures/released`.
 mod program;
 mod upgrade;
+mod version_2;
