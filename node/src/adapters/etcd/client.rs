@@ -32,6 +32,9 @@ const LOGIN: Duration = Duration::from_secs(20);
 /// The time without an answer after which a token is suspected.
 const STALE_TOKEN: Duration = Duration::from_secs(2);
 
+/// Appended to a denial when the login that follows it has no answer in time.
+const LOGIN_PENDING: &str = " (the login has no answer yet)";
+
 /// The reason why a call has no result.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub(super) enum CallFailed {
@@ -60,6 +63,15 @@ impl CallFailed {
     /// Returns whether a retry may help.
     pub(super) fn may_pass(&self) -> bool {
         matches!(self, Self::Silent { .. } | Self::Answered { code: Code::Unavailable, .. })
+            || self.says(LOGIN_PENDING)
+    }
+
+    /// Marks a denial as temporary: the login may still succeed.
+    fn with_login_pending(mut self) -> Self {
+        if let Self::Answered { message, .. } = &mut self {
+            message.push_str(LOGIN_PENDING);
+        }
+        self
     }
 
     /// Returns whether etcd wants a login, or another one. Some versions report this with other codes.
@@ -182,8 +194,8 @@ impl Client {
         match self.log_in(end).await {
             Ok(()) => self.once(end, &call).await,
             Err(failed @ CallFailed::Answered { .. }) => Err(failed),
-            // A login needs a quorum.
-            Err(CallFailed::Silent { .. }) => Err(denied),
+            // A login needs a quorum, and hashing the password is slow on a busy host.
+            Err(CallFailed::Silent { .. }) => Err(denied.with_login_pending()),
         }
     }
 
@@ -467,4 +479,18 @@ async fn unary<M: prost::Message + 'static>(
     grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
     let codec = tonic_prost::ProstCodec::default();
     grpc.unary(Request::new(request), PathAndQuery::from_static(method), codec).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_denial_is_retried_only_while_the_login_is_pending() {
+        let message = "etcdserver: user name not found".to_owned();
+        let denied = CallFailed::Answered { code: Code::FailedPrecondition, message };
+        assert!(!denied.may_pass());
+        let pending = denied.with_login_pending();
+        assert!(pending.may_pass() && pending.is_denied());
+    }
 }
