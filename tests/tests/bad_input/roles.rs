@@ -194,7 +194,7 @@ impl Caller {
             _ if method.ends_with("Quorum/TransferLeader") => {
                 TransferLeaderRequest { to: 99, ..Default::default() }.encode_to_vec()
             }
-            _ => Vec::new(),
+            Read | Peers | AnyCoordinator | Operators | Agents(_) | Validators(_) => Vec::new(),
         };
         let is_peers = matches!(access, Peers | AnyCoordinator);
         let channel = if is_peers { &self.peer } else { &self.public };

@@ -161,7 +161,7 @@ impl Site {
             let request = pb::ReportRequest { note, ..Default::default() };
             agent.client.report(request).await.expect("the report is taken");
         };
-        stream::iter(executors).for_each_concurrent(TOGETHER, |agent| act(agent)).await;
+        stream::iter(executors).for_each_concurrent(TOGETHER, act).await;
         let (cluster, number) = (&decision.cluster, decision.number.get());
         drop(self.agents[0].ends(cluster, number, DecisionState::Effective, WITHIN).await);
     }
