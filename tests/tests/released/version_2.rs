@@ -25,10 +25,8 @@ async fn the_store_opens_and_the_export_replays_to_the_same_hash() {
     assert_eq!(machine.snapshot()[0], 2);
 
     let (export, charter) = (copy.file("log.export"), copy.file("charter.leaf"));
-    quorate_tests::binary::stdout_of(
-        &["log", "replay", &export, "--charter", &charter, "--against", &hash],
-        None,
-    );
+    let replay = ["log", "replay", &export, "--charter", &charter, "--against", &hash];
+    drop(quorate_tests::binary::stdout_of(&replay, None));
 }
 
 #[test]
