@@ -76,8 +76,7 @@ fn a_list_that_can_be_long_has_pages() {
         assert_eq!(paged, has(&request, "page_token"), "{}", request.name());
         assert_eq!(paged, has(&response, "next_page_token"), "{}", response.name());
         // Bounded by the charter or by the number of operators' texts in force.
-        let bounded =
-            ["Actions", "Budgets", "Coordinators", "Facts", "Overrides", "Pauses", "Positions"];
+        let bounded = ["Actions", "Budgets", "Coordinators", "Overrides", "Pauses", "Positions"];
         assert_eq!(
             !paged,
             bounded.iter().any(|noun| method.name().ends_with(noun)),

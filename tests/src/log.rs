@@ -8,7 +8,7 @@ use quorate_attest::export::{
     ExportRefused, ExportVerifier, HEADER, Root, VerifiedExport, export_leaf,
 };
 use quorate_attest::head::CosignedHead;
-use quorate_attest::leaf::{Decision, Leaf, Outcome};
+use quorate_attest::leaf::{Assembler, Decision, Leaf, Outcome};
 use quorate_attest::merkle::{Frontier, Hash, leaf_hash};
 use quorate_attest::number::LeafIndex;
 use quorate_proto::pb::v1::{Consistency, GetCheckpointRequest, ListLeavesRequest, View};
@@ -84,13 +84,22 @@ impl WholeLog {
     /// One of them is none.
     #[must_use]
     pub fn parsed(&self) -> Vec<Leaf> {
-        self.leaves.iter().map(|bytes| Leaf::parse(bytes).expect("a leaf")).collect()
+        self.indexed().into_iter().map(|(leaf, _)| leaf).collect()
+    }
+
+    /// Parses the leaves, each with its index. A charter in parts has the index of the last one.
+    fn indexed(&self) -> Vec<(Leaf, u64)> {
+        let mut assembler = Assembler::default();
+        let leaves = self.leaves.iter().zip(0..).filter_map(|(entry, index)| {
+            Some((assembler.push(entry).expect("a leaf")?.into_leaf(), index))
+        });
+        leaves.collect()
     }
 
     /// The decisions in order, each with the index of its leaf.
     #[must_use]
     pub fn decisions(&self) -> Vec<(u64, Decision)> {
-        let leaves = self.parsed().into_iter().zip(0..);
+        let leaves = self.indexed().into_iter();
         leaves
             .filter_map(|(leaf, index)| {
                 let Leaf::Decision(decision) = leaf else { return None };

@@ -43,8 +43,8 @@ Examples:
   quorate vote sign --reject --key ana.pem p.txt > ana.note
 
 p.txt comes from `quorate proposal show ID --text`. The key's guard file, beside the key, makes sure
-that it never signs two verdicts on one proposal: it must travel with the key. If the key's folder is
-read-only, QUORATE_GUARD_DIR names the directory for the guard.")]
+that it never signs two verdicts on one proposal: it must travel with the key. If the key's folder
+is read-only, QUORATE_GUARD_DIR names the directory for the guard.")]
     Sign(SignArgs),
 }
 
