@@ -239,6 +239,7 @@ async fn with_the_sentinels_stopped_the_same_votes_have_it_carried_out_once() {
     let mut redis = Redis::new(directory.path());
     redis.start().await;
     let mut deployment = guarding(&redis);
+    effects::unready(&deployment.root, deployment.agents.keys());
     deployment.start_coordinators();
     deployment.start_agents();
     deployment.certified(1).await;
@@ -247,7 +248,11 @@ async fn with_the_sentinels_stopped_the_same_votes_have_it_carried_out_once() {
         sentinel.signal(Signal::STOP);
     }
     let proposal = half_approved(&deployment, &mut redis).await;
-    drop(deployment.operator("o2").vote(&proposal, Verdict::Approve).await.expect("its vote"));
+    // The executor has to be ready now. It is an observer too, so its vote may be the second one.
+    std::fs::remove_file(deployment.root.join("effects-n2.unready")).expect("the marker");
+    if let Err(refused) = deployment.operator("o2").vote(&proposal, Verdict::Approve).await {
+        assert!(refused.to_string().contains("has ended: decided"), "{refused}");
+    }
     let first = deployment.operator("o1");
     let number = first.decided(&proposal.id(), WITHIN).await;
     first.ends(&deployment.cluster, number, DecisionState::Effective, WITHIN).await;
