@@ -1,7 +1,7 @@
 //! Where decisions stand in the log: a sparse index over the leaves.
 //!
 //! The machine forgets a decision once its slot is free; people still ask for it by number. Numbers
-//! rise by one per cluster, so every 64th position is remembered, and one in every [`NEARBY`] leaves;
+//! rise by one per cluster, so every 64th position is remembered, and one in every `NEARBY` leaves;
 //! the rest is found by reading on. The counters that metrics need (outcomes, evidence) come from the same pass.
 
 use std::collections::{BTreeMap, BTreeSet};
