@@ -241,6 +241,12 @@ pub const ALL: &[Planted] = &[
         "a coordinator takes and signs what is dated ahead of its own clock",
     ),
     planted(
+        "reset-refills-budget",
+        "budget",
+        "rush-and-reset",
+        "a reset of the log's time returns the budget that was spent",
+    ),
+    planted(
         "clock-step-followed",
         "budget",
         "clock-step",
@@ -389,6 +395,12 @@ pub const ALL: &[Planted] = &[
         "one-survivor",
         "funeral",
         "another survivor may be named while the first is not counted among the dead",
+    ),
+    planted(
+        "earlier-date-signed-at-once",
+        "one-survivor",
+        "time-reset",
+        "a coordinator that signed a date in the future signs an earlier one without waiting",
     ),
     planted(
         "running-survivor-named-again",

@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use quorate_attest::log_time::{CosignTime, Span};
+use quorate_attest::mutant;
 use tokio::time::Instant;
 
 use super::{task::Task, verify::Verifier};
@@ -37,8 +38,9 @@ impl Task {
         let wait: Span = self.charter.max_age.saturating_add(skew).saturating_add(skew);
         let accepts = |date: CosignTime| self.believers(date.to_log_time().get());
         let needed = usize::try_from(self.charter.threshold).unwrap_or(usize::MAX);
-        self.signed_at.elapsed() > Duration::from_millis(wait.get())
-            && accepts(now).saturating_sub(accepts(signed)) + 1 >= needed
+        let has_waited = self.signed_at.elapsed() > Duration::from_millis(wait.get())
+            || mutant::is("earlier-date-signed-at-once");
+        has_waited && accepts(now).saturating_sub(accepts(signed)) + 1 >= needed
     }
 
     /// Counts the other coordinators that would accept a signature dated `ms`.

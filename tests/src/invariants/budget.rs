@@ -38,6 +38,8 @@ pub(super) struct Budget {
     /// The time in the leaf of each decision.
     times: BTreeMap<u64, u64>,
     charter: Part,
+    /// The latest time in any leaf since the last reset.
+    now: u64,
     /// Under version 2, what is exempt: `join <cluster> <target>` and `declare <cluster> <target>`.
     exempt: BTreeSet<String>,
     /// For each cluster, the height of the newest view change and the targets that had one there.
@@ -59,8 +61,13 @@ impl Guarantee for Budget {
             Event::Started(action) => return self.started(action),
             _ => return Ok(()),
         };
+        self.now = self.now.max(leaf.number("time"));
         match leaf.kind() {
             "charter" => {
+                let reset = reset_time(&leaf.parts[0]);
+                if let Some(to) = reset.filter(|_| reset != reset_time(&self.charter)) {
+                    self.set_back(to);
+                }
                 self.skew_ms = leaf.number("skew");
                 let before = std::mem::replace(&mut self.limits, limits(&leaf.parts[0]));
                 self.charter = leaf.parts[0].clone();
@@ -94,6 +101,16 @@ impl Guarantee for Budget {
 }
 
 impl Budget {
+    /// No time passes in a reset: every window and cooldown moves back with the log's time.
+    fn set_back(&mut self, to: u64) {
+        let by = self.now.saturating_sub(to);
+        self.now -= by;
+        let spent = self.spent.values_mut().flatten().map(|(time, _)| time);
+        for time in spent.chain(self.paid.values_mut()).chain(self.quiet.values_mut()) {
+            *time = time.saturating_sub(by);
+        }
+    }
+
     fn refund(&mut self, number: &str) {
         let is_other = |(_, spent): &(u64, u64)| spent.to_string() != number;
         self.spent.values_mut().for_each(|spent| spent.retain(is_other));
@@ -264,6 +281,10 @@ impl Budget {
         }
         Err(format!("{} starts {} ms before its time", action.number, time - action.at_ms))
     }
+}
+
+fn reset_time(charter: &Part) -> Option<u64> {
+    charter.words("rule").find_map(|rule| rule.strip_prefix("* reset-time ")?.parse().ok())
 }
 
 fn payer(proposal: &Part) -> Payer {

@@ -63,6 +63,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 pub const ALL: [Scene; 32] = [
     scene("debate", "everybody proposes, votes, vetoes and reports at once", debate::play),
     scene("rush", "everything is approved at once, and the budget alone says no", rush::play),
+    scene("rush-and-reset", "the same, across resets of the log's time", rush::across_resets),
     scene("forgery", "a leader puts votes into the log that nobody signed", forgery::play),
     scene("funeral", "members are declared dead, one lives on, and one comes back", funeral::play),
     scene(

@@ -2,13 +2,16 @@
 //! anything back. Now and then all coordinators go on from their snapshots.
 
 use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::charter::{Charter, Version};
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
+use quorate_core::Body;
 
 use super::council::Council;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
-use crate::sim::founding::MEMBERS;
+use crate::sim::founding::{MEMBERS, OPERATORS};
 
 /// How often something is asked for.
 const TIMES: u64 = 30;
@@ -16,6 +19,31 @@ const TIMES: u64 = 30;
 /// Plays the scene.
 pub(super) fn play(chance: Seed) -> Vec<String> {
     let mut council = Council::found(chance, |_| {});
+    rush(&mut council);
+    council.adjourn()
+}
+
+/// The budget is spent while the clocks are an hour ahead. Operators then reset the log's time.
+pub(super) fn across_resets(chance: Seed) -> Vec<String> {
+    let hour = Span::from_secs(3_600);
+    let mut council = Council::found(chance, |charter| charter.set_version(Version::V2));
+    council.pass(hour);
+    rush(&mut council);
+    council.now = council.now.saturating_sub(hour);
+    let in_force = &council.founding.charter.statement;
+    let epoch = in_force.epoch.next().expect("a second epoch");
+    let mut next = Charter { epoch, previous: Some(in_force.id()), ..in_force.clone() };
+    next.set_reset_time(council.now);
+    let signers = &council.founding.signers;
+    let lines = OPERATORS.iter().map(|label| signers[*label].sign(&next)).collect();
+    let amendment = Signed::new(next, lines);
+    council.apply(Body::Amend(amendment.clone())).expect("a valid amendment");
+    council.founding.charter = amendment;
+    rush(&mut council);
+    council.adjourn()
+}
+
+fn rush(council: &mut Council) {
     council.observe();
     for _ in 0..TIMES {
         let member = MEMBERS[usize::try_from(council.chance.below(5)).expect("few")];
@@ -39,5 +67,4 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
             council.restart([1, 2, 3]);
         }
     }
-    council.adjourn()
 }

@@ -106,6 +106,7 @@ pub(super) fn reset(mut chance: Seed) -> Vec<String> {
         end_by_veto(&people, &halt(&people[1], by)).await;
         sleep(WRONG_FOR).await;
         set(0);
+        let corrected = stage.now();
         others().for_each(|id| turmoil::repair(host(id), host(absent)));
         if gate_opens(&stage) {
             stage.violated("dead-stays-dead", "a gate opens on a head from the future");
@@ -118,6 +119,14 @@ pub(super) fn reset(mut chance: Seed) -> Vec<String> {
         }
         approve(&people, &vetoed).await;
         let size = |id: u64| stage.live.borrow()[&id].handle.leaves().size();
+        while !gate_opens(&stage) {
+            sleep(LOOK_EVERY).await;
+        }
+        // A head with the wrong date was signed shortly before the correction.
+        let waited = stage.now().saturating_sub(corrected);
+        if waited < Duration::from_millis(amendment.statement.max_age.get()) {
+            stage.violated("one-survivor", format_args!("an earlier date after only {waited:?}"));
+        }
         while !gate_opens(&stage) || others().any(|id| size(id) != size(absent)) {
             sleep(LOOK_EVERY).await;
         }

@@ -4,13 +4,15 @@
 //! therefore still spent, and each cooldown has the same time left (*budget*).
 
 use quorate_attest::log_time::Span;
+use quorate_attest::mutant;
 
 use super::Ledger;
 
 impl Ledger {
     /// Moves every recorded time `by` into the past.
     pub(super) fn set_back(&mut self, by: Span) {
-        self.budgets.set_back(by);
+        let spent_by = if mutant::is("reset-refills-budget") { by.saturating_add(by) } else { by };
+        self.budgets.set_back(spent_by);
         self.cooldowns.set_back(by);
         self.retries.set_back(by);
         self.setbacks.set_back(by);
@@ -19,7 +21,7 @@ impl Ledger {
             running.set_back(by);
         }
         let own = &mut self.v2.operators;
-        own.budgets.set_back(by);
+        own.budgets.set_back(spent_by);
         own.cooldowns.set_back(by);
         let charged = self.v2.accounts.values_mut().flat_map(super::charge::Account::units_mut);
         let units = own.newest.values_mut().flatten().chain(charged).map(|(_, until)| until);
