@@ -95,18 +95,18 @@ pub(crate) fn read_key(path: &Path) -> Result<(SecretKey, VerifierKey), Failure>
 /// # Errors
 /// No such file, or no verifier key in it.
 pub(crate) fn read_vkey(path: &Path) -> Result<VerifierKey, Failure> {
-    read_edited(path)?
+    String::from_utf8_lossy(&read_note(path)?)
         .trim_end()
         .parse()
         .map_err(|error| Failure::file(path, format!("no verifier key: {error}")))
 }
 
-/// Reads a text; `-` is standard input.
+/// Reads a charter, a proposal or a signed note in its canonical form. See [`file::tidy_note`].
 ///
 /// # Errors
-/// It cannot be read, is larger than a mebibyte, or is not UTF-8.
-pub(crate) fn read_text(path: &Path) -> Result<String, Failure> {
-    String::from_utf8(read_bytes(path)?).map_err(|_| Failure::file(path, "is not UTF-8"))
+/// It cannot be read, or is larger than a mebibyte.
+pub(crate) fn read_note(path: &Path) -> Result<Vec<u8>, Failure> {
+    read_bytes(path).map(file::tidy_note)
 }
 
 /// Reads a file that people edit, in any encoding that [`file::decode`] accepts.

@@ -73,7 +73,7 @@ impl Signer {
     /// # Errors
     /// The file cannot be read, or holds no such statement.
     pub(crate) fn add_to<S: Statement + Clone>(&self, path: &Path) -> Result<Signed<S>, Failure> {
-        let begun = Signed::<S>::parse(&files::read_bytes(path)?).map_err(|error| {
+        let begun = Signed::<S>::parse(&files::read_note(path)?).map_err(|error| {
             Failure::unverified(format!("{}: {}", path.display(), chain(&error)))
         })?;
         let own = self.sign(begun.statement.clone());

@@ -198,6 +198,9 @@ struct File {
     reader_listen: Option<SocketAddr>,
     #[serde(default = "on")]
     reflection: bool,
+    /// Read by the program that sets up logging, through [`Config::document`].
+    #[serde(rename = "log_level")]
+    _log_level: Option<String>,
 }
 
 fn on() -> bool {
@@ -244,6 +247,11 @@ impl Config {
     /// Reads `path`, then `QUORATE__…` variables over it (two underscores between the parts of a
     /// key, because Kubernetes injects `QUORATE_PORT` and the like), and checks every relation.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
+        Self::check(Self::document(path)?, path.parent().unwrap_or(Path::new("")))
+    }
+
+    /// Reads the settings as they are written, with the `QUORATE__…` overrides and unchecked.
+    pub fn document<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
         let read = |source: config::ConfigError| {
             let path = path.to_owned();
             if path.exists() {
@@ -255,7 +263,7 @@ impl Config {
         };
         let text = file::read_edited(path, file::TEXT_BYTES_MAX)
             .map_err(|why| read(config::ConfigError::Message(why.to_string())))?;
-        let file: File = config::Config::builder()
+        config::Config::builder()
             .add_source(config::File::from_str(&text, config::FileFormat::Toml))
             .add_source(
                 config::Environment::with_prefix("QUORATE").separator("__").try_parsing(true),
@@ -263,8 +271,7 @@ impl Config {
             .build()
             .map_err(read)?
             .try_deserialize()
-            .map_err(read)?;
-        Self::check(file, path.parent().unwrap_or(Path::new("")))
+            .map_err(read)
     }
 
     fn check(file: File, base: &Path) -> Result<Self, ConfigError> {

@@ -60,7 +60,7 @@ pub fn create(path: &Path) -> Result<(), CreateError> {
     let config = Config::load(path)?;
     let bytes = file::read(&config.charter, file::TEXT_BYTES_MAX)
         .map_err(|source| CreateError::Io { path: config.charter.clone(), source })?;
-    let charter: Signed<Charter> = Signed::parse(&bytes)
+    let charter: Signed<Charter> = Signed::parse(&file::tidy_note(bytes))
         .map_err(|source| CreateError::Charter { path: config.charter.clone(), source })?;
     let signer = own_key(&config, &charter.statement)?;
     key_file::create_directory(&config.data_dir)?;

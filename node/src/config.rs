@@ -159,6 +159,9 @@ struct File {
     /// Already merged in by [`include::read`].
     #[serde(rename = "include")]
     _include: Option<PathBuf>,
+    /// Read by the program that sets up logging, through [`Config::document`].
+    #[serde(rename = "log_level")]
+    _log_level: Option<String>,
     #[serde(default)]
     automation: Automation,
     #[serde(default)]
@@ -226,16 +229,24 @@ impl Config {
     /// # Errors
     /// [`ConfigError`], which names the key and the value.
     pub fn load(path: &Path) -> Result<Self, ConfigError> {
+        Self::check(Self::document(path)?, path)
+    }
+
+    /// Reads the settings as they are written, with the included file and the `QUORATE__…`
+    /// overrides, and unchecked.
+    ///
+    /// # Errors
+    /// A file is unreadable or does not fit `T`.
+    pub fn document<T: serde::de::DeserializeOwned>(path: &Path) -> Result<T, ConfigError> {
         let overrides = config::Environment::with_prefix("QUORATE")
             .prefix_separator("__")
             .separator("__")
             .try_parsing(true);
-        let file: File = include::read(path)?
+        include::read(path)?
             .add_source(overrides)
             .build()
             .and_then(config::Config::try_deserialize)
-            .map_err(|source| include::unreadable(path, source))?;
-        Self::check(file, path)
+            .map_err(|source| include::unreadable(path, source))
     }
 
     /// The adapters of this agent: one for each table, and the gate's and the process's own for what

@@ -3,12 +3,16 @@
 //! Every file that is loaded into memory goes through this module, so that a wrong path is refused
 //! by its size. These calls block.
 
+mod saved;
+
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Read, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
 
 use rustix::fs::Access;
+
+pub use self::saved::{tidy_note, tidy_pem};
 
 /// The largest configuration file, playbook, charter or signed statement.
 pub const TEXT_BYTES_MAX: u64 = 1 << 20;

@@ -124,7 +124,7 @@ pub fn create(path: &Path, key: &SecretKey, vkey: &VerifierKey) -> Result<(), Ke
 /// # Errors
 /// The file is not private to this user, or holds no usable key.
 pub fn load(path: &Path) -> Result<SecretKey, KeyFileError> {
-    let pem = read_secret(path)?;
+    let pem = read_pem(path)?;
     SecretKey::from_pem(&pem).map_err(|source| KeyFileError::Key { path: path.to_owned(), source })
 }
 
@@ -149,17 +149,27 @@ pub fn create_secret(path: &Path, bytes: &[u8]) -> Result<(), KeyFileError> {
 /// # Errors
 /// The file is not private to this user, too large or no text.
 pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
+    std::str::from_utf8(&read_private(path)?)
+        .map(|text| Zeroizing::new(text.trim_start_matches('\u{feff}').to_owned()))
+        .map_err(|_| KeyFileError::NotText { path: path.to_owned() })
+}
+
+/// Reads the PEM sections of a secret file, however an editor saved it.
+pub(crate) fn read_pem(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
+    let pem = file::tidy_pem(&read_private(path)?);
+    // A file without a section gets the error of its encoding or of the parser.
+    if pem.is_empty() { read_secret(path) } else { Ok(pem) }
+}
+
+fn read_private(path: &Path) -> Result<Zeroizing<Vec<u8>>, KeyFileError> {
     let read = file::read_open(&open_private(path)?, SECRET_BYTES_MAX);
-    let bytes = read.map(Zeroizing::new).map_err(|source| {
+    read.map(Zeroizing::new).map_err(|source| {
         if source.kind() == io::ErrorKind::FileTooLarge {
             KeyFileError::TooLarge { path: path.to_owned() }
         } else {
             failed(path, "read", source)
         }
-    })?;
-    std::str::from_utf8(&bytes)
-        .map(|text| Zeroizing::new(text.trim_start_matches('\u{feff}').to_owned()))
-        .map_err(|_| KeyFileError::NotText { path: path.to_owned() })
+    })
 }
 
 /// Creates a data directory, and those above it, for this user alone.

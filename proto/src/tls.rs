@@ -4,6 +4,8 @@
 //! `<id>.coordinator.quorate.internal`, used for nothing but that comparison: dialing 3 and reaching
 //! 2 fails in the handshake. Who a caller is comes from its URI name ([`crate::identity`]).
 
+mod renewal;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -15,6 +17,7 @@ use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 
+pub use self::renewal::{CertificateRefused, Renewal};
 use crate::file;
 use crate::identity::{Identity, IdentityError};
 use crate::key_file::{self, KeyFileError};
@@ -75,6 +78,7 @@ pub struct TlsMaterial {
     key: PrivateKeyDer<'static>,
     roots: Arc<RootCertStore>,
     identity: Identity,
+    renewed: renewal::Renewed,
 }
 
 impl Clone for TlsMaterial {
@@ -84,6 +88,7 @@ impl Clone for TlsMaterial {
             key: self.key.clone_key(),
             roots: Arc::clone(&self.roots),
             identity: self.identity.clone(),
+            renewed: Arc::clone(&self.renewed),
         }
     }
 }
@@ -94,7 +99,7 @@ impl TlsMaterial {
     /// # Errors
     /// A file is missing, unreadable or open to others, or the certificate names no identity.
     pub fn load(certificate: &Path, key: &Path, authority: &Path) -> Result<Self, TlsError> {
-        let secret = key_file::read_secret(key)?;
+        let secret = key_file::read_pem(key)?;
         let key = PrivateKeyDer::from_pem_slice(secret.as_bytes())
             .map_err(|_| TlsError::NoKey { path: key.to_owned() })?;
         Self::new(certificates(certificate)?, key, &certificates(authority)?)
@@ -115,7 +120,7 @@ impl TlsMaterial {
         for certificate in authority {
             roots.add(certificate.clone())?;
         }
-        Ok(Self { chain, key, roots: Arc::new(roots), identity })
+        Ok(Self { chain, key, roots: Arc::new(roots), identity, renewed: Arc::default() })
     }
 
     /// Who we are.
@@ -142,7 +147,7 @@ impl TlsMaterial {
         let mut config = ServerConfig::builder_with_provider(provider)
             .with_protocol_versions(&[&TLS13])?
             .with_client_cert_verifier(verifier)
-            .with_single_cert(self.chain.clone(), self.key.clone_key())?;
+            .with_cert_resolver(self.resolver()?);
         config.alpn_protocols = vec![ALPN_H2.to_vec(), ALPN_HTTP1.to_vec()];
         // A resumed session would skip the check of a certificate that has expired since.
         config.send_tls13_tickets = 0;
@@ -157,7 +162,7 @@ impl TlsMaterial {
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])?
             .with_root_certificates(Arc::clone(&self.roots))
-            .with_client_auth_cert(self.chain.clone(), self.key.clone_key())?;
+            .with_client_cert_resolver(self.resolver()?);
         config.alpn_protocols = vec![ALPN_H2.to_vec()];
         Ok(Arc::new(config))
     }
@@ -196,7 +201,7 @@ fn without_content(error: pem::Error) -> pem::Error {
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let all: Vec<_> = file::read(path, file::PEM_BYTES_MAX)
         .map_err(pem::Error::Io)
-        .and_then(|pem| CertificateDer::pem_slice_iter(&file::without_mark(pem)).collect())
+        .and_then(|pem| CertificateDer::pem_slice_iter(file::tidy_pem(&pem).as_bytes()).collect())
         .map_err(without_content)
         .map_err(|source| TlsError::Certificates { path: path.to_owned(), source })?;
     if all.is_empty() { Err(TlsError::NoCertificate { path: path.to_owned() }) } else { Ok(all) }

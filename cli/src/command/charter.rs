@@ -149,7 +149,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
 
 /// A charter with the signatures it has, which may be none. Nothing is verified.
 pub(super) fn read(path: &Path) -> Result<Signed<Charter>, Failure> {
-    let bytes = files::read_bytes(path)?;
+    let bytes = files::read_note(path)?;
     let wrong = |error: &dyn std::error::Error| {
         Failure::unverified(format!("{}: {}", path.display(), chain(error)))
     };

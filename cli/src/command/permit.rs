@@ -168,7 +168,7 @@ fn sign(args: SignArgs, env: &Env) -> Done {
 /// Reads the log that another agent has verified.
 fn verified_state(path: &Path, charter: Option<&Path>) -> Result<History, Failure> {
     let charter = charter.ok_or_else(|| Failure::usage("--state needs --charter FILE"))?;
-    let charter = Signed::<Charter>::parse(&files::read_bytes(charter)?)
+    let charter = Signed::<Charter>::parse(&files::read_note(charter)?)
         .map_err(|why| Failure::unverified(format!("{}: {}", charter.display(), chain(&why))))?;
     history_in(path, &charter)
 }
@@ -186,7 +186,7 @@ fn apply(args: &ApplyArgs, env: &Env) -> Done {
     let config =
         Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
     let permit = join(&args.notes)?;
-    let pinned = Signed::<Charter>::parse(&files::read_bytes(&config.charter)?)
+    let pinned = Signed::<Charter>::parse(&files::read_note(&config.charter)?)
         .map_err(|why| Failure::local(LocalReason::ConfigInvalid, chain(&why)))?;
     let history = history_in(&GateState::path(&config.data_dir), &pinned)?;
     let operators = permit_signers(&permit, history.charter()).map_err(|why| {
@@ -227,7 +227,7 @@ fn join(paths: &[PathBuf]) -> Result<Signed<Override>, Failure> {
                 "each operator runs the `quorate permit sign` that the gate printed, unchanged",
             )
         };
-        let note = Signed::<Override>::parse(&files::read_bytes(path)?)
+        let note = Signed::<Override>::parse(&files::read_note(path)?)
             .map_err(|why| wrong(&format!("is no permit: {}", chain(&why))))?;
         if !is_permit(&note.statement) {
             return Err(wrong("is no permit"));

@@ -90,9 +90,18 @@ pub(crate) fn run(verb: Verb, env: &Env) -> Done {
 /// # Errors
 /// The file cannot be read, or is refused: exit 3.
 pub(crate) fn read(path: &Path) -> Result<(Playbook, String), Failure> {
-    let text = files::read_text(path)?;
-    let playbook = Playbook::parse(&text).map_err(|why| refused(path, &why))?;
-    Ok((playbook, text))
+    let parsed = Playbook::from_file(files::read_bytes(path)?);
+    parsed.map_err(|why| Failure::file(path, why))?.map_err(|why| refused(path, &why))
+}
+
+/// Reads a playbook in the form that `charter` pins, if the two differ only in white space.
+///
+/// # Errors
+/// As [`read`].
+pub(crate) fn read_for(path: &Path, charter: Option<&Charter>) -> Result<Playbook, Failure> {
+    let (playbook, text) = read(path)?;
+    let is_pinned = |it: &Playbook| charter.is_some_and(|charter| it.check_pinned(charter).is_ok());
+    Ok(Playbook::normalised(&text).filter(is_pinned).unwrap_or(playbook))
 }
 
 /// A refusal with its place as facts.
@@ -115,7 +124,7 @@ fn page(files: &Files) -> Result<Page, Failure> {
     let charter = charter.map(|signed| signed.statement);
     let (mut playbooks, mut warnings) = (Vec::new(), Vec::new());
     for path in &files.files {
-        let (playbook, _) = read(path)?;
+        let playbook = read_for(path, charter.as_ref())?;
         check_parameters(&playbook).map_err(|why| refused(path, &why))?;
         let left = playbook.left_to_people().into_iter();
         warnings.extend(left.map(|what| format!("{} {what}", playbook.id)));
@@ -202,7 +211,7 @@ impl Row {
         Self {
             id: playbook.id.to_string(),
             file: path.to_owned(),
-            title: playbook.title.to_string(),
+            title: playbook.title.to_text(),
             system: playbook.system.to_string(),
             severity: playbook.urgency.level.to_string(),
             ladder: playbook.steps.iter().map(step).collect(),

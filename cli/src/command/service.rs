@@ -57,7 +57,7 @@ fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
 
 /// A demo's charter in a real server, or the reverse.
 fn check_purpose(charter: &Path, purpose: Purpose) -> Result<(), Failure> {
-    let text = crate::files::read_text(charter)?;
+    let text = String::from_utf8_lossy(&crate::files::read_note(charter)?).into_owned();
     let origin = text.lines().find_map(|line| line.strip_prefix("origin ")).unwrap_or_default();
     let is_demo = origin.split('/').any(|part| part == "demo");
     match (is_demo, purpose) {

@@ -144,7 +144,7 @@ pub(super) fn signed(
 }
 
 fn sign_offline(args: &SignArgs, env: &Env) -> Done {
-    let text = files::read_text(&args.text)?;
+    let text = String::from_utf8_lossy(&files::read_note(&args.text)?).into_owned();
     let proposal = Proposal::parse(&text).map_err(|error| {
         Failure::unverified(format!("{}: {error}", args.text.display()))
             .help("quorate proposal show ID --text")
@@ -220,7 +220,7 @@ fn confirm(
 fn join(paths: &[PathBuf], verdict: Verdict) -> Result<Signed<Vote>, Failure> {
     let mut joined: Option<(String, Vec<SignatureLine>)> = None;
     for path in paths {
-        let note = Note::parse(&files::read_bytes(path)?).map_err(|error| wrong(path, &error))?;
+        let note = Note::parse(&files::read_note(path)?).map_err(|error| wrong(path, &error))?;
         match &mut joined {
             None => joined = Some((note.text, note.lines)),
             Some((text, lines)) if *text == note.text => lines.extend(note.lines),

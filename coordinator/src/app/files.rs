@@ -140,9 +140,8 @@ impl Files {
         let path = config.charter.clone();
         let bytes = file::read(&path, file::TEXT_BYTES_MAX)
             .map_err(|source| StartError::CharterFile { path: path.clone(), source })?;
-        let leaf = Leaf::parse(&bytes).map_err(|source| StartError::CharterLeaf {
-            path: path.clone(),
-            source: Box::new(source),
+        let leaf = Leaf::parse(&file::tidy_note(bytes)).map_err(|source| {
+            StartError::CharterLeaf { path: path.clone(), source: Box::new(source) }
         })?;
         let Leaf::Charter(charter) = leaf else { return Err(StartError::NoCharter { path }) };
         let network = charter.statement.origin.network.clone();

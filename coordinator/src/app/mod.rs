@@ -5,6 +5,7 @@
 //! → files. The services run before Raft does because a quorum that starts all at once answers
 //! itself the question about rolled-back disks.
 
+mod check;
 mod files;
 mod replica;
 mod running;
@@ -17,11 +18,12 @@ use quorate_proto::blocking;
 use tokio::sync::{Notify, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use self::{files::Files, replica::Replica};
 pub use self::{
+    check::CheckError,
     files::StartError,
     running::{Addresses, Readiness, Running},
 };
+use self::{files::Files, replica::Replica};
 use crate::{
     admission::{Door, Verifiers, Watches},
     catalog::{self, Catalog},
@@ -232,6 +234,7 @@ impl Assembled {
             clients: self.served.clients,
             peers: self.served.peers,
             tasks: self.tasks,
+            tls: self.files.tls,
         })
     }
 

@@ -59,6 +59,7 @@ pub struct Running {
     pub(super) clients: Listening,
     pub(super) peers: Listening,
     pub(super) tasks: TaskTracker,
+    pub(super) tls: quorate_proto::tls::TlsMaterial,
 }
 
 impl Running {

@@ -34,6 +34,11 @@ pub fn recorder() -> &'static PrometheusHandle {
     })
 }
 
+/// Publishes the number of log lines that this process has dropped since it started.
+pub fn set_dropped_log_lines(total: u64) {
+    metrics::counter!("quorate_log_lines_dropped_total").absolute(total);
+}
+
 /// How long a sample is kept by itself before it is counted in its bucket.
 const COUNT_EVERY: Duration = Duration::from_secs(5);
 

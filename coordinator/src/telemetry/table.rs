@@ -89,6 +89,7 @@ pub const METRICS: &[Metric] = &[
     row("quorate_log_certified_size", Gauge, &[], Each, "Size of the newest head with k cosignatures this coordinator knows."),
     row("quorate_log_certified_timestamp_seconds", Gauge, &[], Each, "Cosignature time of that head: the k-th newest of its lines."),
     row("quorate_log_divergence_total", Counter, &[], Each, "Heads whose root contradicts this coordinator's own tree."),
+    row("quorate_log_lines_dropped_total", Counter, &[], Each, "Lines of this process's own log that were dropped because standard error was closed, full or too slow."),
     row("quorate_open_proposals", Gauge, &["cluster"], Replicated, "Proposals that have not ended."),
     row("quorate_outcome_records_missing_total", Counter, &[], Replicated, "Effective outcomes whose report names no record."),
     row("quorate_outcomes_total", Counter, &["verdict"], Replicated, "Outcome leaves, by verified effect."),

@@ -42,13 +42,27 @@ pub(super) fn files(config: &Config, guard: &Guard, can_hold: bool) -> Result<()
         Err(why) if why.kind() != io::ErrorKind::PermissionDenied => return Err(refused(why)),
         Ok(_) | Err(_) => {}
     }
-    member_process(config)?;
+    member_process(config, file::check_writable)?;
     for (key, directory) in FORENSIC_KEYS.iter().filter_map(|key| Some((key, path(config, key)?))) {
         let purpose = format!("forensic copies (adapter.{key})");
         file::check_creatable(&directory).map_err(|why| unwritable(&directory, &purpose, &why))?;
     }
     warn_of_member_directory(config);
     Ok(())
+}
+
+/// Checks the permissions of the places that the agent writes to, without writing.
+pub(super) fn permissions(config: &Config) -> Result<(), AgentError> {
+    let mut places = vec![(config.data_dir.clone(), "the journal (data_dir)".to_owned())];
+    for key in FORENSIC_KEYS {
+        places.extend(path(config, key).map(|it| (it, format!("forensic copies (adapter.{key})"))));
+    }
+    for (directory, purpose) in places {
+        file::check_creatable(&directory).map_err(|why| unwritable(&directory, &purpose, &why))?;
+    }
+    member_process(config, |directory| {
+        directory.metadata().and_then(|_| file::check_creatable(directory))
+    })
 }
 
 /// Neither fault is fatal: the agent can still vote, and restart its member.
@@ -74,9 +88,9 @@ fn warn_of_member_directory(config: &Config) {
     }
 }
 
-fn member_process(config: &Config) -> Result<(), AgentError> {
+fn member_process(config: &Config, check: fn(&Path) -> io::Result<()>) -> Result<(), AgentError> {
     let Some(process) = &config.member_process else { return Ok(()) };
-    file::check_writable(file::parent(&process.pid_file))
+    check(file::parent(&process.pid_file))
         .map_err(|why| unwritable(&process.pid_file, "member_process.pid_file", &why))?;
     let Some(log) = &process.log_file else { return Ok(()) };
     let checked = match log.metadata() {
@@ -85,7 +99,7 @@ fn member_process(config: &Config) -> Result<(), AgentError> {
         }
         // Opening a pipe or a device could block.
         Ok(_) => Ok(()),
-        Err(_) => file::check_writable(file::parent(log)),
+        Err(_) => check(file::parent(log)),
     };
     checked.map_err(|why| unwritable(log, "member_process.log_file", &why))
 }

@@ -8,6 +8,7 @@
 mod checks;
 mod offline;
 mod parts;
+mod reload;
 mod shared;
 
 use std::collections::BTreeMap;
@@ -31,6 +32,7 @@ pub(crate) use self::parts::pinned_charter;
 use self::parts::{
     can_hold, client, fresh_nonce, identify, shelf, single_clients, stopper, tell_gaps,
 };
+pub use self::reload::{CheckError, Reloader};
 use self::shared::{Shared, kept_trust};
 use crate::adapters::AdapterConfigError;
 use crate::clock::Clock;
@@ -158,6 +160,7 @@ pub struct Running {
     tasks: JoinSet<Result<(), AgentError>>,
     journal: thread::JoinHandle<()>,
     view: watch::Receiver<View>,
+    reloader: Reloader,
 }
 
 impl Agent {
@@ -184,6 +187,7 @@ impl Agent {
         let adapters = config.adapters(&permits)?;
         let system = charter.statement.cluster(&config.cluster).map(|line| &line.adapter);
         let shelf = shelf(config.playbooks.as_deref(), system, &adapters)?;
+        let (playbooks, shelf) = shelf.reloadable();
         tell_gaps(&adapters);
         let link = Link::new(client(&config, &transport)?);
         let quorum = Arc::new(link.clone());
@@ -219,6 +223,12 @@ impl Agent {
             tasks: JoinSet::new(),
             journal: thread,
             view: view.clone(),
+            reloader: Reloader {
+                tls,
+                system: system.cloned(),
+                adapters: adapters.clone(),
+                playbooks,
+            },
         };
         running.spawn("trust", async move { keeper.run().await.map_err(text) });
         let stop = running.stop.clone();
@@ -274,7 +284,7 @@ impl Running {
             // One part alone is no agent.
             self.stop.cancel();
         }
-        drop(self.view);
+        drop((self.view, self.reloader));
         // The last handle is gone: the thread has written all it was asked to.
         let _joined = tokio::task::spawn_blocking(move || self.journal.join()).await;
         first

@@ -26,7 +26,7 @@ use crate::vote::Guard;
 pub(crate) fn pinned_charter(path: &Path) -> Result<Signed<Charter>, AgentError> {
     let bytes = file::read(path, file::TEXT_BYTES_MAX)
         .map_err(|source| AgentError::Read { path: path.to_owned(), source })?;
-    Signed::parse(&bytes)
+    Signed::parse(&file::tidy_note(bytes))
         .map_err(|source| AgentError::Charter { path: path.to_owned(), source: Box::new(source) })
 }
 
@@ -107,15 +107,20 @@ pub(super) fn shelf(
     let mut playbooks = Vec::new();
     for entry in std::fs::read_dir(directory).map_err(failed(directory))? {
         let path = entry.map_err(failed(directory))?.path();
-        if path.extension().is_none_or(|extension| extension != "toml") {
+        // Editors and macOS leave hidden lock and metadata files beside the real ones.
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let is_litter = name.starts_with(".#") || name.starts_with("._");
+        if is_litter || path.extension().is_none_or(|extension| extension != "toml") {
             continue;
         }
-        let text = file::read_text(&path, file::TEXT_BYTES_MAX).map_err(failed(&path))?;
+        let bytes = file::read(&path, file::TEXT_BYTES_MAX);
+        let parsed = bytes.and_then(Playbook::from_file).map_err(failed(&path))?;
         let refused = |why| AgentError::Playbook { path, why: Box::new(why) };
-        let playbook = Playbook::parse(&text).and_then(|playbook| {
+        let playbook = parsed.and_then(|(playbook, text)| {
             if is_ours(&playbook.system) {
                 playbook.check_parameters(&carrier)?;
             }
+            playbooks.extend(Playbook::normalised(&text));
             Ok(playbook)
         });
         playbooks.push(playbook.map_err(refused)?);

@@ -95,7 +95,7 @@ impl TlsPeers {
         // A unit's gate runs as another user than the agent, which checks the key's owner and mode.
         let pem = file::read(key, key_file::SECRET_BYTES_MAX)
             .map_err(|why| format!("{}: {why}", key.display()))?;
-        let key = PrivateKeyDer::from_pem_slice(&Zeroizing::new(file::without_mark(pem)))
+        let key = PrivateKeyDer::from_pem_slice(file::tidy_pem(&Zeroizing::new(pem)).as_bytes())
             .map_err(|_| TlsError::NoKey { path: key.clone() })?;
         let authorities = certificates(ca)?;
         let material = TlsMaterial::new(certificates(certificate)?, key, &authorities)?;

@@ -20,6 +20,7 @@ mod part;
 mod person;
 mod read;
 mod refused;
+mod saved;
 mod schema;
 mod shelf;
 mod steps;

@@ -323,7 +323,7 @@ pub struct Playbook {
     pub id: PlaybookId,
     /// SHA-256 of the file's bytes: what the charter pins.
     pub digest: Digest,
-    /// For people.
+    /// The title, encoded like a reason. [`Sentence::to_text`] returns it as written.
     pub title: Sentence,
     /// The system it is written for; `any` for every one.
     pub system: AdapterName,

@@ -5,11 +5,11 @@ use std::fmt::Display;
 use std::ops::Range;
 use std::str::FromStr;
 
-use quorate_attest::id::Digest;
+use quorate_attest::id::{Digest, Sentence};
 use quorate_attest::ladder::{Rto, Severity};
 use quorate_attest::log_time::Span;
-use quorate_attest::redact;
 use quorate_attest::terms::{PEOPLE_MAX, RISES_MAX};
+use quorate_attest::{redact, terminal};
 use toml::Spanned;
 
 use super::part::{Comparison, Matching};
@@ -23,6 +23,8 @@ use super::{
 pub(super) const SHORTEST: Span = Span::from_secs(1);
 /// The longest time of any kind: a year.
 const LONGEST: Span = Span::from_secs(366 * 24 * 3_600);
+/// The most characters of a title.
+const TITLE_CHARS_MAX: usize = 256;
 /// What may be put into an evidence file's name.
 const BLANKS: [&str; 5] = ["<cluster>", "<number>", "<kind>", "<date>", "<incident>"];
 
@@ -155,7 +157,7 @@ impl Paper<'_> {
         Ok(Playbook {
             id: self.parse("id", &file.id)?,
             digest: Digest::of(self.0.as_bytes()),
-            title: self.parse("title", &file.title)?,
+            title: self.title(&file.title)?,
             system: self.parse("system", &file.system)?,
             target: self.word(
                 "target",
@@ -176,6 +178,22 @@ impl Paper<'_> {
                 .map(|text| self.pattern("evidence.also", text))
                 .collect::<Read<_>>()?,
         })
+    }
+
+    /// Reads a title: one line in any language.
+    fn title(&self, text: &Text) -> Read<Sentence> {
+        let refuse = |why: String| self.refuse("title", text.span(), Why::Unreadable(why));
+        let title = text.get_ref().trim();
+        if let Some(c) = title.chars().find(|c| terminal::is_unsafe(*c)) {
+            let code = u32::from(c);
+            return Err(refuse(format!(
+                "remove the control or bidirectional character U+{code:04X}"
+            )));
+        }
+        if title.chars().count() > TITLE_CHARS_MAX {
+            return Err(refuse(format!("shorten it to {TITLE_CHARS_MAX} characters")));
+        }
+        Sentence::from_text(title).map_err(|why| refuse(why.to_string()))
     }
 
     fn detect(&self, detect: &schema::Detect) -> Read<Detect> {

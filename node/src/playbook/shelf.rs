@@ -7,6 +7,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{AdapterName, ClusterId, Digest, ParamKey, PlaybookId, Word};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
+use tokio::sync::watch;
 
 use super::{Condition, Matching, Playbook, Signal, Source, TargetKind};
 use crate::adapters::Finding;
@@ -16,11 +17,12 @@ use crate::probe::Reading;
 /// The signal that is an agent's own reading of a member.
 pub(super) const MEMBER_SIGNAL: &str = "member";
 
-/// The playbooks that were read at the start. Which of them count is the charter's to say, and may
+/// The playbooks that were last read. Which of them count is the charter's to say, and may
 /// change with it.
 #[derive(Debug, Clone, Default)]
 pub struct Shelf {
     playbooks: Arc<[Playbook]>,
+    reloaded: Option<watch::Receiver<Shelf>>,
 }
 
 /// A playbook that answers a suspicion, and how many observers must share it.
@@ -62,7 +64,20 @@ impl Shelf {
     #[must_use]
     pub fn new(mut playbooks: Vec<Playbook>) -> Self {
         playbooks.sort_by(|a, b| a.id.cmp(&b.id).then(a.digest.cmp(&b.digest)));
-        Self { playbooks: playbooks.into() }
+        Self { playbooks: playbooks.into(), reloaded: None }
+    }
+
+    /// Returns a sender whose playbooks replace these at the next [`Shelf::refresh`].
+    pub(crate) fn reloadable(self) -> (watch::Sender<Self>, Self) {
+        let (sender, receiver) = watch::channel(self.clone());
+        (sender, Self { reloaded: Some(receiver), ..self })
+    }
+
+    /// Switches to the playbooks that were last reloaded.
+    pub(crate) fn refresh(&mut self) {
+        if let Some(reloaded) = &self.reloaded {
+            self.playbooks = Arc::clone(&reloaded.borrow().playbooks);
+        }
     }
 
     /// The file that a proposal names, if it lies here.

@@ -188,7 +188,7 @@ impl Watchman {
     /// # Errors
     /// [`WatchmanHalt`] if the journal fails.
     pub async fn run(
-        self,
+        mut self,
         mut readings: mpsc::Receiver<Seen>,
         stop: CancellationToken,
     ) -> Result<(), WatchmanHalt> {
@@ -224,6 +224,7 @@ impl Watchman {
                 () = stop.cancelled() => return Ok(()),
                 _ = guard_check.tick() => beliefs.guard.check(&self.guard, &tell),
                 _ = round.tick() => {
+                    self.shelf.refresh();
                     self.follow_clock(&mut beliefs);
                     self.ask(&mut beliefs, &tell);
                     self.look_around(&mut beliefs, &tell);

@@ -30,6 +30,20 @@ pub struct Endpoint {
     pub address: String,
 }
 
+impl Endpoint {
+    /// Returns the address as a URI. No name is looked up.
+    ///
+    /// # Errors
+    /// The address is not `host:port`.
+    pub fn uri(&self) -> Result<http::Uri, BadAddress> {
+        let uri = format!("http://{}", self.address).parse::<http::Uri>().ok();
+        uri.filter(|uri| {
+            uri.host().is_some_and(|host| !host.is_empty()) && uri.port_u16().is_some()
+        })
+        .ok_or_else(|| BadAddress { address: self.address.clone() })
+    }
+}
+
 /// A byte stream to a coordinator.
 pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -167,11 +181,7 @@ pub(super) fn observed_channel(
     dial: &Dial,
     connected: Arc<AtomicBool>,
 ) -> Result<Channel, BadAddress> {
-    let bad = || BadAddress { address: endpoint.address.clone() };
-    let uri: http::Uri = format!("http://{}", endpoint.address).parse().map_err(|_| bad())?;
-    if uri.host().is_none_or(str::is_empty) || uri.port_u16().is_none() {
-        return Err(bad());
-    }
+    let uri = endpoint.uri()?;
     let (endpoint, transport, dial) = (endpoint.clone(), transport.clone(), Arc::clone(dial));
     let connector = tower::service_fn(move |_: http::Uri| {
         let (endpoint, transport, dial) = (endpoint.clone(), transport.clone(), Arc::clone(&dial));

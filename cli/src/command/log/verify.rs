@@ -182,7 +182,7 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> Done {
 
 /// The charter of a note or a bare text. Its signatures do not matter: the caller trusts the file.
 pub(crate) fn read_charter(path: &Path) -> Result<Charter, Failure> {
-    let bytes = files::read_bytes(path)?;
+    let bytes = files::read_note(path)?;
     Signed::<Charter>::parse(&bytes).map(|signed| signed.statement).map_err(|error| {
         Failure::usage(format!("{}: is no charter: {}", path.display(), chain(&error)))
     })

@@ -37,7 +37,7 @@ impl RungArgs {
         charter: &Charter,
     ) -> Result<Draft, Failure> {
         let Some(path) = &self.playbook else { return Ok(draft) };
-        let (playbook, _) = playbook::read(path)?;
+        let playbook = playbook::read_for(path, Some(charter))?;
         playbook
             .check_pinned(charter)
             .and_then(|()| playbook.check(charter, &draft.cluster))

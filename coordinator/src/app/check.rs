@@ -1,0 +1,74 @@
+//! Validation of a coordinator's files without starting it, and renewal of its TLS certificate.
+
+use std::path::PathBuf;
+
+use metrics::gauge;
+use quorate_proto::{file, key_file, tls::CertificateRefused};
+use quorate_store::StoreFile;
+
+use super::{Coordinator, Running, StartError, files::Files, io_error};
+use crate::config::{Config, TlsFiles};
+
+/// The reason why [`Coordinator::check`] fails.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum CheckError {
+    /// A start would fail with this error.
+    #[error(transparent)]
+    Start(#[from] StartError),
+    /// Peers would refuse the TLS certificate.
+    #[error(transparent)]
+    Certificate(#[from] CertificateRefused),
+    /// A store file is missing or empty.
+    #[error("{} is missing or empty", .0.display())]
+    Store(PathBuf),
+    /// Both listeners have the same address.
+    #[error("listen and peer_listen both use port {0}; give each its own")]
+    SamePort(u16),
+}
+
+impl Coordinator {
+    /// Checks the charter, the keys, the certificate and the data directory.
+    ///
+    /// It writes nothing and opens neither a store nor a socket, so the coordinator may be running.
+    ///
+    /// # Errors
+    /// The first problem found.
+    pub fn check(config: &Config) -> Result<(), CheckError> {
+        Files::load(config)?.tls.verify()?;
+        let (public, peer) = (config.listen, config.peer_listen);
+        let overlap =
+            public.ip() == peer.ip() || [public, peer].iter().any(|a| a.ip().is_unspecified());
+        if overlap && public.port() == peer.port() && public.port() != 0 {
+            return Err(CheckError::SamePort(public.port()));
+        }
+        let directory = &config.data_dir;
+        key_file::check_directory(directory).map_err(StartError::from)?;
+        file::check_creatable(directory)
+            .map_err(|why| io_error(format!("cannot write {}", directory.display()), why))?;
+        for path in StoreFile::ALL.map(|file| directory.join(file.file_name())) {
+            if !path.metadata().is_ok_and(|found| found.is_file() && found.len() > 0) {
+                return Err(CheckError::Store(path));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Running {
+    /// Presents the certificate in `files` from the next handshake on. This call blocks.
+    ///
+    /// Returns whether the authority file has changed, which takes effect only after a restart.
+    ///
+    /// # Errors
+    /// Peers would refuse the certificate. The old one stays in use.
+    pub fn renew_certificate(&self, files: &TlsFiles) -> Result<bool, CertificateRefused> {
+        let renewal = self.tls.renewal(&files.certificate, &files.key, &files.ca)?;
+        let authority_changed = renewal.authority_changed();
+        renewal.apply();
+        if let Some(not_after) = crate::service::tls_not_after(&files.certificate) {
+            gauge!("quorate_tls_certificate_not_after_timestamp_seconds").set(not_after);
+        }
+        Ok(authority_changed)
+    }
+}
