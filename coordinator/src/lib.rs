@@ -1,48 +1,36 @@
-//! The coordinator: one of 3, 4, 5 or 7 replicas that hold the decision state.
+//! The coordinator: one of 3, 4, 5 or 7 replicas that order votes, decide, and certify decisions.
 //!
-//! It can order, count and certify, and it can make up nothing: it holds no validator's key. What
-//! it must never do is written where it is prevented:
+//! A coordinator holds no operator's or agent's key, so it cannot forge a vote. Its invariants:
 //!
-//! * nothing enters the Raft log before its signatures were verified ([`service`]);
-//! * nothing is cosigned before it was judged again from the leaves alone ([`signer`]);
-//! * nothing is signed or acknowledged by a replica whose disk was rolled back
-//!   ([`raft::rollback`]);
-//! * no other file than [`raft`] and [`handle`] names a type of openraft.
+//! * signatures are verified before a command enters the Raft log ([`replica`]);
+//! * every leaf is verified again, from the log alone, before it is cosigned ([`signer`]);
+//! * a replica whose disk was rolled back neither signs nor acknowledges
+//!   ([`replica::raft::rollback`]);
+//! * only [`replica::raft`] and [`replica::handle`] name openraft's types.
 //!
-//! Reading order: [`config`], [`app`] (the wiring, start and stop order), [`handle`] (propose,
-//! read, watch), [`leader`] (what only the leader does), [`raft`], [`signer`], [`access`] and
-//! [`admission`] (who may ask, how often), [`service`] (one file per gRPC service), [`records`] (what
-//! agents keep of executed decisions, beside the log), [`http`],
-//! [`telemetry`].
+//! Each module imports only from those before it: [`runtime`], [`admission`], [`telemetry`],
+//! [`transport`], [`replica`], [`signer`], [`storage`], [`tasks`], [`api`], [`app`]. Start reading at
+//! [`app`], which starts and stops the rest.
 
-pub mod access;
 pub mod admission;
-mod alarms;
+pub mod api;
 pub mod app;
-pub mod catalog;
-pub mod clock;
-pub mod config;
-pub mod create;
-pub mod ground;
-pub mod handle;
-mod handover;
-pub mod http;
-pub mod leader;
-#[cfg(test)]
-mod limits;
-mod local_refusals;
-pub mod presence;
-pub mod raft;
-pub mod records;
-pub mod replay;
-mod serve;
-pub mod service;
-pub mod shutdown;
+pub mod replica;
+pub mod runtime;
 pub mod signer;
-pub mod store_watch;
+pub mod storage;
+pub mod tasks;
 pub mod telemetry;
-mod timers;
+pub mod transport;
 
 pub use app::{Coordinator, Running, StartError};
-pub use config::Config;
-pub use create::create;
+pub use runtime::config::Config;
+
+// Released paths. `create` is both a module and its function.
+pub use admission::access;
+pub use api::{grpc as service, http};
+pub use app::shutdown;
+pub use replica::{handle, raft};
+pub use runtime::{clock, config, environment as ground};
+pub use storage::{catalog, create, create::create, records, replay, store_watch};
+pub use tasks::leader;

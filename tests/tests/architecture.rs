@@ -28,6 +28,23 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
     ("quorate", &["aws-lc-rs", "openssl"]),
 ];
 
+/// A source folder and its top-level modules, lowest first. Each imports only from earlier ones.
+const LAYERS: &[(&str, &str)] = &[
+    (
+        "coordinator/src",
+        "runtime admission telemetry transport replica signer storage tasks api app",
+    ),
+    (
+        "coordinator/core/src",
+        "encoding message observation ledger rule proposal state evaluate step machine",
+    ),
+    (
+        "coordinator/store/src",
+        "runtime disk types codec fault table writer leaves raft_log snapshot state_machine \
+         sign_once store solo",
+    ),
+];
+
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("tests/ lies in the root").to_owned()
 }
@@ -145,6 +162,67 @@ fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
+/// Returns the first name of every path that starts at the crate root, in a module `depth` levels
+/// below it. Comments, the unit tests at the end of the file and exported macros are ignored.
+fn names_from_the_root(text: &str, depth: usize) -> BTreeSet<String> {
+    let product = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
+    let code: String =
+        product.lines().filter_map(|line| line.split("//").next()).collect::<Vec<_>>().join("\n");
+    let code = code.replace(&"super::".repeat(depth), "crate::");
+    let mut names = BTreeSet::new();
+    let mut add = |path: &str| {
+        let path = path.trim_start();
+        let end = path.find(|c: char| !c.is_alphanumeric() && c != '_').unwrap_or(path.len());
+        if end > 0 && !path[end..].starts_with('!') {
+            names.insert(path[..end].to_owned());
+        }
+    };
+    for path in code.split("crate::").skip(1) {
+        add(path);
+        let mut open = 0;
+        for (at, letter) in path.char_indices() {
+            open += i32::from(letter == '{') - i32::from(letter == '}');
+            match (open, letter) {
+                (..=0, _) => break,
+                (1, '{' | ',') => add(&path[at + 1..]),
+                _ => {}
+            }
+        }
+    }
+    names
+}
+
+#[test]
+fn modules_import_only_from_lower_layers() {
+    let sample = "use crate::{a::{x, y}, b};\nuse super::super::c; // crate::d\nuse super::e;";
+    assert_eq!(Vec::from_iter(names_from_the_root(sample, 2)), ["a", "b", "c"]);
+    let mut wrong = Vec::new();
+    for (folder, layers) in LAYERS {
+        let layers: Vec<&str> = layers.split_whitespace().collect();
+        let mut found = Vec::new();
+        sources(&root().join(folder), &mut found);
+        for path in found {
+            let file = path.strip_prefix(root().join(folder)).expect("inside").to_string_lossy();
+            let module: Vec<&str> =
+                file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
+            if matches!(module[..], ["lib" | "main"]) {
+                continue;
+            }
+            let Some(layer) = layers.iter().position(|name| *name == module[0]) else {
+                wrong.push(format!("{folder}/{file}: add `{}` to LAYERS", module[0]));
+                continue;
+            };
+            let text = std::fs::read_to_string(&path).expect("source");
+            for name in names_from_the_root(&text, module.len()) {
+                if !layers[..=layer].contains(&name.as_str()) {
+                    wrong.push(format!("{folder}/{file}: `crate::{name}` is not a lower layer"));
+                }
+            }
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
 #[test]
 fn openraft_is_named_only_in_the_store_and_the_raft_layer() {
     let root = root();
@@ -152,8 +230,8 @@ fn openraft_is_named_only_in_the_store_and_the_raft_layer() {
     sources(&root, &mut found);
     let allowed = |path: &str| {
         path.starts_with("coordinator/store/")
-            || path.starts_with("coordinator/src/raft/")
-            || path.starts_with("coordinator/src/handle/")
+            || path.starts_with("coordinator/src/replica/raft/")
+            || path.starts_with("coordinator/src/replica/handle/")
             || path == "tests/tests/architecture.rs"
     };
     for path in found {
@@ -175,7 +253,7 @@ fn files_are_read_only_through_the_bounded_helper() {
         sources(&root.join(folder), &mut found);
     }
     // These modules are compiled for tests only.
-    let of_tests = ["coordinator/src/limits.rs", "cli/src/command/help/reference.rs", "tests.rs"];
+    let of_tests = ["src/app/limits.rs", "cli/src/command/help/reference.rs", "tests.rs"];
     let unbounded =
         ["fs::read(", "fs::read_to_string(", "pem_file", "File::from(path", "File::with_name"];
     for path in found.iter().filter(|path| !of_tests.iter().any(|name| path.ends_with(name))) {

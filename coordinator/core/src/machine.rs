@@ -5,16 +5,17 @@ use quorate_attest::id::{ClusterId, Digest, ProposalId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::DecisionNumber;
 
-use crate::cancel::{self, Cancellable};
-use crate::command::{Body, Command, LogId, Request};
-use crate::grounds::{Grounds, NoGrounds};
+use crate::evaluate;
+use crate::evaluate::cancel::{self, Cancellable};
+use crate::evaluate::deadline;
 use crate::ledger::Ledger;
-use crate::outcome::{Applied, Outcome, Standing};
-use crate::rejection::Rejection;
-use crate::snapshot::{self, SnapshotError};
+use crate::message::command::{Body, Command, LogId, Request};
+use crate::message::outcome::{Applied, Outcome, Standing};
+use crate::message::rejection::Rejection;
 use crate::state::State;
+use crate::state::inputs::{Grounds, NoGrounds};
+use crate::state::snapshot::{self, SnapshotError};
 use crate::step::Step;
-use crate::{deadline, judge};
 
 /// The decision machine: one state, changed by [`Machine::apply`] alone.
 ///
@@ -106,7 +107,7 @@ impl Machine {
     /// # Errors
     /// It is past the limits of version 1, or declares a member dead that is not observed.
     pub fn admit(&self, now: LogTime, body: &Body) -> Result<(), Rejection> {
-        crate::admission::check(&self.state, now, body)
+        crate::evaluate::admission::check(&self.state, now, body)
     }
 
     /// Whether `body` is a vote that [`consider`](Self::consider), at the machine's own log time, is sure to
@@ -114,7 +115,7 @@ impl Machine {
     /// have said nothing yet. `false` says nothing.
     #[must_use]
     pub fn is_new_vote(&self, body: &Body) -> bool {
-        matches!(body, Body::Vote(vote) if judge::is_new_approval(&self.state, vote))
+        matches!(body, Body::Vote(vote) if evaluate::is_new_approval(&self.state, vote))
     }
 
     /// The answer to a request that needs no entry: the first answer, if it is remembered, or the
@@ -131,7 +132,7 @@ impl Machine {
     #[must_use]
     pub fn standing(&self, now: LogTime, proposal: &ProposalId) -> Option<Standing> {
         let open = self.state.open.get(proposal)?;
-        judge::standing(&self.state, open, now.max(self.state.time))
+        evaluate::standing(&self.state, open, now.max(self.state.time))
     }
 
     /// What the decision `number` of `cluster` rested on, while it runs.
@@ -160,7 +161,7 @@ impl Machine {
         number: DecisionNumber,
         held: &[Observe],
     ) -> Result<Option<Rejection>, NoGrounds> {
-        judge::contradiction(&self.state, now, (cluster, number), held)
+        evaluate::contradiction(&self.state, now, (cluster, number), held)
     }
 
     /// When the leader should append a [`Body::Tick`]: the next time at which something is due.
@@ -207,7 +208,7 @@ impl Machine {
     /// SHA-256 of the whole state: equal on all replicas that applied the same entries.
     #[must_use]
     pub fn state_hash(&self) -> Digest {
-        snapshot::digest(&self.state)
+        crate::encoding::digest(&self.state)
     }
 
     /// SHA-256 of what the leaves determine: equal to that of a replay of the log.

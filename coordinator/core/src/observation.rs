@@ -19,8 +19,8 @@ use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::shared::Shared;
 use quorate_attest::signed::Signed;
 
-use crate::outcome::Novelty;
-use crate::rejection::Rejection;
+use crate::message::outcome::Novelty;
+use crate::message::rejection::Rejection;
 
 /// What an agent says of a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

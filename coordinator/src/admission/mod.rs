@@ -4,13 +4,15 @@
 //! (`places`). All of it looks at the headers alone, so a refusal costs next to nothing. These limits
 //! are a convenience of one process; budgets that matter are decided in the log.
 
-pub(crate) mod pace;
-pub(crate) mod places;
-mod turns;
+pub mod access;
+pub(crate) mod permits;
+mod retry_delay;
+pub(crate) mod write_limit;
 
 use std::{
     collections::BTreeMap,
     convert::Infallible,
+    net::SocketAddr,
     num::NonZeroU32,
     pin::Pin,
     sync::{
@@ -21,12 +23,13 @@ use std::{
     time::Duration,
 };
 
+use axum::response::IntoResponse;
 use governor::{
     Quota, RateLimiter,
     clock::{Clock as _, DefaultClock},
     state::keyed::HashMapStateStore,
 };
-use http::{Request, Response, header};
+use http::{Request, Response, StatusCode, header};
 use metrics::{counter, gauge};
 use quorate_attest::id::NetworkName;
 use quorate_proto::{
@@ -39,14 +42,13 @@ use tokio::sync::{Semaphore, watch};
 use tonic::{Status, body::Body};
 use tower::{Layer, Service};
 
-use crate::{
-    access::{self, Admitted, Caller},
-    config::LimitsConfig,
-    http::accept::Connection,
-};
+use crate::runtime::config::LimitsConfig;
 
-use self::places::Place;
-pub use self::places::{Lane, Places};
+pub use self::permits::{Lane, Places};
+use self::{
+    access::{Admitted, Caller},
+    permits::Place,
+};
 
 type Limiter = RateLimiter<Identity, HashMapStateStore<Identity>, DefaultClock>;
 
@@ -185,7 +187,7 @@ pub(crate) fn refusal(problem: Problem, is_grpc: bool) -> Response<Body> {
     if is_grpc {
         return Status::from(problem).into_http();
     }
-    crate::http::problem_response(&problem)
+    problem_response(&problem)
 }
 
 /// Signatures are verified before the Raft log, few at a time: a flood of forged votes costs its share
@@ -303,4 +305,28 @@ impl Drop for Watching {
         let total = self.watches.total.fetch_sub(1, Ordering::Relaxed) - 1;
         gauge!("quorate_watches").set(f64::from(total));
     }
+}
+
+/// What every request of a connection knows about it.
+#[derive(Debug, Clone)]
+pub struct Connection {
+    /// The other end.
+    pub remote: SocketAddr,
+    /// Who it is.
+    pub caller: Caller,
+}
+
+/// A refusal as JSON, with the HTTP code that its gRPC code maps to.
+fn problem_response(problem: &Problem) -> Response<Body> {
+    let code = StatusCode::from_u16(problem.code().grpc().http_status())
+        .unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+    // The document holds text and maps of text only.
+    let body = serde_json::to_string(&problem.document()).unwrap_or_default();
+    let mut response =
+        (code, [(header::CONTENT_TYPE, "application/json")], body).into_response().map(Body::new);
+    if let Some(delay) = problem.delay() {
+        let seconds = delay.as_secs() + u64::from(delay.subsec_nanos() > 0);
+        response.headers_mut().insert(header::RETRY_AFTER, seconds.into());
+    }
+    response
 }

@@ -7,7 +7,7 @@ use quorate_proto::{file, key_file, tls::CertificateRefused};
 use quorate_store::StoreFile;
 
 use super::{Coordinator, Running, StartError, files::Files, io_error};
-use crate::config::{Config, TlsFiles};
+use crate::runtime::config::{Config, TlsFiles};
 
 /// The reason why [`Coordinator::check`] fails.
 #[derive(Debug, thiserror::Error)]
@@ -66,7 +66,7 @@ impl Running {
         let renewal = self.tls.renewal(&files.certificate, &files.key, &files.ca)?;
         let authority_changed = renewal.authority_changed();
         renewal.apply();
-        if let Some(not_after) = crate::service::tls_not_after(&files.certificate) {
+        if let Some(not_after) = crate::api::grpc::tls_not_after(&files.certificate) {
             gauge!("quorate_tls_certificate_not_after_timestamp_seconds").set(not_after);
         }
         Ok(authority_changed)

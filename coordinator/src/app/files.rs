@@ -16,7 +16,7 @@ use quorate_proto::{
 };
 use quorate_store::{Fault, OpenError};
 
-use crate::{config::Config, raft::rollback::RolledBack, signer};
+use crate::{replica::raft::rollback::RolledBack, runtime::config::Config, signer};
 
 /// Why a coordinator does not start, or ended before it was ready.
 #[derive(Debug, thiserror::Error)]

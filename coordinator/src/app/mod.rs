@@ -7,8 +7,12 @@
 
 mod check;
 mod files;
+#[cfg(test)]
+mod limits;
 mod replica;
 mod running;
+mod serve;
+pub mod shutdown;
 
 use std::{io, net::SocketAddr, sync::Arc};
 
@@ -18,25 +22,33 @@ use quorate_proto::blocking;
 use tokio::sync::{Notify, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+use self::{files::Files, replica::Replica, serve::Listening};
 pub use self::{
     check::CheckError,
     files::StartError,
-    running::{Addresses, Readiness, Running},
+    running::{Addresses, Running},
 };
-use self::{files::Files, replica::Replica};
+// Released path.
+pub use crate::runtime::Readiness;
 use crate::{
     admission::{Door, Verifiers, Watches},
-    catalog::{self, Catalog},
-    config::Config,
-    ground::{Ground, Listener},
-    handle::Handle,
-    leader,
-    raft::{self, Raft, clock_door::ClockDoor, membership, rollback, server::RaftServer},
-    records::Records,
-    serve::{self, Listening},
-    service::{Context, amendments, authority, feed::Feed},
+    api::grpc::{Context, amendments, feed::Feed},
+    replica::{
+        authority,
+        handle::Handle,
+        raft::{self, Raft, membership, rollback, server::RaftServer, skew_check::ClockDoor},
+    },
+    runtime::{
+        config::Config,
+        environment::{Ground, Listener},
+    },
     signer::{self, SignerHandle, exchange},
-    store_watch::StoreWatch,
+    storage::{
+        catalog::{self, Catalog},
+        records::Records,
+        store_watch::StoreWatch,
+    },
+    tasks::leader,
     telemetry,
 };
 
@@ -173,7 +185,7 @@ impl Serving<'_> {
                 .map_err(|source| io_error(config.data_dir.display().to_string(), source))?,
             records: Records::open(&config.data_dir)
                 .map_err(|source| io_error(config.data_dir.display().to_string(), source))?,
-            presence: crate::presence::Presence::start(replica.handle.clone(), stop.clone()),
+            presence: crate::tasks::presence::Presence::start(replica.handle.clone(), stop.clone()),
             readiness: readiness.clone(),
             news: Arc::clone(&news),
             stop: clients.drain.clone(),
@@ -254,13 +266,13 @@ impl Assembled {
     fn spawn_tasks(&self, raft: &Raft) {
         let (handle, stop) = (&self.replica.handle, &self.stop);
         self.tasks.spawn(raft::timer::keep(handle.clone(), self.config.raft, stop.clone()));
-        self.tasks.spawn(crate::handover::keep(handle.clone(), stop.clone()));
+        self.tasks.spawn(crate::tasks::handover::keep(handle.clone(), stop.clone()));
         self.tasks.spawn(follow_charter(handle.clone(), stop.clone()));
         let leaves = handle.leaves().watch();
         self.tasks.spawn(membership::reconcile(handle.clone(), leaves, stop.clone()));
         self.tasks.spawn(raft::time_reset::compact_after_resets(handle.clone(), stop.clone()));
-        self.tasks.spawn(crate::alarms::tell(handle.clone(), stop.clone()));
-        self.tasks.spawn(crate::timers::tell(handle.clone(), stop.clone()));
+        self.tasks.spawn(crate::tasks::alarms::tell(handle.clone(), stop.clone()));
+        self.tasks.spawn(crate::tasks::timers::tell(handle.clone(), stop.clone()));
         self.tasks.spawn(crate::telemetry::count_samples(stop.clone()));
         self.tasks.spawn(leader::support(handle.clone(), stop.clone()));
         self.tasks.spawn(leader::lead(

@@ -9,17 +9,20 @@ use quorate_store::{FaultCell, OpenOptions, Quota, SignOnce, SnapshotReceiver, S
 use super::{Files, StartError, io_error};
 use crate::{
     admission::Places,
-    config::Config,
-    ground::{Ground, Storage},
-    handle::{self, Handle},
-    raft::{
-        self, Raft,
-        envelope::Desk,
-        network::Network,
-        peers::Peers,
-        rollback::{self, OwnRecord},
+    app::serve,
+    replica::{
+        handle::{self, Handle},
+        raft::{
+            self, Raft,
+            network::Network,
+            rollback::{self, OwnRecord},
+        },
     },
-    serve,
+    runtime::{
+        config::Config,
+        environment::{Ground, Storage},
+    },
+    transport::{envelope::Desk, peers::Peers},
 };
 
 /// Fsyncs measured at start.
@@ -88,7 +91,7 @@ impl Replica {
 
 /// Checks the data directory, and the folders in it that are first written during a recovery.
 fn check_writable(config: &Config) -> Result<(), StartError> {
-    let folders = [crate::records::FOLDER, crate::signer::HEADS_FOLDER];
+    let folders = [crate::storage::records::FOLDER, crate::signer::HEADS_FOLDER];
     let folders = folders.map(|name| config.data_dir.join(name));
     let existing = folders.iter().filter(|folder| folder.exists());
     std::iter::once(&config.data_dir).chain(existing).try_for_each(|directory| {

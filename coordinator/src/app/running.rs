@@ -3,38 +3,20 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use quorate_store::{Fault, FaultCell, StoreGuard};
-use tokio::{sync::watch, time::timeout};
+use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{handle::Handle, serve::Listening, shutdown, signer::SignerHandle};
+use crate::{
+    app::{serve::Listening, shutdown},
+    replica::handle::Handle,
+    runtime::Readiness,
+    signer::SignerHandle,
+};
 
 /// Connections of clients get this long to end their requests.
 const DRAIN: Duration = Duration::from_secs(5);
 /// Connections of peers: nothing of theirs can be answered any more.
 const DRAIN_PEERS: Duration = Duration::from_millis(500);
-
-/// Whether this process serves; false again as soon as it stops.
-#[derive(Debug, Clone)]
-pub struct Readiness {
-    pub(super) ready: watch::Sender<bool>,
-}
-
-impl Readiness {
-    pub(super) fn new() -> Self {
-        Self { ready: watch::Sender::new(false) }
-    }
-
-    /// Whether it serves now.
-    pub fn is_ready(&self) -> bool {
-        *self.ready.borrow()
-    }
-
-    /// Waits until it serves.
-    pub async fn wait(&self) {
-        // The sender lives in self: the channel cannot close meanwhile.
-        drop(self.ready.subscribe().wait_for(|ready| *ready).await);
-    }
-}
 
 /// Where a coordinator listens.
 #[derive(Debug, Clone, Copy)]

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use tokio::time::Instant;
 
-use crate::clock::SKEW_MS_MAX;
+use crate::runtime::clock::SKEW_MS_MAX;
 
 /// What the others' clocks said.
 #[derive(Debug, Default)]

@@ -23,12 +23,12 @@ use tonic::{Request, Response, Status};
 use super::SignerHandle;
 use crate::{
     admission::Verifiers,
-    handle::Handle,
-    raft::{
-        peers::Peers,
-        server::{certified_peer, peer_of, refuse},
+    replica::{
+        handle::Handle,
+        raft::server::{certified_peer, peer_of, refuse},
+        verify::verified_veto,
     },
-    service::verify::verified_veto,
+    transport::peers::Peers,
 };
 
 /// A peer has to answer within this time.

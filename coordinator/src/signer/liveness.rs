@@ -28,7 +28,7 @@ use quorate_attest::{
 };
 use tokio::time::Instant;
 
-use crate::raft::clock_door::Calm;
+use crate::replica::raft::skew_check::Calm;
 
 /// A decision dated further from our own clock than this is refused: ahead of it now, or behind it
 /// when the leader was calm. An honest clock differs by 2 s at most; the rest is for entries that

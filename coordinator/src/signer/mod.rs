@@ -8,7 +8,6 @@
 //! `policies`, `whole` and `foreign`), `clocks` (a date that nobody believes is not signed), `dates` (after a clock step), `cosign` (which size next, and
 //! what stands against it), `exchange` (straight to the other coordinators).
 
-pub mod book;
 mod cancels;
 mod certified;
 mod clocks;
@@ -18,23 +17,26 @@ pub mod exchange;
 #[cfg(test)]
 mod fixture;
 mod foreign;
+mod head_cache;
 pub mod held;
-mod judge;
 mod lie;
 mod liveness;
 mod pinned;
 mod policies;
 mod refusals;
-mod shelf;
+mod review;
 mod shown;
 mod sign;
 mod suspect;
 mod taken;
 mod task;
+pub mod tracker;
 pub mod verify;
 mod whole;
 mod window;
 
+// Released path.
+pub use self::tracker as book;
 use std::sync::Arc;
 
 use quorate_attest::{
@@ -52,10 +54,10 @@ use tokio::{
 };
 
 use self::clocks::Said;
-pub(crate) use self::shelf::HEADS_FOLDER;
+pub(crate) use self::head_cache::HEADS_FOLDER;
 pub use self::{
-    book::Certified,
     task::{Parts, StartError, start},
+    tracker::Certified,
 };
 
 /// Messages that wait for the signer. Senders wait; nothing is lost.

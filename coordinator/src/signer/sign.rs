@@ -21,7 +21,7 @@ use super::{
     task::Task,
     verify::Verifier,
 };
-use crate::clock::SKEW_MS_MAX;
+use crate::runtime::clock::SKEW_MS_MAX;
 
 impl Task {
     pub(super) fn certify(&mut self, view: &LeavesView) {

@@ -27,22 +27,22 @@ use tokio_util::sync::CancellationToken;
 
 use super::{
     HeldCopy, Message, QUEUE_MAX, SignerHandle, SignerState,
-    book::{Book, Certified},
     cancels::ConfirmedClaims,
     clocks::PeerClocks,
     exchange::Outbox,
+    head_cache::Shelf,
     held::Held,
     liveness::Liveness,
     pinned::Pinned,
     refusals::Refusals,
-    shelf::Shelf,
     shown::KeepNow,
     sign::own_root,
     taken::{Divergence, Taken},
+    tracker::{Book, Certified},
     verify::Verifier,
     window::Windows,
 };
-use crate::{handle::Handle, raft::clock_door::Calm};
+use crate::replica::{handle::Handle, raft::skew_check::Calm};
 
 /// While something is uncertified, a look this often.
 const LOOK_SOON: Duration = Duration::from_millis(50);

@@ -16,7 +16,7 @@ use quorate_attest::{
 use tokio::time::Instant;
 
 use super::{held::charter_of, task::Task};
-use crate::clock::SKEW_MS_MAX;
+use crate::runtime::clock::SKEW_MS_MAX;
 
 /// When each approval that may still be vetoed was first seen.
 #[derive(Debug, Default)]

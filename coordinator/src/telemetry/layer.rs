@@ -14,7 +14,7 @@ use jiff::{Timestamp, fmt::rfc2822::DateTimePrinter};
 use metrics::{counter, histogram};
 use tower::{Layer, Service};
 
-use crate::clock::Clock;
+use crate::runtime::clock::Clock;
 
 /// The layer.
 #[derive(Debug, Clone)]
@@ -67,7 +67,7 @@ fn http_date(clock: &Clock) -> Option<HeaderValue> {
 /// The label of a path: a method of ours, a fixed HTTP path, or `other`, so that callers cannot
 /// make label values.
 fn label(path: &str) -> &'static str {
-    crate::access::known_path(path).unwrap_or("other")
+    crate::admission::access::known_path(path).unwrap_or("other")
 }
 
 /// A call under way.

@@ -1,27 +1,22 @@
-//! Storage of a coordinator: openraft's log and state machine on redb, the leaves of the decision
-//! log, and the sign-once store.
+//! A coordinator's storage: the Raft log and state machine on redb, the leaves of the decision log,
+//! and the sign-once store. This crate does not use the network and makes no decisions.
 //!
-//! Suggested reading order:
+//! Each module imports only from those before it:
 //!
-//! * [`type_config`]: openraft's types, named once; [`codec`]: their one encoding; [`runtime`]: what
-//!   it runs on.
-//! * [`disk`]: the three files; [`store`]: created by `init`, opened by `run`, never the other way.
-//! * `writer`, `stall`, `raft_file`, `log_store`: one queue, one stream of transactions, one fsync
-//!   for everything that arrived meanwhile.
-//! * [`owner`], [`state_machine`], [`snapshot`], [`leaves`]: the machine has one owner; its
-//!   snapshot is small because the leaves stay where they are.
-//! * [`sign_once`]: what this coordinator signed, so that it never signs against it.
-//! * [`fault`], [`quota`]: why this replica stops, and how it avoids stopping for a full disk.
-//!
-//! This crate does not know the network. It does not judge a decision: `core` does.
+//! * [`runtime`], [`disk`]: the async runtime, the three files and their quota.
+//! * [`types`], [`codec`]: openraft's types and their encoding for disk and wire.
+//! * [`fault`]: the errors that stop this replica.
+//! * `table`, `writer`: the redb tables, and one queue per file with one fsync per batch.
+//! * [`leaves`], `raft_log`: the decision log and the Raft log.
+//! * [`snapshot`], [`state_machine`]: snapshots refer to leaves instead of copying them.
+//! * [`sign_once`]: the heads this coordinator signed, so that it never signs a conflicting one.
+//! * [`store`]: created by `init` and opened by `run`.
 
 pub mod codec;
 pub mod disk;
 pub mod fault;
-pub mod fsync;
 pub mod leaves;
-pub mod owner;
-pub mod quota;
+mod raft_log;
 pub mod runtime;
 pub mod sign_once;
 pub mod snapshot;
@@ -29,36 +24,40 @@ pub mod snapshot;
 pub mod solo;
 pub mod state_machine;
 pub mod store;
-#[cfg(feature = "torn-disk")]
-pub mod torn_disk;
-pub mod type_config;
-
-mod leaves_file;
-mod log_store;
-mod raft_file;
-mod stall;
 mod table;
+pub mod types;
 mod writer;
 
+pub use codec::snapshot::{LEAF_BYTES_MAX, ROW_BYTES as SNAPSHOT_CHUNK_BYTES_MAX};
+pub use disk::quota::{Quota, StoreUsage};
 pub use disk::{Disk, StoreFile};
 pub use fault::{Fault, FaultCell, FaultWatch};
 pub use leaves::{Leaves, LeavesError, LeavesView};
-pub use log_store::{LogReader, LogSize, LogStore};
-pub use owner::{MachineHandle, Raised};
-pub use quota::{Quota, StoreUsage};
+pub use raft_log::{LogReader, LogSize, LogStore};
 pub use sign_once::{HeadRequest, SignOnce, SignRefused};
 pub use snapshot::{
-    Incoming, Outgoing, SnapshotChunk, SnapshotData, SnapshotHeader, SnapshotReceiver,
+    Incoming, Outgoing, Snapshot, SnapshotChunk, SnapshotData, SnapshotHeader, SnapshotReceiver,
     SnapshotRefused,
 };
-pub use stall::STALL_MAX;
 pub use state_machine::StateMachine;
+pub use state_machine::owner::{MachineHandle, Raised};
 pub use store::{CreateError, OpenError, OpenOptions, Store, StoreGuard};
-pub use table::leaf::LEAF_BYTES_MAX;
 pub use table::meta::FORMAT;
-pub use table::snapshot::ROW_BYTES as SNAPSHOT_CHUNK_BYTES_MAX;
-pub use type_config::{
+pub use types::{
     Answer, CommandTooLarge, Entry, EntryPayload, LeaderId, LogId, Membership, NodeId, PeerNode,
-    Proposed, Reply, Snapshot, SnapshotMeta, StoredMembership, TypeConfig, Vote,
+    Proposed, Reply, SnapshotMeta, StoredMembership, TypeConfig, Vote,
 };
+pub use writer::stall::STALL_MAX;
 pub use writer::{CommitObserver, WriterMode};
+
+// Released paths.
+#[cfg(feature = "torn-disk")]
+pub use disk::torn as torn_disk;
+pub use disk::{fsync, quota};
+pub use state_machine::owner;
+
+/// The released path of [`types`] and [`Snapshot`].
+pub mod type_config {
+    pub use crate::snapshot::Snapshot;
+    pub use crate::types::*;
+}

@@ -15,10 +15,10 @@ use openraft::storage::{
 use openraft::type_config::TypeConfigExt;
 
 use crate::fault::to_io;
-use crate::log_store::LogStore;
+use crate::raft_log::LogStore;
 use crate::snapshot::SnapshotHeader;
 use crate::state_machine::StateMachine;
-use crate::type_config::{
+use crate::types::{
     Entry, EntryPayload, LogId, Membership, NodeId, PeerNode, Proposed, Reply, TypeConfig, Vote,
 };
 

@@ -12,18 +12,18 @@ use quorate_attest::id::Origin;
 use quorate_attest::key::{CosignSigner, VerifierKey};
 use redb::{Database, DatabaseError, Durability, ReadableDatabase, WriteTransaction};
 
+use crate::disk::quota::{self, Quota};
 use crate::disk::{Disk, StoreFile};
 use crate::fault::{Fault, FaultCell};
 use crate::leaves::{Leaves, read_frontier};
-use crate::log_store::{self, LogMemory, LogSize, LogStore};
-use crate::owner::{self, MachineHandle};
-use crate::quota::{self, Quota};
+use crate::raft_log::{self, LogMemory, LogSize, LogStore};
 use crate::sign_once::{self, SignOnce, SignOnceFile, SignOnceGuard};
 use crate::snapshot::{SnapshotReceiver, read_stored_header};
 use crate::state_machine::StateMachine;
+use crate::state_machine::owner::{self, MachineHandle};
 use crate::table::meta::{self, FORMAT, META};
 use crate::table::{leaf, log, snapshot};
-use crate::type_config::NodeId;
+use crate::types::NodeId;
 use crate::writer::{self, CommitObserver, WriterGuard, WriterMode};
 
 /// Above this size `raft.redb` is compacted at start.
@@ -411,5 +411,5 @@ fn load(database: &Database) -> Result<LogMemory, Fault> {
     let purged = meta::get_record(&table, file, meta::KEY_PURGED)?;
     let committed = meta::get_record(&table, file, meta::KEY_COMMITTED)?;
     let entries = log::load(&transaction.open_table(log::LOG).map_err(|e| read(e.into()))?)?;
-    Ok(log_store::recover(entries, purged, vote, committed))
+    Ok(raft_log::recover(entries, purged, vote, committed))
 }

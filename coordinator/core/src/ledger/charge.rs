@@ -21,11 +21,12 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shared::Shared;
 
-use super::budget::{BudgetKey, Payer, Payment};
+use super::budget::{Payer, Payment};
 use super::limits::{limit_of, limits};
 use super::retry::AttemptEnd;
 use super::{Ledger, Running, payer};
-use crate::rejection::Rejection;
+use crate::message::budget_key::BudgetKey;
+use crate::message::rejection::Rejection;
 
 /// The accounts of all clusters that had a decision under version 2.
 pub(super) type Accounts = Shared<BTreeMap<ClusterId, Account>>;

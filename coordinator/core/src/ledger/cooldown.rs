@@ -13,9 +13,10 @@ use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
 use quorate_attest::shared::Shared;
 
-use crate::ledger::budget::{BudgetKey, Payer};
+use crate::ledger::budget::Payer;
 use crate::ledger::limits::limit_of;
-use crate::rejection::Rejection;
+use crate::message::budget_key::BudgetKey;
+use crate::message::rejection::Rejection;
 
 /// A quiet period.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]

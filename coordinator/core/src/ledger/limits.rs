@@ -9,9 +9,10 @@ use quorate_attest::operator_statement::Scope;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::{Class, Kind};
 
-use crate::ledger::budget::{BudgetKey, Limit};
+use crate::ledger::budget::Limit;
 use crate::ledger::gcra::{Rate, RateError};
 use crate::ledger::retry::RetryCap;
+use crate::message::budget_key::BudgetKey;
 
 /// A key, its rate, and the quiet after a completion.
 pub(crate) struct LimitLine {
@@ -140,7 +141,7 @@ pub fn check_numbers(charter: &Charter) -> Result<(), NumberRefused> {
     for line in &charter.rule {
         let (rule, word) = (line.rule.as_str(), line.value.as_str());
         let is_no_quorum = rule == "quorum" && word.parse::<QuorumKind>().is_err();
-        if !crate::rule::reads(rule, word) || (is_no_quorum && charter.is_v2()) {
+        if !is_valid(rule, word) || (is_no_quorum && charter.is_v2()) {
             return Err(NumberRefused::Rule {
                 rule: line.rule.to_string(),
                 word: line.value.to_string(),
@@ -150,7 +151,46 @@ pub fn check_numbers(charter: &Charter) -> Result<(), NumberRefused> {
     Ok(())
 }
 
-/// Whether the word of `retry-cap` reads.
-pub(crate) fn reads_retry_cap(word: &str) -> bool {
-    read_retry_cap(word).is_some()
+/// Returns whether the value of a charter's `rule` line parses. Other crates' rules always do.
+fn is_valid(rule: &str, word: &str) -> bool {
+    match rule {
+        "ban-cap" => word.parse::<usize>().is_ok(),
+        "freshness" | "gap" | "grace" | "hold" | "stuck" => word.parse::<Span>().is_ok(),
+        "min-healthy" => parse_min_healthy(word, 1).is_some(),
+        "retry-cap" => read_retry_cap(word).is_some(),
+        "storm" => parse_storm(word).is_some(),
+        _ => true,
+    }
+}
+
+/// Parses the value of `storm`: `<percent>/<quiet ms>`
+pub(crate) fn parse_storm(word: &str) -> Option<(usize, Span)> {
+    let (percent, quiet) = word.split_once('/')?;
+    Some((percent.parse().ok()?, quiet.parse().ok()?))
+}
+
+/// Parses the value of `min-healthy`: `<members>`, or `<share>%` of the roster, rounded up.
+pub(crate) fn parse_min_healthy(word: &str, roster: usize) -> Option<usize> {
+    match word.strip_suffix('%') {
+        Some(share) => {
+            let share: usize = share.parse().ok().filter(|share| *share <= 100)?;
+            Some((roster.checked_mul(share)?).div_ceil(100))
+        }
+        None => word.parse().ok(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::parse_min_healthy;
+
+    #[test]
+    fn a_share_is_rounded_up() {
+        assert_eq!(parse_min_healthy("51%", 3), Some(2));
+        assert_eq!(parse_min_healthy("51%", 4), Some(3));
+        assert_eq!(parse_min_healthy("100%", 7), Some(7));
+        assert_eq!(parse_min_healthy("3", 7), Some(3));
+        assert_eq!(parse_min_healthy("101%", 7), None);
+        assert_eq!(parse_min_healthy("most", 7), None);
+    }
 }

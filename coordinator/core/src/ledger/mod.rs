@@ -40,18 +40,18 @@ use quorate_attest::shared::Shared;
 use quorate_attest::signed::Signatures;
 
 pub(crate) use bar::{Bars, question};
-pub use budget::{BudgetKey, Budgets};
+pub use budget::Budgets;
 pub use cooldown::Cooldowns;
 pub use gcra::RateError;
-pub(crate) use limits::reads_retry_cap;
 pub use limits::{NumberRefused, check_numbers};
+pub(crate) use limits::{parse_min_healthy, parse_storm};
 pub use outage::{Outage, Outages};
 pub(crate) use outage::{Place, place};
 pub use retry::Retries;
 pub use running::Running;
 
-use crate::rejection::Rejection;
-use crate::stored::borsh_with_v2;
+use crate::encoding::borsh_with_v2;
+use crate::message::rejection::Rejection;
 use budget::{Payer, Payment};
 use cooldown::Cooldown;
 use limits::{LimitLine, limits, retry_cap};

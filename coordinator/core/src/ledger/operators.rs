@@ -12,8 +12,8 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::shared::Shared;
 
-use super::budget::BudgetKey;
 use super::{Budgets, Cooldowns, Ledger};
+use crate::message::budget_key::BudgetKey;
 
 /// The budgets and cooldowns as they would be without automation.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]

@@ -8,9 +8,10 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::operator_statement::Scope;
 
 use crate::ledger::Ledger;
-use crate::ledger::budget::{BudgetKey, Limit};
+use crate::ledger::budget::Limit;
 use crate::ledger::limits::limit_of;
-use crate::outcome::BudgetLeft;
+use crate::message::budget_key::BudgetKey;
+use crate::message::outcome::BudgetLeft;
 
 impl Ledger {
     /// What every key still allows, and when a spent one allows the next unit: the global key, the

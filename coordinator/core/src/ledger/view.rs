@@ -14,8 +14,8 @@ use quorate_attest::remediation::Kind;
 
 use crate::ledger::limits::{limits, retry_cap};
 use crate::ledger::{Bars, Cooldowns, Ledger, Outage, Outages, Retries, Running, Setbacks};
-use crate::outcome::BudgetLeft;
-use crate::rejection::Rejection;
+use crate::message::outcome::BudgetLeft;
+use crate::message::rejection::Rejection;
 
 impl Ledger {
     /// Every budget and cooldown that holds a new action back.
@@ -191,6 +191,6 @@ impl Ledger {
     /// SHA-256 of everything above: what a replay compares.
     #[must_use]
     pub fn hash(&self) -> Digest {
-        crate::snapshot::digest(self)
+        crate::encoding::digest(self)
     }
 }

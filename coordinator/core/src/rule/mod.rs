@@ -40,6 +40,7 @@
 mod abandon_wait;
 mod backup_pinned;
 mod ban_cap;
+mod context;
 mod executor_silent;
 mod fail_closed;
 mod floor;
@@ -57,7 +58,6 @@ mod partition_not_death;
 mod pause;
 mod quorum_floor;
 mod replacement;
-mod scene;
 mod stop_proven;
 mod storm;
 mod superseded;
@@ -65,17 +65,17 @@ mod survivor_known;
 mod veto_window;
 mod view_forward;
 
+pub(crate) use context::{Circumstances, Scene};
 pub(crate) use executor_silent::is_silent;
 pub(crate) use operators_first::ends_soon;
 pub(crate) use partition_not_death::{grace_ends, heard_since};
-pub(crate) use scene::{Circumstances, Scene};
 pub(crate) use storm::is_stormy;
 pub(crate) use superseded::{Need, already_so, need};
 
-use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::log_time::LogTime;
 use quorate_attest::operator_statement::Override;
 
-use crate::rejection::{Lift, Rejection, RuleRefused};
+use crate::message::rejection::{Lift, Rejection, RuleRefused};
 
 /// A rule: its name, and its judgement of a scene.
 type Rule = (&'static str, fn(&Scene<'_>) -> Result<(), Refused>);
@@ -136,18 +136,6 @@ const ON_FACTS: &[&str] =
 /// The rules no passing of time or operator turns, and the one whose facts a text must have had to
 /// name them: refused when a proposal is opened.
 const AT_THE_DOOR: &[&str] = &["fail-closed", "left-alone", "stop-proven", "view-forward"];
-
-/// Whether the word of a charter's `rule` line reads; names of other crates' rules always do.
-pub(crate) fn reads(rule: &str, word: &str) -> bool {
-    match rule {
-        "ban-cap" => word.parse::<usize>().is_ok(),
-        "freshness" | "gap" | "grace" | "hold" | "stuck" => word.parse::<Span>().is_ok(),
-        "min-healthy" => min_healthy::reads(word),
-        "retry-cap" => crate::ledger::reads_retry_cap(word),
-        "storm" => storm::reads(word),
-        _ => true,
-    }
-}
 
 /// Every rule that refuses the scene and is not overridden for it.
 pub(crate) fn refusals(scene: &Scene<'_>) -> Vec<Rejection> {

@@ -4,7 +4,7 @@
 //! A proposal that waits for anything else than the slot or a short timer holds nothing back: it may be
 //! waiting for the very repair that automation proposes.
 
-use crate::rejection::Rejection;
+use crate::message::rejection::Rejection;
 use crate::rule::{Refused, Scene};
 
 pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {

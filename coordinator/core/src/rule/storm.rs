@@ -2,30 +2,19 @@
 //! for a quiet period after it looks well again, because reports arrive late.
 
 use quorate_attest::id::{ClusterId, Word};
-use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::log_time::LogTime;
 
-use crate::ledger::Ledger;
+use crate::ledger::{Ledger, parse_storm};
 use crate::observation::{Health, Observations};
-use crate::rule::scene::{Beliefs, roster};
+use crate::rule::context::{Beliefs, roster};
 use crate::rule::{Refused, Scene};
-
-/// Whether the charter's word reads.
-pub(super) fn reads(word: &str) -> bool {
-    numbers(word).is_some()
-}
-
-/// `<percent>/<quiet ms>`
-fn numbers(word: &str) -> Option<(usize, Span)> {
-    let (percent, quiet) = word.split_once('/')?;
-    Some((percent.parse().ok()?, quiet.parse().ok()?))
-}
 
 pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     let Some(word) = scene.word("storm") else { return Ok(()) };
     if !scene.is_automatic() || scene.has_operator() {
         return Ok(());
     }
-    let Some((percent, quiet)) = numbers(word) else {
+    let Some((percent, quiet)) = parse_storm(word) else {
         return Err(Refused::because("unreadable", word));
     };
     let cluster = &scene.proposal.cluster;
@@ -48,7 +37,7 @@ pub(crate) fn is_stormy(
     now: LogTime,
 ) -> bool {
     let word = ledger.charter().rule(cluster, "storm").map(Word::as_str);
-    let Some((percent, _)) = word.and_then(numbers) else { return false };
+    let Some((percent, _)) = word.and_then(parse_storm) else { return false };
     let members = roster(ledger, cluster);
     let beliefs = Beliefs::new(ledger, observations, cluster, now);
     let ill = members

@@ -4,11 +4,11 @@ use quorate_attest::agent_statement::{Claim, Observe};
 use quorate_attest::id::{ClusterId, Nonce};
 use quorate_attest::signed::Signed;
 
-use crate::command::MachineVersion;
-use crate::effect::{Alarm, Effect};
-use crate::judge;
-use crate::outcome::Outcome;
-use crate::rejection::{Rejection, RuleRefused};
+use crate::evaluate;
+use crate::message::command::MachineVersion;
+use crate::message::effect::{Alarm, Effect};
+use crate::message::outcome::Outcome;
+use crate::message::rejection::{Rejection, RuleRefused};
 use crate::rule;
 use crate::step::Step;
 use crate::step::decide::stale;
@@ -139,7 +139,7 @@ impl Step<'_> {
             return Err(Rejection::OutsideWindow { now, not_before, expires });
         }
         if let Some(rejection) =
-            judge::dead_parties(ledger, &head.proposal).into_iter().find(|rejection| {
+            evaluate::dead_parties(ledger, &head.proposal).into_iter().find(|rejection| {
                 let own = charter.agent(&claim.agent).map(|line| &line.member);
                 matches!(rejection, Rejection::DeclaredDead { member, .. } if Some(member) == own)
             })

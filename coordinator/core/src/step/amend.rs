@@ -12,9 +12,9 @@ use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
 
 use crate::ledger::Ledger;
-use crate::outcome::Outcome;
-use crate::rejection::Rejection;
-use crate::request::Requests;
+use crate::message::outcome::Outcome;
+use crate::message::rejection::Rejection;
+use crate::state::request::Requests;
 use crate::step::{Step, entries, leaf_refused, refused};
 
 impl Step<'_> {

@@ -18,11 +18,11 @@ use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Veto, Vote};
 
-use crate::effect::{Alarm, Effect};
-use crate::judge::Count;
-use crate::outcome::{Novelty, Outcome, Standing};
+use crate::evaluate::Count;
+use crate::message::effect::{Alarm, Effect};
+use crate::message::outcome::{Novelty, Outcome, Standing};
+use crate::message::rejection::Rejection;
 use crate::proposal::OPEN_FOR_MAX;
-use crate::rejection::Rejection;
 use crate::step::Step;
 
 /// What became of one line of a vote.

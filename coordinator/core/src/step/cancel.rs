@@ -1,12 +1,12 @@
-//! The leader's command to cancel an unclaimed decision; see [`crate::cancel`].
+//! The leader's command to cancel an unclaimed decision; see [`crate::evaluate::cancel`].
 
 use quorate_attest::id::ClusterId;
 use quorate_attest::leaf::{Leaf, Void, VoidCause};
 use quorate_attest::number::DecisionNumber;
 
-use crate::cancel;
-use crate::outcome::{Ending, Outcome};
-use crate::rejection::Rejection;
+use crate::evaluate::cancel;
+use crate::message::outcome::{Ending, Outcome};
+use crate::message::rejection::Rejection;
 use crate::step::Step;
 use crate::step::decide::{refused_void, stale};
 

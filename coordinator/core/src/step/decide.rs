@@ -19,15 +19,14 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::{Veto, Vote};
 
-use crate::effect::{Alarm, Effect};
-use crate::fit;
-use crate::grounds::Grounds;
-use crate::judge;
+use crate::evaluate;
 use crate::ledger::{Ledger, Running};
-use crate::outcome::Outcome;
-use crate::proposal::OpenProposal;
-use crate::rejection::Rejection;
+use crate::message::effect::{Alarm, Effect};
+use crate::message::outcome::Outcome;
+use crate::message::rejection::Rejection;
+use crate::proposal::{OpenProposal, fit};
 use crate::rule;
+use crate::state::inputs::Grounds;
 use crate::step::Step;
 
 /// What an approval that nothing holds back comes to.
@@ -68,14 +67,14 @@ impl Step<'_> {
         }
         approved.into_iter().find_map(|open| {
             let scene =
-                judge::scene(self.state, ledger, &self.state.observations, open, self.now());
+                evaluate::scene(self.state, ledger, &self.state.observations, open, self.now());
             // Before anything that only holds it back: a sign of life is the end of a declaration.
             if let Some((member, at)) = rule::heard_since(&scene, open.opened()) {
                 let why =
                     format!("member:{member}, listed as dead, was seen alive at {}", at.utc());
                 return Some((open.id(), Ripe::Supersede(why)));
             }
-            if !judge::blockers(&scene).is_empty() {
+            if !evaluate::blockers(&scene).is_empty() {
                 return None;
             }
             let ripe = match rule::already_so(&scene, open.need) {

@@ -28,11 +28,11 @@ use quorate_attest::note::SignatureLine;
 use quorate_attest::number::{DecisionNumber, Epoch, LeafIndex};
 use quorate_attest::signed::{Signatures, Signed};
 
-use crate::command::{MachineVersion, Request};
-use crate::effect::{Alarm, Effect};
 use crate::ledger::{Ledger, LedgerRefused};
-use crate::outcome::{Ending, Outcome};
-use crate::rejection::Rejection;
+use crate::message::command::{MachineVersion, Request};
+use crate::message::effect::{Alarm, Effect};
+use crate::message::outcome::{Ending, Outcome};
+use crate::message::rejection::Rejection;
 use crate::state::State;
 
 /// An entry on its way.

@@ -14,14 +14,13 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::text::Statement;
 
-use crate::fit;
-use crate::judge;
+use crate::evaluate;
 use crate::ledger::{Bars, question};
-use crate::outcome::{Ending, Novelty, Outcome};
+use crate::message::outcome::{Ending, Novelty, Outcome};
+use crate::message::rejection::{Lift, Rejection, RuleRefused};
 use crate::proposal::{
-    OPEN_FOR_MAX, OPEN_FOR_MIN, OPEN_PER_CLUSTER, OPEN_PER_PROPOSER, OpenProposal,
+    OPEN_FOR_MAX, OPEN_FOR_MIN, OPEN_PER_CLUSTER, OPEN_PER_PROPOSER, OpenProposal, fit,
 };
-use crate::rejection::{Lift, Rejection, RuleRefused};
 use crate::rule::{self, Circumstances, Need, Scene, rule_name};
 use crate::step::Step;
 
@@ -63,7 +62,7 @@ impl Step<'_> {
 
     fn opened(&self, proposal: ProposalId, novelty: Novelty) -> Result<Outcome, Rejection> {
         let open = self.state.open.get(&proposal).ok_or_else(|| self.closed(proposal))?;
-        let standing = judge::standing(self.state, open, self.now())
+        let standing = evaluate::standing(self.state, open, self.now())
             .ok_or(Rejection::UnknownProposal { proposal })?;
         Ok(Outcome::Opened { proposal, novelty, standing })
     }
@@ -180,7 +179,7 @@ impl Step<'_> {
         {
             return Err(Rejection::AlreadyDeclared { cluster: proposal.cluster.clone(), decision });
         }
-        if let Some(rejection) = judge::dead_parties(ledger, proposal).into_iter().next() {
+        if let Some(rejection) = evaluate::dead_parties(ledger, proposal).into_iter().next() {
             return Err(rejection);
         }
         check_readmission(ledger, proposal)?;

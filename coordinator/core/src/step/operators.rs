@@ -11,9 +11,9 @@ use quorate_attest::operator_statement::{Act, Automation, OVERRIDE_MAX, Override
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 
-use crate::outcome::{Novelty, Outcome};
+use crate::message::outcome::{Novelty, Outcome};
+use crate::message::rejection::{Lift, Rejection, RuleRefused};
 use crate::proposal::{OPEN_FOR_MAX, OpenProposal};
-use crate::rejection::{Lift, Rejection, RuleRefused};
 use crate::rule;
 use crate::step::Step;
 

@@ -4,8 +4,8 @@ use quorate_attest::position::Position;
 use quorate_attest::preflight::{self, AcceptedLoss, Preflight, Purpose};
 use quorate_attest::signed::Signed;
 
-use crate::outcome::{Novelty, Outcome};
-use crate::rejection::Rejection;
+use crate::message::outcome::{Novelty, Outcome};
+use crate::message::rejection::Rejection;
 use crate::step::Step;
 
 impl Step<'_> {

@@ -6,9 +6,9 @@ use quorate_attest::number::LeafIndex;
 use quorate_attest::refusal::{Cause, Refusal};
 use quorate_attest::signed::Signed;
 
-use crate::effect::{Alarm, Effect};
-use crate::outcome::{Novelty, Outcome};
-use crate::rejection::Rejection;
+use crate::message::effect::{Alarm, Effect};
+use crate::message::outcome::{Novelty, Outcome};
+use crate::message::rejection::Rejection;
 use crate::step::Step;
 use crate::step::decide::{refused_void, stale};
 

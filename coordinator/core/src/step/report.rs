@@ -13,9 +13,9 @@ use quorate_attest::note::Note;
 use quorate_attest::number::{DecisionNumber, LeafIndex};
 use quorate_attest::signed::Signed;
 
-use crate::effect::{Alarm, Effect};
-use crate::outcome::{Novelty, Outcome, SlotChange};
-use crate::rejection::Rejection;
+use crate::message::effect::{Alarm, Effect};
+use crate::message::outcome::{Novelty, Outcome, SlotChange};
+use crate::message::rejection::Rejection;
 use crate::state::{REPORTS_KEPT, TakenReport};
 use crate::step::Step;
 use crate::step::decide::stale;

@@ -3,8 +3,8 @@
 use quorate_attest::agent_statement::Observe;
 use quorate_attest::charter::{Charter, VERSION_RULE};
 
-use crate::command::MachineVersion;
-use crate::rejection::Rejection;
+use crate::message::command::MachineVersion;
+use crate::message::rejection::Rejection;
 use crate::step::Step;
 
 /// The most bytes of names in a refusal. One name always fits.

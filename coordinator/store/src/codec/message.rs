@@ -9,7 +9,7 @@ use openraft::vote::RaftLeaderId;
 
 use super::raft::{read_entry, read_log_id, read_log_id_option, write_entry, write_log_id};
 use super::{APPEND_ENTRIES_MAX, CodecError, Kind, Reader, Record, Writer};
-use crate::type_config::{Entry, LogId, TypeConfig, Vote};
+use crate::types::{Entry, LogId, TypeConfig, Vote};
 
 const OK: u8 = 0;
 const CONFLICT: u8 = 1;

@@ -11,11 +11,14 @@
 mod bytes;
 mod message;
 mod raft;
+pub(crate) mod snapshot;
 
 pub use bytes::{Reader, Writer};
 pub use message::{ReadLogId, StreamAppendAnswer, TransferLeaderAnswer};
 pub(crate) use raft::entry_bytes;
 pub use raft::{MEMBERSHIP_NODES_MAX, NODE_NAME_BYTES_MAX};
+
+pub use crate::types::COMMAND_BYTES_MAX;
 
 /// The version this binary writes. It reads every version from [`VERSION_MIN`] on.
 pub const VERSION: u8 = 1;
@@ -24,8 +27,6 @@ pub const VERSION_MIN: u8 = 1;
 
 /// The largest term, index or node id: 2^63 - 1, so that `+ 1` can never overflow.
 pub const NUMBER_MAX: u64 = i64::MAX as u64;
-/// The largest encoded command in bytes. The longest signed charter fits.
-pub const COMMAND_BYTES_MAX: usize = 1_000 << 10;
 /// The budget of one AppendEntries in bytes of entries; one larger entry still travels alone.
 pub const APPEND_BYTES_BUDGET: usize = 1 << 20;
 /// The largest message between coordinators in bytes.

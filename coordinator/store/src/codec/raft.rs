@@ -6,7 +6,7 @@ use openraft::vote::{RaftLeaderId, RaftVote};
 use quorate_core::{Command, CommandError};
 
 use super::{COMMAND_BYTES_MAX, CodecError, Kind, NUMBER_MAX, Reader, Record, Writer};
-use crate::type_config::{
+use crate::types::{
     Entry, EntryPayload, LeaderId, LogId, Membership, PeerNode, Proposed, SnapshotMeta,
     StoredMembership, Vote,
 };

@@ -13,13 +13,13 @@ use super::{LeafSource, SnapshotData, SnapshotHeader, StateSource, digest};
 use crate::disk::StoreFile;
 use crate::fault::{Fault, FaultCell, to_io};
 use crate::leaves::Leaves;
-use crate::leaves_file::LeafOperation;
-use crate::owner::head_of;
-use crate::raft_file::RaftOperation;
+use crate::leaves::file::LeafOperation;
+use crate::raft_log::file::RaftOperation;
 use crate::runtime::in_place;
+use crate::snapshot::{Snapshot, head_of};
 use crate::table::meta::{self, META};
 use crate::table::snapshot::SNAPSHOT;
-use crate::type_config::{Snapshot, SnapshotMeta, TypeConfig};
+use crate::types::{SnapshotMeta, TypeConfig};
 use crate::writer::WriterHandle;
 
 /// The machine at one log index; later entries do not touch it.

@@ -9,9 +9,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::{LeafSource, SnapshotChunk, SnapshotData, SnapshotHeader, StateSource, digest};
 use crate::fault::{Fault, FaultCell};
+use crate::leaves::file::LeafOperation;
 use crate::leaves::{Leaves, LeavesError};
-use crate::leaves_file::LeafOperation;
-use crate::owner::head_of;
+use crate::snapshot::head_of;
 use crate::writer::WriterHandle;
 
 /// Why a snapshot from another coordinator was refused. The sender is wrong, not this disk, except

@@ -20,25 +20,36 @@
 //! rows in `incoming`, which the next transfer discards.
 
 mod build;
-mod header;
 mod incoming;
 
 use std::sync::Arc;
 
+use quorate_attest::merkle::{Frontier, Head};
+use quorate_core::Machine;
 use redb::ReadOnlyTable;
 use tokio::sync::OwnedSemaphorePermit;
 
+pub(crate) use crate::codec::snapshot::digest;
+pub use crate::codec::snapshot::{STATE_BYTES_MAX, SnapshotChunk, SnapshotHeader};
 pub use build::SnapshotBuilder;
 pub(crate) use build::{Frozen, read_stored_header, stored};
-pub(crate) use header::digest;
-pub use header::{STATE_BYTES_MAX, SnapshotChunk, SnapshotHeader};
 pub use incoming::{Incoming, SnapshotReceiver, SnapshotRefused};
 
+use crate::codec::snapshot::ROW_BYTES;
 use crate::disk::StoreFile;
 use crate::fault::{Fault, FaultCell};
 use crate::leaves::{LeavesError, LeavesView};
-use crate::table::snapshot::{ROW_BYTES, rows};
-use crate::type_config::Snapshot;
+use crate::table::snapshot::rows;
+use crate::types::TypeConfig;
+
+/// A snapshot with its data.
+pub type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>;
+
+/// Size and root of the decision log as the machine knows it; the empty log before its founding.
+pub(crate) fn head_of(machine: &Machine) -> Head {
+    let ledger = machine.state().ledger();
+    ledger.map_or_else(|| Frontier::new().head(), |ledger| ledger.history().head())
+}
 
 /// The data of one snapshot, wherever it comes from. Stays valid while newer ones are written.
 pub struct SnapshotData {

@@ -15,9 +15,6 @@ pub(crate) const LEAF: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("l
 pub(crate) const NODE: TableDefinition<'_, (u8, u64), &[u8; 32]> = TableDefinition::new("node");
 pub(crate) const INCOMING: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("incoming");
 
-/// The largest leaf in bytes; a certificate with it still fits its own limit.
-pub const LEAF_BYTES_MAX: usize = 65_535;
-
 /// Levels of the tree whose nodes lie together.
 const BAND: u8 = 6;
 

@@ -5,7 +5,7 @@ use redb::{ReadableTable, Table, TableDefinition};
 use crate::codec::{self, CodecError};
 use crate::disk::StoreFile;
 use crate::fault::Fault;
-use crate::type_config::Entry;
+use crate::types::Entry;
 
 pub(crate) const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
 

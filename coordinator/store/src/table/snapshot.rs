@@ -5,13 +5,11 @@
 
 use redb::{Table, TableDefinition};
 
+use crate::codec::snapshot::ROW_BYTES;
 use crate::disk::StoreFile;
 use crate::fault::Fault;
 
 pub(crate) const SNAPSHOT: TableDefinition<'_, u32, &[u8]> = TableDefinition::new("snapshot");
-
-/// The size of every row but the last: 1 MiB. Also the size of a chunk on the wire.
-pub const ROW_BYTES: usize = 1 << 20;
 
 /// The number of rows a state of `bytes` takes.
 pub(crate) fn rows(bytes: u64) -> u64 {

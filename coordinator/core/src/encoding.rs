@@ -1,0 +1,51 @@
+//! Borsh encoding and digests, also of structs that have more fields under rules version 2.
+
+use borsh::BorshSerialize;
+use quorate_attest::id::Digest;
+
+/// SHA-256 of a value's bytes.
+pub(crate) fn digest(value: &impl BorshSerialize) -> Digest {
+    let mut bytes = Vec::new();
+    encode(value, &mut bytes);
+    Digest::of(&bytes)
+}
+
+pub(crate) fn encode(value: &impl BorshSerialize, bytes: &mut Vec<u8>) {
+    #[expect(clippy::expect_used, reason = "a vector takes every byte, and our maps are bounded")]
+    borsh::to_writer(bytes, value).expect("writing into memory cannot fail");
+}
+
+/// Implements borsh for a struct whose last field, `v2`, is stored only if `is_v2()` holds.
+///
+/// `is_v2` must depend on the listed fields alone. Under version 1 the bytes are those of the
+/// listed fields, so snapshots and hashes of older logs never change.
+macro_rules! borsh_with_v2 {
+    ($name:ident { $($field:ident),+ }) => {
+        impl borsh::BorshSerialize for $name {
+            fn serialize<W: std::io::Write>(&self, writer: &mut W) -> std::io::Result<()> {
+                let Self { $($field,)+ v2 } = self;
+                $(borsh::BorshSerialize::serialize($field, writer)?;)+
+                if self.is_v2() {
+                    return borsh::BorshSerialize::serialize(v2, writer);
+                }
+                debug_assert_eq!(*v2, Default::default(), "version 1 cannot store this");
+                Ok(())
+            }
+        }
+
+        impl borsh::BorshDeserialize for $name {
+            fn deserialize_reader<R: std::io::Read>(reader: &mut R) -> std::io::Result<Self> {
+                let mut value = Self {
+                    $($field: borsh::BorshDeserialize::deserialize_reader(reader)?,)+
+                    v2: Default::default(),
+                };
+                if value.is_v2() {
+                    value.v2 = borsh::BorshDeserialize::deserialize_reader(reader)?;
+                }
+                Ok(value)
+            }
+        }
+    };
+}
+
+pub(crate) use borsh_with_v2;

@@ -1,0 +1,85 @@
+//! Cancelling a decision that no executor has claimed (rules version 2, R17).
+//!
+//! An agent claims before it starts, and the machine refuses claims on a decision that has left the
+//! slot. So an unclaimed decision can be cancelled at any time without risking a second effect
+//! (*single-effect*); the cause only determines when that is useful.
+//!
+//! The machine does not know which leaves are certified. The leader proposes a cancellation only for
+//! a certified decision, and each cosigner checks that again.
+
+use quorate_attest::id::ClusterId;
+use quorate_attest::leaf::CancelCause;
+use quorate_attest::log_time::LogTime;
+use quorate_attest::mutant;
+use quorate_attest::number::{DecisionNumber, LeafIndex};
+
+use crate::evaluate;
+use crate::ledger::{Ledger, Running};
+use crate::message::rejection::Rejection;
+use crate::rule;
+use crate::state::State;
+
+/// A decision that the machine would cancel if asked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Cancellable {
+    /// The guarded cluster.
+    pub cluster: ClusterId,
+    /// The decision in its slot.
+    pub number: DecisionNumber,
+    /// The decision's leaf, which must be certified first.
+    pub leaf: LeafIndex,
+    /// The cause.
+    pub cause: CancelCause,
+}
+
+/// Returns the decision in the slot of `cluster` if it should be cancelled at `now`.
+pub(crate) fn due(state: &State, cluster: &ClusterId, now: LogTime) -> Option<Cancellable> {
+    let ledger = state.ledger.as_ref()?;
+    let (running, slot) = (ledger.running(cluster)?, ledger.slot(cluster)?);
+    if !is_unclaimed(state, cluster) {
+        return None;
+    }
+    let cause = cause(state, ledger, running, now)?;
+    Some(Cancellable { cluster: cluster.clone(), number: running.newest(), leaf: slot.leaf, cause })
+}
+
+/// Returns whether the log allows cancelling the action in the slot, and no executor has claimed it
+/// under any of its numbers.
+pub(crate) fn is_unclaimed(state: &State, cluster: &ClusterId) -> bool {
+    let Some(ledger) = &state.ledger else { return false };
+    let Some(running) = ledger.running(cluster) else { return false };
+    let earlier = running.earlier().filter(|_| !mutant::is("cancel-sees-newest-claims-only"));
+    let is_taken = |number| {
+        let is_open = state.reports(cluster, number).any(|taken| taken.index.is_none());
+        is_open || state.claims.is_claimed(cluster, number) && !mutant::is("cancel-ignores-claims")
+    };
+    ledger.history().may_cancel(cluster) && !earlier.chain([running.newest()]).any(is_taken)
+}
+
+fn cause(state: &State, ledger: &Ledger, running: &Running, now: LogTime) -> Option<CancelCause> {
+    let (head, charter) = (running.head(), ledger.charter());
+    if is_in_the_way(state, ledger, running, now) {
+        return Some(CancelCause::OperatorsFirst);
+    }
+    // A declaration may wait for minutes; its executor only has to be there when the wait ends.
+    let overdue = now > head.not_before.saturating_add(charter.freshness(&head.cluster));
+    let is_silent = |agent| rule::is_silent(charter, &state.observations, agent, now);
+    if overdue
+        && head.proposal.executor.iter().any(is_silent)
+        && !ledger.is_overridden(&running.proposal_id(), "executor-silent", now)
+    {
+        return Some(CancelCause::ExecutorSilent);
+    }
+    (now > head.expires.saturating_add(charter.skew)).then_some(CancelCause::Expired)
+}
+
+/// Returns whether `running` is automatic, and the only obstacle to an operator's proposal.
+fn is_in_the_way(state: &State, ledger: &Ledger, running: &Running, now: LogTime) -> bool {
+    let (head, charter) = (running.head(), ledger.charter());
+    let has_operator = head.votes.lines.iter().any(|line| charter.operator_of_line(line).is_some());
+    let is_slot = |blocker: &Rejection| matches!(blocker, Rejection::SlotBusy { .. });
+    charter.agent(&head.proposal.proposer).is_some()
+        && !has_operator
+        && evaluate::operators_waiting(state, ledger, &head.cluster, now, is_slot).is_some()
+}

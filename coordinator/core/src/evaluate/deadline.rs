@@ -1,0 +1,28 @@
+//! When time alone changes something: what the leader's next `Tick` is for.
+
+use quorate_attest::log_time::LogTime;
+
+use crate::evaluate;
+use crate::message::rejection::Rejection;
+use crate::state::State;
+
+/// The next time at which something is due, or `None`.
+///
+/// Every time named lies ahead, so a tick at it never asks for another one at the same time.
+pub(crate) fn next(state: &State) -> Option<LogTime> {
+    let ledger = state.ledger.as_ref()?;
+    let now = state.time;
+    let expiry = state.open.next_expiry(now);
+    let approvals = state.open.approved().filter_map(|open| {
+        let scene = evaluate::scene(state, ledger, &state.observations, open, now);
+        let blockers = evaluate::blockers(&scene);
+        // One that only another event can lift makes waiting for the others pointless.
+        let times: Option<Vec<_>> = blockers.iter().map(Rejection::next_allowed).collect();
+        times?.into_iter().max()
+    });
+    let stuck = ledger
+        .all_running()
+        .filter(|(cluster, running)| !state.stuck.contains(&((*cluster).clone(), running.newest())))
+        .filter_map(|(cluster, _)| ledger.stuck_at(cluster));
+    expiry.into_iter().chain(approvals).chain(stuck).filter(|time| *time > now).min()
+}

@@ -1,0 +1,278 @@
+//! Judging a proposal: its tally, and everything that holds its decision back.
+
+pub(crate) mod admission;
+pub(crate) mod cancel;
+pub(crate) mod deadline;
+
+use std::collections::BTreeSet;
+
+use quorate_attest::agent_statement::Observe;
+use quorate_attest::id::{ClusterId, KeyName, MemberId, ProposalId, Word};
+use quorate_attest::key::VerifierKey;
+use quorate_attest::log_time::LogTime;
+use quorate_attest::mutant;
+use quorate_attest::number::DecisionNumber;
+use quorate_attest::proposal::Proposal;
+use quorate_attest::quorum::{Electorate, Tally};
+use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
+use quorate_attest::vote::{Verdict, Vote};
+
+use crate::ledger::Ledger;
+use crate::message::outcome::Standing;
+use crate::message::rejection::Rejection;
+use crate::observation::Observations;
+use crate::proposal::OpenProposal;
+use crate::rule::{self, Circumstances, Need, Scene};
+use crate::state::inputs::NoGrounds;
+use crate::state::{State, preflight};
+
+/// The votes on an open proposal, counted once for everybody who asks.
+pub(crate) struct Count {
+    may_vote: Vec<KeyName>,
+    pub(crate) tally: Tally,
+}
+
+impl Count {
+    /// Of the votes on `open`, by whoever may vote on it.
+    pub(crate) fn of(ledger: &Ledger, open: &OpenProposal, electorate: &Electorate) -> Self {
+        let equivocators = ledger.history().equivocators(&open.id());
+        let (tally, may_vote) = electorate.roll_call(open.votes().said(), &equivocators);
+        Self { may_vote, tally }
+    }
+
+    /// Where the proposal stands at `now` with these votes.
+    pub(crate) fn standing(
+        self,
+        state: &State,
+        ledger: &Ledger,
+        open: &OpenProposal,
+        now: LogTime,
+    ) -> Standing {
+        let voters = |verdict| {
+            let mut names = Vec::with_capacity(open.number_of(verdict));
+            names.extend(open.votes().voters(verdict).cloned());
+            names.into()
+        };
+        Standing {
+            may_vote: self.may_vote.into(),
+            tally: self.tally,
+            approved_by: voters(Verdict::Approve),
+            rejected_by: voters(Verdict::Reject),
+            approved: open.approved(),
+            waiting_for: blockers(&scene(state, ledger, &state.observations, open, now)),
+            budget: ledger.budget_left(open.proposal(), now),
+            decision: None,
+        }
+    }
+}
+
+/// The rules' view of an open proposal.
+pub(crate) fn scene<'a>(
+    state: &'a State,
+    ledger: &'a Ledger,
+    observations: &'a Observations,
+    open: &'a OpenProposal,
+    now: LogTime,
+) -> Scene<'a> {
+    let id = open.id();
+    Scene {
+        ledger,
+        observations,
+        outages: ledger.outages(),
+        setbacks: ledger.setbacks(),
+        proposal: open.proposal(),
+        id,
+        circumstances: Circumstances {
+            opened: Some(open.opened()),
+            approved: open.approved(),
+            votes: open.votes().said(),
+            pinned: pinned(state, ledger, open),
+            operators_next: ledger.charter().agent(&open.proposal().proposer).and_then(|_| {
+                operators_waiting(state, ledger, &open.proposal().cluster, now, rule::ends_soon)
+            }),
+            preflights: state.preflights(&id),
+        },
+        now,
+    }
+}
+
+/// Returns an operator's approved proposal for the slot of `cluster` whose blockers all satisfy `only`
+/// (rules version 2).
+pub(crate) fn operators_waiting(
+    state: &State,
+    ledger: &Ledger,
+    cluster: &ClusterId,
+    now: LogTime,
+    only: impl Fn(&Rejection) -> bool,
+) -> Option<ProposalId> {
+    if !ledger.is_v2() {
+        return None;
+    }
+    let waits = |open: &&OpenProposal| {
+        let proposal = open.proposal();
+        proposal.cluster == *cluster
+            && proposal.kind.takes_slot()
+            && ledger.charter().agent(&proposal.proposer).is_none()
+            && blockers(&scene(state, ledger, &state.observations, open, now)).iter().all(&only)
+    };
+    state.open.approved().find(waits).map(OpenProposal::id)
+}
+
+/// The backups that other proposals and the running decision of its cluster name: asked only of what deletes some.
+fn pinned(state: &State, ledger: &Ledger, asking: &OpenProposal) -> BTreeSet<Word> {
+    if asking.proposal().params("delete").next().is_none() {
+        return BTreeSet::new();
+    }
+    let cluster = &asking.proposal().cluster;
+    let others = state.open.iter().filter(|(id, _)| **id != asking.id());
+    let running = ledger.running(cluster).map(|running| running.proposal());
+    others
+        .map(|(_, open)| open.proposal())
+        .chain(running)
+        .filter(|proposal| proposal.cluster == *cluster)
+        .flat_map(|proposal| proposal.params("backup").map(|param| param.value.clone()))
+        .collect()
+}
+
+/// Everything that holds the decision back, votes aside: named rules first, then the slot, the
+/// breaker, budgets and cooldowns. An abandon is held by its own rule alone.
+pub(crate) fn blockers(scene: &Scene<'_>) -> Vec<Rejection> {
+    let (ledger, proposal, now) = (scene.ledger, scene.proposal, scene.now);
+    let mut blockers = rule::refusals(scene);
+    if proposal.kind == Kind::Abandon {
+        return blockers;
+    }
+    let preflights = scene.circumstances.preflights.iter();
+    blockers.extend(preflight::refusal(ledger.charter(), (proposal, scene.id), preflights));
+    blockers.extend(dead_parties(ledger, proposal));
+    if let (Some(slot), Some(running)) =
+        (ledger.slot(&proposal.cluster), ledger.running(&proposal.cluster))
+        && !(mutant::is("slot-freed-at-expiry") && slot.expires < now)
+    {
+        blockers.push(Rejection::SlotBusy {
+            cluster: proposal.cluster.clone(),
+            by: slot.token,
+            since: running.since(),
+            awaited: slot.awaited.iter().cloned().collect(),
+        });
+    }
+    if !ledger.is_overridden(&scene.id, "retry-cap", now) {
+        blockers.extend(ledger.breaker(proposal, now));
+    }
+    blockers.extend(ledger.held_by_budget(proposal, now));
+    let not_before = ledger.history().earliest_start(proposal, now);
+    if not_before >= proposal.expires && !ledger.charter().keeps_start_window(proposal) {
+        blockers.push(Rejection::OutsideWindow { now, not_before, expires: proposal.expires });
+    }
+    blockers
+}
+
+/// The target or an executor is beside a member that is declared dead.
+pub(crate) fn dead_parties(ledger: &Ledger, proposal: &Proposal) -> Vec<Rejection> {
+    let cluster = &proposal.cluster;
+    let executors = proposal
+        .executor
+        .iter()
+        .filter_map(|name| ledger.charter().agent(name).map(|line| line.member.clone()));
+    let target = proposal.target_member().filter(|_| !brings_back(proposal.kind));
+    let survivor = proposal.single("survivor").map(|param| param.value.as_str());
+    let revives = |member: &MemberId| {
+        survivor == Some(member.as_str()) && ledger.history().may_survive(cluster, member)
+    };
+    executors
+        .filter(|member| proposal.kind != Kind::Readmit && !revives(member))
+        .chain(target)
+        .filter_map(|member| {
+            let decision = ledger.tombstone(cluster, &member)?;
+            Some(Rejection::DeclaredDead { cluster: cluster.clone(), member, decision })
+        })
+        .collect()
+}
+
+/// Kinds whose target may be declared dead.
+const fn brings_back(kind: Kind) -> bool {
+    matches!(kind, Kind::Readmit | Kind::DeclareDead | Kind::RemoveMember)
+}
+
+/// Where an open proposal stands at `now`.
+pub(crate) fn standing(state: &State, open: &OpenProposal, now: LogTime) -> Option<Standing> {
+    let ledger = state.ledger.as_ref()?;
+    let electorate = open.electorate(ledger)?;
+    Some(Count::of(ledger, open, &electorate).standing(state, ledger, open, now))
+}
+
+/// Whether each line under an approval would be counted as the first word of its key.
+pub(crate) fn is_new_approval(state: &State, signed: &Signed<Vote>) -> bool {
+    let Signed { statement: vote, lines } = signed;
+    let (Some(ledger), Some(open)) = (&state.ledger, state.open.get(&vote.proposal)) else {
+        return false;
+    };
+    let Some(electorate) = open.electorate(ledger) else { return false };
+    let is_first_word = |line| {
+        let key = ledger.charter().validator_of_line(&open.proposal().cluster, line);
+        key.map(VerifierKey::name).is_some_and(|name| {
+            electorate.has(name) && open.struck(name).is_none() && open.votes().of(name).is_none()
+        })
+    };
+    *vote == open.vote(Verdict::Approve)
+        && !lines.is_empty()
+        && open.number_of(Verdict::Approve) + lines.len() <= ledger.charter().version().limits().votes
+        && lines.iter().all(is_first_word)
+        // A lost tally needs a leaf, which the ledger may refuse. No approval loses one.
+        && !Count::of(ledger, open, &electorate).tally.is_lost()
+}
+
+/// What would have forbidden the decision `number`, had the facts been known that agents signed: those
+/// it rested on, less the false ones, and the fresher ones `held`.
+///
+/// Judged by the decision's own time and by what was out then, so that neither a late cosigner nor
+/// the decision's own effect on the ledger changes the answer.
+pub(crate) fn contradiction(
+    state: &State,
+    now: LogTime,
+    (cluster, number): (&ClusterId, DecisionNumber),
+    held: &[Observe],
+) -> Result<Option<Rejection>, NoGrounds> {
+    let ledger = state.ledger.as_ref().ok_or(NoGrounds)?;
+    let running = ledger.running(cluster).filter(|running| running.has(number)).ok_or(NoGrounds)?;
+    let grounds = state.decided_on.get(cluster).ok_or(NoGrounds)?;
+    if grounds.number() != number {
+        // A continuation goes on with what was started, and that is judged by its own number.
+        return Ok(None);
+    }
+    if let Some(refusal) = preflight::refusal_by_signatures(state, ledger, running) {
+        return Ok(Some(refusal));
+    }
+    let held: Vec<Observe> = held.iter().filter(|fact| fact.cluster == *cluster).cloned().collect();
+    // What goes on under a later number did not start in time: nothing seen since counts against it.
+    let known = if running.newest() == number { now } else { grounds.time() };
+    let latest = known.saturating_add(ledger.charter().skew);
+    let verified = grounds.verified(ledger.history(), &held, latest);
+    let scene = |observations| Scene {
+        ledger,
+        observations,
+        outages: grounds.outages(),
+        setbacks: grounds.setbacks(),
+        proposal: running.proposal(),
+        id: running.proposal_id(),
+        circumstances: Circumstances { opened: Some(grounds.time()), ..Circumstances::default() },
+        now: grounds.time(),
+    };
+    let needs = [grounds.need(), rule::need(&scene(grounds.observations()))];
+    if needs.contains(&Need::ToRepair)
+        && let Some(why) = rule::already_so(&scene(&verified), Need::ToRepair)
+    {
+        return Ok(Some(Rejection::Superseded { proposal: running.proposal_id(), why }));
+    }
+    if let Some(refusal) = rule::unobserved_under_v1(&scene(&verified)) {
+        return Ok(Some(refusal));
+    }
+    // Empty but for rules whose override or word is no longer on record.
+    let had: BTreeSet<String> = rule::refusals_on_facts(&scene(grounds.observations()))
+        .iter()
+        .filter_map(|refusal| refusal.rule().map(ToString::to_string))
+        .collect();
+    let mut refusals = rule::refusals_on_facts(&scene(&verified)).into_iter();
+    Ok(refusals.find(|refusal| refusal.rule().is_some_and(|rule| !had.contains(rule.as_str()))))
+}

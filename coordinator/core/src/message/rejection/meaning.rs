@@ -1,0 +1,303 @@
+//! What a rejection means to whoever gets it: its stable reason, when to ask again, and the command
+//! that would change the answer. Every table is exhaustive: a new variant has to say all three.
+
+use quorate_attest::id::{ClusterId, ProposalId, RuleName, Sentence};
+use quorate_attest::log_time::LogTime;
+use quorate_attest::shell;
+
+use crate::message::budget_key::BudgetKey;
+use crate::message::rejection::{Lift, PREFLIGHT_RULE, Rejection, RuleRefused};
+
+impl Rejection {
+    /// The stable reason, as clients match on it. Keep it in step with the table of the
+    /// coordinator's errors.
+    #[must_use]
+    pub fn reason(&self) -> &'static str {
+        match self {
+            Self::NotFounded | Self::VersionNotInForce { .. } => "NO_QUORUM",
+            Self::AlreadyFounded => "EXPECTATION_FAILED",
+            Self::WrongOrigin { .. } => "WRONG_ORIGIN",
+            Self::EpochMismatch { .. } | Self::CharterMismatch { .. } => "EPOCH_MISMATCH",
+            Self::WrongProposal { .. } => "WRONG_PROPOSAL",
+            Self::Malformed { .. } => "MALFORMED",
+            Self::ExpiryOutOfRange { .. } => "EXPIRY_OUT_OF_RANGE",
+            Self::UnknownTarget { .. } => "UNKNOWN_TARGET",
+            Self::UnknownProposal { .. } => "UNKNOWN_PROPOSAL",
+            Self::UnknownDecision { .. } | Self::SlotFree { .. } => "UNKNOWN_DECISION",
+            Self::UnknownValidator { .. } => "UNKNOWN_VALIDATOR",
+            Self::RoleNotAllowed { .. } => "ROLE_NOT_ALLOWED",
+            Self::NotYours { .. } => "NOT_YOURS",
+            Self::ProposalClosed { .. } | Self::Superseded { .. } => "PROPOSAL_CLOSED",
+            Self::CallerLimited { .. } => "CALLER_LIMITED",
+            Self::Overloaded { .. } => "OVERLOADED",
+            Self::Equivocation { .. } => "EQUIVOCATION",
+            Self::EvidenceRequired { .. } => "EVIDENCE_REQUIRED",
+            Self::ReportConflict { .. } => "REPORT_CONFLICT",
+            Self::JournalRolledBack { .. } => "JOURNAL_ROLLED_BACK",
+            Self::StaleEvidence { .. } | Self::StaleObservation { .. } => "STALE_EVIDENCE",
+            Self::StaleToken { .. } => "STALE_TOKEN",
+            Self::SlotBusy { .. } => "SLOT_BUSY",
+            Self::BreakerOpen { .. } => "BREAKER_OPEN",
+            Self::DeclaredDead { .. } => "DECLARED_DEAD",
+            Self::AlreadyDeclared { .. } => "ALREADY_DECLARED",
+            Self::OutsideWindow { .. } => "OUTSIDE_WINDOW",
+            Self::Rule(_) | Self::LeafRefused { .. } => "RULE_REFUSED",
+            Self::BudgetExhausted { .. } => "BUDGET_EXHAUSTED",
+            Self::Cooldown { .. } => "COOLDOWN",
+            Self::RequestIdReused { .. } => "REQUEST_ID_REUSED",
+        }
+    }
+
+    /// The named rule that refused, if one did.
+    #[must_use]
+    pub fn rule(&self) -> Option<&RuleName> {
+        if let Self::Rule(refused) = self { Some(&refused.rule) } else { None }
+    }
+
+    /// The first time at which time alone makes the answer another one, if it ever does.
+    #[must_use]
+    pub fn next_allowed(&self) -> Option<LogTime> {
+        match self {
+            Self::CallerLimited { next_allowed, .. }
+            | Self::Overloaded { next_allowed, .. }
+            | Self::BudgetExhausted { next_allowed, .. }
+            | Self::Cooldown { next_allowed, .. } => Some(*next_allowed),
+            Self::BreakerOpen { next_allowed, .. } => *next_allowed,
+            Self::Rule(refused) => refused.next_allowed,
+            Self::OutsideWindow { now, not_before, .. } => {
+                Some(*not_before).filter(|not_before| not_before > now)
+            }
+            Self::NotFounded
+            | Self::AlreadyFounded
+            | Self::VersionNotInForce { .. }
+            | Self::WrongOrigin { .. }
+            | Self::EpochMismatch { .. }
+            | Self::CharterMismatch { .. }
+            | Self::WrongProposal { .. }
+            | Self::Malformed { .. }
+            | Self::ExpiryOutOfRange { .. }
+            | Self::UnknownTarget { .. }
+            | Self::UnknownProposal { .. }
+            | Self::UnknownDecision { .. }
+            | Self::UnknownValidator { .. }
+            | Self::RoleNotAllowed { .. }
+            | Self::NotYours { .. }
+            | Self::ProposalClosed { .. }
+            | Self::Equivocation { .. }
+            | Self::ReportConflict { .. }
+            | Self::JournalRolledBack { .. }
+            | Self::StaleEvidence { .. }
+            | Self::StaleObservation { .. }
+            | Self::StaleToken { .. }
+            | Self::SlotBusy { .. }
+            | Self::SlotFree { .. }
+            | Self::DeclaredDead { .. }
+            | Self::AlreadyDeclared { .. }
+            | Self::Superseded { .. }
+            | Self::EvidenceRequired { .. }
+            | Self::RequestIdReused { .. }
+            | Self::LeafRefused { .. } => None,
+        }
+    }
+
+    /// The command that would change the answer, as the person who may would type it.
+    #[must_use]
+    pub fn remedy(&self) -> Option<String> {
+        let command = match self {
+            Self::Rule(refused) => return refused.remedy(),
+            Self::BreakerOpen { cluster, target, .. } => reset_command(target.as_str(), cluster),
+            Self::Cooldown { key, by, .. } => ack_command(match key {
+                BudgetKey::Class { cluster: Some(cluster), .. }
+                | BudgetKey::Target { cluster, .. } => format!("{cluster}/{}", by.number),
+                BudgetKey::Global | BudgetKey::Class { .. } => by.to_string(),
+            }),
+            Self::JournalRolledBack { agent, instance, .. } => shell::quorate("agent enrol")
+                .argument(agent)
+                .option("--instance", instance)
+                .option("--reason", "WHY"),
+            Self::DeclaredDead { cluster, member, .. } => rejoin_command(member.as_str())
+                .option("--cluster", cluster)
+                .option("--reason", "WHY"),
+            // It shows why the holder has not ended, and the next command if it is stuck.
+            Self::SlotBusy { cluster, .. } => {
+                shell::quorate("action current").option("--cluster", cluster)
+            }
+            Self::EvidenceRequired { incident, .. } => {
+                shell::quorate("incident close").argument(incident).option("--reason", "WHY")
+            }
+            Self::UnknownProposal { .. } => shell::quorate("proposal list"),
+            Self::UnknownDecision { cluster, .. } | Self::SlotFree { cluster } => {
+                shell::quorate("decision list").option("--cluster", cluster)
+            }
+            Self::UnknownTarget { .. }
+            | Self::UnknownValidator { .. }
+            | Self::EpochMismatch { .. }
+            | Self::CharterMismatch { .. } => shell::quorate("charter show"),
+            Self::NotFounded
+            | Self::AlreadyFounded
+            | Self::VersionNotInForce { .. }
+            | Self::WrongOrigin { .. }
+            | Self::WrongProposal { .. }
+            | Self::Malformed { .. }
+            | Self::ExpiryOutOfRange { .. }
+            | Self::RoleNotAllowed { .. }
+            | Self::NotYours { .. }
+            | Self::ProposalClosed { .. }
+            | Self::CallerLimited { .. }
+            | Self::Overloaded { .. }
+            | Self::Equivocation { .. }
+            | Self::ReportConflict { .. }
+            | Self::StaleEvidence { .. }
+            | Self::StaleObservation { .. }
+            | Self::StaleToken { .. }
+            | Self::AlreadyDeclared { .. }
+            | Self::OutsideWindow { .. }
+            | Self::BudgetExhausted { .. }
+            | Self::Superseded { .. }
+            | Self::RequestIdReused { .. }
+            | Self::LeafRefused { .. } => return None,
+        };
+        Some(command.into())
+    }
+}
+
+fn reset_command(target: &str, cluster: &ClusterId) -> shell::Command {
+    let reset = shell::quorate("budget reset").argument(target);
+    reset.option("--cluster", cluster).option("--reason", "WHY")
+}
+
+fn ack_command(subject: impl std::fmt::Display) -> shell::Command {
+    shell::quorate("decision ack").argument(subject).option("--comment", "WHY")
+}
+
+fn rejoin_command(member: &str) -> shell::Command {
+    shell::quorate("proposal create rejoin").argument(format_args!("member:{member}"))
+}
+
+/// Returns the command by which the first of `operators` signs an override; it names the next step.
+pub(crate) fn override_command(rule: &str, proposal: ProposalId, operators: u32) -> String {
+    let sign = shell::quorate("override sign").option("--rule", rule);
+    let sign = sign.option("--proposal", proposal).option("--reason", "WHY");
+    if operators > 1 { format!("{} > override.note", sign.flag("--print")) } else { sign.into() }
+}
+
+impl From<RuleRefused> for Rejection {
+    fn from(refused: RuleRefused) -> Self {
+        Self::Rule(Box::new(refused))
+    }
+}
+
+impl RuleRefused {
+    /// Returns the facts as `name=value` for a message. A pause's reason is decoded, and shortened
+    /// if it is longer than a sentence.
+    #[must_use]
+    pub fn readable_facts(&self) -> Vec<String> {
+        let readable = |(name, value): &(String, String)| {
+            let Some(reason) = Sentence::parse_reason(value).ok().filter(|_| name == "reason")
+            else {
+                return format!("{name}={value}");
+            };
+            let mut text = reason.to_text();
+            if text.len() > Sentence::BYTES_MAX {
+                let end = (0..=Sentence::BYTES_MAX).rfind(|at| text.is_char_boundary(*at));
+                text.truncate(end.unwrap_or(0));
+                text.push_str("... (see `quorate status` for the rest)");
+            }
+            format!("{name}={text}")
+        };
+        self.facts.iter().map(readable).collect()
+    }
+
+    fn remedy(&self) -> Option<String> {
+        let proposal = self.proposal?;
+        match self.rule.as_str() {
+            "stop-proven" => return Some(self.stop_or_attest()),
+            "executor-silent" => {
+                let who = self.fact("who").unwrap_or("the executor");
+                return Some(format!(
+                    "quorate agent run, on the host of {who}; if that host is lost, propose the \
+                     action again with another --executor, or replace the host with `{}`",
+                    rejoin_command(who)
+                ));
+            }
+            "partition-not-death" if self.fact("seen_up_by").is_some() => {
+                let who = self.fact("who").unwrap_or("the member");
+                return Some(format!("quorate agent hold --reason WHY, on the old host of {who}"));
+            }
+            "partition-not-death" if self.fact("left_out_by").is_some() => {
+                let agent = self.fact("left_out_by").unwrap_or("the agent");
+                return Some(format!(
+                    "replace the program of {agent} with this release and restart it; if it runs \
+                     this release already, raise the rules with `quorate charter next --upgrade`"
+                ));
+            }
+            "left-alone" => {
+                let target = self.fact("target").unwrap_or("TARGET");
+                return Some(reset_command(target, &self.cluster).into());
+            }
+            "operators-first" => {
+                return Some(
+                    shell::quorate("proposal show").argument(self.fact("proposal")?).into(),
+                );
+            }
+            PREFLIGHT_RULE => {
+                let (state, loss) = (self.fact("state"), self.fact("loss"));
+                return Some(preflight_remedy(proposal, state, loss));
+            }
+            "held" => {
+                let who = self.fact("who").unwrap_or("its member");
+                return Some(format!("quorate agent release, on the host of {who}"));
+            }
+            // They hold back only what no operator has approved.
+            "storm" | "hold" if self.lifted_by != Lift::Nothing => {
+                return Some(shell::quorate("vote approve").argument(proposal).into());
+            }
+            _ => {}
+        }
+        match self.lifted_by {
+            Lift::Override(operators) => {
+                Some(override_command(self.rule.as_str(), proposal, operators))
+            }
+            Lift::Acknowledgement => Some(ack_command(proposal).into()),
+            Lift::Nothing => None,
+        }
+    }
+
+    fn fact(&self, wanted: &str) -> Option<&str> {
+        self.facts.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
+    }
+
+    /// A stop is made on the member's own host; where nobody can, two operators attest.
+    fn stop_or_attest(&self) -> String {
+        let who = self.fact("who").unwrap_or("MEMBER");
+        match self.fact("missing") {
+            Some("stop") => format!("quorate agent hold --reason WHY, on the host of {who}"),
+            _ => format!(
+                "{} … {}",
+                shell::quorate("proposal create declare-dead").option("--cluster", &self.cluster),
+                shell::command(["--dead", &format!("{who}=attest:HOW")])
+            ),
+        }
+    }
+}
+
+/// Returns the next step for a refusal of the preflight rule.
+fn preflight_remedy(proposal: ProposalId, state: Option<&str>, loss: Option<&str>) -> String {
+    match (state, loss) {
+        (_, Some(loss)) => format!(
+            "{}; then create it again with another survivor, or with {}",
+            shell::quorate("proposal withdraw")
+                .argument(proposal)
+                .option("--reason", "larger loss"),
+            shell::command(["--accept-loss", loss])
+        ),
+        (Some("pending"), None) => {
+            "wait for the executor's agent; if `quorate status` shows it silent, start it"
+                .to_owned()
+        }
+        (_, None) => format!(
+            "{}; fix the cause, and the agent repeats its preflight",
+            shell::quorate("proposal show").argument(proposal)
+        ),
+    }
+}

@@ -1,0 +1,212 @@
+//! An open proposal: what it asks, who has said what, and since when that is enough.
+//!
+//! A key is counted once. The same text again changes nothing; another text by the same key is
+//! equivocation, never an overwrite (*authority*).
+
+pub(crate) mod fit;
+pub(crate) mod open;
+mod votes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::OnceLock;
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{CharterId, KeyName, MemberId, ProposalId};
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::note::SignatureLine;
+use quorate_attest::number::LeafIndex;
+use quorate_attest::proposal::Proposal;
+use quorate_attest::quorum::{Electorate, Silenced};
+use quorate_attest::shared::Shared;
+use quorate_attest::signed::Signed;
+use quorate_attest::vote::{Verdict, Vote};
+
+use crate::ledger::Ledger;
+use crate::message::rejection::{Rejection, override_command};
+use crate::proposal::votes::Votes;
+use crate::rule::Need;
+
+/// Most open proposals of one cluster.
+pub const OPEN_PER_CLUSTER: usize = 64;
+/// Most open proposals of one proposer.
+pub const OPEN_PER_PROPOSER: usize = 8;
+/// The shortest time a proposal may be open beyond its class's veto span.
+pub const OPEN_FOR_MIN: Span = Span::from_secs(1);
+/// The longest time a proposal may be open.
+pub const OPEN_FOR_MAX: Span = Span::from_secs(7 * 24 * 3_600);
+
+/// A proposal that has neither become a decision nor ended.
+#[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub struct OpenProposal {
+    asked: Shared<Asked>,
+    opened: LogTime,
+    /// Breaks ties of the same millisecond: the order of the Raft log.
+    pub(crate) order: u64,
+    votes: Votes,
+    /// Keys that said two things, and where the evidence lies.
+    struck: BTreeMap<KeyName, LeafIndex>,
+    approved: Option<LogTime>,
+    pub(crate) need: Need,
+}
+
+impl OpenProposal {
+    pub(crate) fn new(proposal: Proposal, opened: LogTime, order: u64, need: Need) -> Self {
+        Self {
+            asked: Asked::new(proposal).into(),
+            opened,
+            order,
+            votes: Votes::default(),
+            struck: BTreeMap::new(),
+            approved: None,
+            need,
+        }
+    }
+
+    /// What is asked.
+    #[must_use]
+    pub fn proposal(&self) -> &Proposal {
+        &self.asked.proposal
+    }
+
+    /// Its id.
+    #[must_use]
+    pub fn id(&self) -> ProposalId {
+        self.asked.id
+    }
+
+    /// The one text by which a validator says `verdict` of it.
+    pub(crate) fn vote(&self, verdict: Verdict) -> Vote {
+        Vote::on_known(self.id(), self.proposal(), verdict)
+    }
+
+    /// When it was opened.
+    #[must_use]
+    pub fn opened(&self) -> LogTime {
+        self.opened
+    }
+
+    /// Since when it has enough approvals.
+    #[must_use]
+    pub fn approved(&self) -> Option<LogTime> {
+        self.approved
+    }
+
+    /// The veto span begins with the approval, and anew if an approval was lost in between.
+    pub(crate) fn set_approved(&mut self, since: Option<LogTime>) {
+        self.approved = since;
+    }
+
+    /// Who may approve it: the charter's electorate without the dead.
+    pub(crate) fn electorate(&self, ledger: &Ledger) -> Option<Shared<Electorate>> {
+        let basis = (ledger.history().charter_id(), ledger.tombstoned(&self.proposal().cluster));
+        let anew = || {
+            let silenced = Silenced { tombstoned: &basis.1 };
+            Electorate::of_proposal(ledger.charter(), self.proposal(), silenced).map(Shared::new)
+        };
+        let (then, first) = self.asked.electorate.get_or_init(|| (basis.clone(), anew()));
+        if *then == basis { first.clone() } else { anew() }
+    }
+
+    /// The votes that count.
+    pub(crate) fn votes(&self) -> &Votes {
+        &self.votes
+    }
+
+    /// Counts a key that has said nothing yet.
+    pub(crate) fn count(&mut self, name: KeyName, verdict: Verdict, line: &SignatureLine) {
+        self.votes.insert(name, verdict, line.key_id, &line.payload);
+    }
+
+    /// The key said two things: neither counts.
+    pub(crate) fn strike(&mut self, name: &KeyName, evidence: LeafIndex) {
+        self.votes.remove(name);
+        self.struck.insert(name.clone(), evidence);
+    }
+
+    /// The evidence that a key said two things.
+    #[must_use]
+    pub fn struck(&self, name: &KeyName) -> Option<LeafIndex> {
+        self.struck.get(name).copied()
+    }
+
+    /// The keys that said so.
+    #[must_use]
+    pub fn voters(&self, verdict: Verdict) -> BTreeSet<KeyName> {
+        self.votes.voters(verdict).cloned().collect()
+    }
+
+    /// How many keys said so.
+    pub(crate) fn number_of(&self, verdict: Verdict) -> usize {
+        self.votes.voters(verdict).count()
+    }
+
+    /// Whether any vote is counted.
+    #[must_use]
+    pub fn has_votes(&self) -> bool {
+        !self.votes.said().is_empty()
+    }
+
+    /// The note of one verdict, as a leaf carries it; none if nobody said so.
+    #[must_use]
+    pub fn note(&self, verdict: Verdict) -> Option<Signed<Vote>> {
+        let lines = self.votes.lines(verdict);
+        (!lines.is_empty()).then(|| Signed::new(self.vote(verdict), lines))
+    }
+}
+
+/// All that an electorate depends on besides the proposal: the charter, and who is tombstoned.
+type Basis = (CharterId, BTreeSet<MemberId>);
+
+/// A proposal, and what every vote would otherwise derive from it anew. Bytes and equality are the
+/// proposal's alone.
+#[derive(Debug, Clone)]
+struct Asked {
+    proposal: Proposal,
+    id: ProposalId,
+    /// As first asked for. It is used only on the same basis, so no answer tells when that was
+    /// (*replay-equal*).
+    electorate: OnceLock<(Basis, Option<Shared<Electorate>>)>,
+}
+
+impl Asked {
+    fn new(proposal: Proposal) -> Self {
+        Self { id: proposal.id(), proposal, electorate: OnceLock::new() }
+    }
+}
+
+impl PartialEq for Asked {
+    fn eq(&self, other: &Self) -> bool {
+        self.proposal == other.proposal
+    }
+}
+
+impl Eq for Asked {}
+
+impl BorshSerialize for Asked {
+    fn serialize<W: borsh::io::Write>(&self, writer: &mut W) -> borsh::io::Result<()> {
+        self.proposal.serialize(writer)
+    }
+}
+
+impl BorshDeserialize for Asked {
+    fn deserialize_reader<R: borsh::io::Read>(reader: &mut R) -> borsh::io::Result<Self> {
+        Proposal::deserialize_reader(reader).map(Self::new)
+    }
+}
+
+impl Rejection {
+    /// Returns the command that lets the open `proposal` past this refusal.
+    ///
+    /// Under version 1 no override lifts a budget, and none is accepted once there are votes: the
+    /// proposal then has to be withdrawn, opened again, and overridden before the first vote.
+    #[must_use]
+    pub fn remedy_for(&self, charter: &Charter, proposal: &OpenProposal) -> Option<String> {
+        let id = proposal.id();
+        if charter.is_v2() && matches!(self, Self::BudgetExhausted { .. }) {
+            return Some(override_command("budget", id, 1));
+        }
+        let is_too_late = !charter.is_v2() && proposal.has_votes();
+        self.remedy().filter(|remedy| !(is_too_late && remedy.starts_with("quorate override ")))
+    }
+}

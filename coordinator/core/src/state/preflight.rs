@@ -1,0 +1,120 @@
+//! Replicated preflights and positions, and the rule that no irreversible action is decided without a
+//! passing preflight of every executor (*no-harm*).
+//!
+//! The rule cannot be overridden: operators who accept a larger loss say so in the text they vote on.
+
+use std::collections::BTreeMap;
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{KeyName, ProposalId};
+use quorate_attest::mutant;
+use quorate_attest::position::Position;
+use quorate_attest::preflight::{self, AcceptedLoss, Preflight, PreflightFailure};
+use quorate_attest::proposal::Proposal;
+use quorate_attest::shared::Shared;
+use quorate_attest::signed::Signed;
+
+use crate::ledger::{Ledger, Running};
+use crate::message::rejection::{Lift, PREFLIGHT_RULE, Rejection, RuleRefused};
+use crate::rule::rule_name;
+use crate::state::State;
+
+/// The preflights of open and running proposals, and the last positions of members that stopped
+/// reporting.
+#[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+pub(crate) struct Preflights {
+    /// At most one of each executor.
+    pub(crate) of_proposal: Shared<BTreeMap<ProposalId, Shared<Vec<Signed<Preflight>>>>>,
+    pub(crate) positions: Shared<BTreeMap<KeyName, Signed<Position>>>,
+}
+
+impl State {
+    /// Returns the preflights of a proposal that is open or holds a slot. `apply` has not verified
+    /// their signatures.
+    #[must_use]
+    pub fn preflights(&self, proposal: &ProposalId) -> &[Signed<Preflight>] {
+        self.v2.preflights.of_proposal.get(proposal).map_or(&[], |all| all.as_slice())
+    }
+
+    /// Returns the newest replicated position that `agent` signed.
+    #[must_use]
+    pub fn position(&self, agent: &KeyName) -> Option<&Signed<Position>> {
+        self.v2.preflights.positions.get(agent)
+    }
+
+    /// Drops the preflights of proposals that are neither open nor running.
+    pub(crate) fn forget_preflights(&mut self) {
+        let Some(ledger) = &self.ledger else { return };
+        let open = &self.open;
+        self.v2.preflights.of_proposal.keep(|id, _| {
+            open.contains_key(id)
+                || ledger.all_running().any(|(_, running)| running.proposal_id() == *id)
+        });
+    }
+}
+
+impl Rejection {
+    /// Returns whether this only says that an executor has not submitted its preflight yet.
+    #[must_use]
+    pub fn is_pending_preflight(&self) -> bool {
+        matches!(self, Self::Rule(refused) if refused.rule.as_str() == PREFLIGHT_RULE
+            && refused.facts.iter().any(|(name, value)| name == "state" && value == "pending"))
+    }
+}
+
+/// Returns the refusal for the first executor whose preflight is missing or does not permit the
+/// decision.
+pub(crate) fn refusal<'p>(
+    charter: &Charter,
+    (proposal, id): (&Proposal, ProposalId),
+    preflights: impl Iterator<Item = &'p Signed<Preflight>> + Clone,
+) -> Option<Rejection> {
+    if !preflight::is_required(charter, proposal) || mutant::is("decided-without-preflight") {
+        return None;
+    }
+    let accepted = if mutant::is("accepted-loss-ignored") {
+        AcceptedLoss::Any
+    } else {
+        AcceptedLoss::of(proposal)
+    };
+    proposal.executor.iter().find_map(|agent| {
+        let own = preflights.clone().find(|signed| signed.statement.agent == *agent);
+        let mut facts = vec![("agent", agent.to_string())];
+        match own.map(|signed| signed.statement.permits(accepted)) {
+            Some(Ok(())) => return None,
+            None => facts.push(("state", "pending".to_owned())),
+            Some(Err(PreflightFailure::Loss { loss, accepted })) => facts.extend([
+                ("state", "loss-exceeded".to_owned()),
+                ("loss", loss.to_string()),
+                ("accepted", accepted.to_string()),
+            ]),
+            Some(Err(failure)) => {
+                facts.extend([("state", "failed".to_owned()), ("cause", failure.to_string())]);
+            }
+        }
+        Some(Rejection::from(RuleRefused {
+            rule: rule_name(PREFLIGHT_RULE),
+            cluster: proposal.cluster.clone(),
+            proposal: Some(id),
+            facts: facts.into_iter().map(|(name, value)| (name.to_owned(), value)).collect(),
+            next_allowed: None,
+            lifted_by: Lift::Nothing,
+        }))
+    })
+}
+
+/// Evaluates the rule for a running decision by verified signatures only, as a cosigner does: the
+/// leader may have made a preflight up.
+pub(crate) fn refusal_by_signatures(
+    state: &State,
+    ledger: &Ledger,
+    running: &Running,
+) -> Option<Rejection> {
+    let charter = ledger.history().charter_of_epoch(running.head().epoch)?;
+    let id = running.proposal_id();
+    let is_genuine = |signed: &&Signed<Preflight>| {
+        signed.is_genuine(charter) || mutant::is("forged-preflight-counts")
+    };
+    refusal(charter, (running.proposal(), id), state.preflights(&id).iter().filter(is_genuine))
+}

@@ -1,0 +1,97 @@
+//! The state to and from bytes, and its hash.
+
+use borsh::BorshDeserialize;
+use quorate_attest::mutant;
+
+use crate::encoding::encode;
+use crate::message::command::MachineVersion;
+use crate::state::{InvariantBroken, State};
+
+/// The first byte of a snapshot under the rules of version 1.
+const FORMAT_V1: u8 = 1;
+/// The first byte of a snapshot under the rules of version 2, which keep more state.
+const FORMAT_V2: u8 = 2;
+
+/// Bytes that are no snapshot.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum SnapshotError {
+    /// Nothing at all.
+    #[error("the snapshot is empty")]
+    Empty,
+    /// Another format.
+    #[error("the snapshot has format {have}, this replica reads up to {want}")]
+    Format {
+        /// The byte found.
+        have: u8,
+        /// The newest format that this crate reads.
+        want: u8,
+    },
+    /// The bytes do not parse, or would be written differently.
+    #[error("the snapshot is not canonical: {why}")]
+    NotCanonical {
+        /// What the decoder said.
+        why: String,
+    },
+    /// A newer machine made it: this replica does not have the rules in force. It must stop.
+    #[error("the snapshot needs machine {have}, this replica supports up to {supported}")]
+    TooNew {
+        /// The version in force.
+        have: MachineVersion,
+        /// The highest this crate can apply.
+        supported: MachineVersion,
+    },
+    /// The bytes parse, and say what cannot be.
+    #[error(transparent)]
+    Invariant(#[from] InvariantBroken),
+}
+
+pub(crate) fn write(state: &State) -> Vec<u8> {
+    let mut bytes = vec![if state.is_v2() { FORMAT_V2 } else { FORMAT_V1 }];
+    encode(state, &mut bytes);
+    bytes
+}
+
+pub(crate) fn read(bytes: &[u8]) -> Result<State, SnapshotError> {
+    let (&format, rest) = bytes.split_first().ok_or(SnapshotError::Empty)?;
+    if !(FORMAT_V1..=FORMAT_V2).contains(&format) {
+        return Err(SnapshotError::Format { have: format, want: FORMAT_V2 });
+    }
+    let mut state = State::try_from_slice(rest)
+        .map_err(|error| SnapshotError::NotCanonical { why: error.to_string() })?;
+    if write(&state) != bytes {
+        return Err(SnapshotError::NotCanonical { why: "it would be written differently".into() });
+    }
+    if mutant::is("snapshot-drops-facts") {
+        state.observations = Default::default();
+    }
+    if let Some(ledger) = state.ledger.as_mut().filter(|_| mutant::is("snapshot-drops-budget")) {
+        ledger.budgets = Default::default();
+    }
+    if let Some(ledger) = state.ledger.as_mut().filter(|_| mutant::is("snapshot-drops-cooldowns")) {
+        ledger.cooldowns = Default::default();
+    }
+    let (have, supported) = (state.versions.in_force(), MachineVersion::SUPPORTED);
+    if have > supported {
+        return Err(SnapshotError::TooNew { have, supported });
+    }
+    state.validate()?;
+    Ok(state)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_state_under_rules_that_are_not_here_is_refused() {
+        let mut bytes = write(&State::default());
+        assert_eq!(read(&bytes), Ok(State::default()));
+        // Format, last entry applied, log time; then the version in force.
+        let at = 1 + 16 + 8;
+        assert_eq!(bytes[at..at + 4], MachineVersion::FIRST.0.to_le_bytes());
+        let have = MachineVersion(MachineVersion::SUPPORTED.0 + 1);
+        bytes[at..at + 4].copy_from_slice(&have.0.to_le_bytes());
+        let supported = MachineVersion::SUPPORTED;
+        assert_eq!(read(&bytes), Err(SnapshotError::TooNew { have, supported }));
+    }
+}

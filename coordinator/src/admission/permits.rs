@@ -1,0 +1,188 @@
+//! Places: how many calls of each lane are under way at once. Who finds none hears so at once.
+//!
+//! What agents hand in keeps decisions going, so it gets in while there is any place at all; what people
+//! sign, only while it is answered soon; questions have places of their own. Raft has none of these
+//! lanes: it has its own port and connections. A call that is refused here has cost its headers: no
+//! signature was verified for it, and nothing of it is in any log.
+
+use std::{sync::Arc, time::Duration};
+
+use metrics::{counter, gauge};
+use quorate_proto::{error_code::ErrorCode, problem::Problem};
+use tokio::{sync::watch, time::Instant};
+
+use super::{
+    retry_delay::{AGAIN, Turns},
+    write_limit::{Pace, SOON},
+};
+
+/// Questions under way at once, over all callers.
+pub(crate) const QUESTIONS_MAX: u32 = 256;
+
+/// Which places a call takes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Lane {
+    /// None: it costs nothing, or is counted elsewhere, as watches are.
+    Free,
+    /// What agents hand in while they guard and act.
+    Agents,
+    /// What people sign and propose, and votes.
+    Texts,
+    /// What changes nothing.
+    Questions,
+}
+
+#[derive(Debug)]
+struct Taken {
+    writes: u32,
+    questions: u32,
+    pace: Pace,
+    /// Of those who found no place for what they signed.
+    turns: Turns,
+}
+
+impl Taken {
+    /// The count that a call of `lane` is in.
+    fn of(&mut self, lane: Lane) -> &mut u32 {
+        match lane {
+            Lane::Agents | Lane::Texts => &mut self.writes,
+            Lane::Questions | Lane::Free => &mut self.questions,
+        }
+    }
+
+    /// After how long to ask again.
+    fn again(&mut self, lane: Lane) -> Duration {
+        match lane {
+            Lane::Texts => self.turns.next(Instant::now(), self.pace.each()),
+            Lane::Agents | Lane::Questions | Lane::Free => {
+                self.pace.mean().clamp(*AGAIN.start(), *AGAIN.end())
+            }
+        }
+    }
+}
+
+/// All places of one coordinator. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Places {
+    taken: Arc<watch::Sender<Taken>>,
+    writes_max: u32,
+}
+
+/// A place. Dropping it leaves it.
+#[derive(Debug)]
+pub(crate) struct Place {
+    places: Places,
+    lane: Lane,
+    begun: Instant,
+}
+
+impl Places {
+    /// At most `writes_max` writes at once. A quarter of them is the agents' own, however quick the disk is.
+    pub fn new(writes_max: u32) -> Self {
+        let pace = Pace::new(writes_max - writes_max / 4);
+        let taken = Taken { writes: 0, questions: 0, pace, turns: Turns::default() };
+        Self { taken: Arc::new(watch::Sender::new(taken)), writes_max }
+    }
+
+    /// Takes a place in `lane`.
+    ///
+    /// # Errors
+    /// `OVERLOADED`, with the time after which one may be free.
+    pub(crate) fn enter(&self, lane: Lane) -> Result<Place, Box<Problem>> {
+        let mut refused = None;
+        self.taken.send_if_modified(|taken| {
+            let (writes, questions) = (taken.writes, taken.questions);
+            let (admitted, limit) = match lane {
+                Lane::Free => return false,
+                Lane::Agents => (writes < self.writes_max, self.writes_max),
+                Lane::Texts => (taken.pace.admits(writes), taken.pace.limit()),
+                Lane::Questions => (questions < QUESTIONS_MAX, QUESTIONS_MAX),
+            };
+            if admitted {
+                *taken.of(lane) += 1;
+            } else {
+                refused = Some((limit, taken.again(lane)));
+            }
+            false
+        });
+        match refused {
+            None => Ok(Place { places: self.clone(), lane, begun: Instant::now() }),
+            Some((limit, again)) => Err(Box::new(overloaded(limit, again))),
+        }
+    }
+}
+
+impl Place {
+    /// Leaves it with an answer. A quick refusal says nothing about how long writes take.
+    pub(crate) fn leave(self, is_good: bool) {
+        let took = self.begun.elapsed();
+        if self.lane == Lane::Texts && (is_good || took > SOON) {
+            self.places.taken.send_if_modified(|taken| {
+                taken.pace.answered(took);
+                gauge!("quorate_writes_limit").set(taken.pace.limit());
+                false
+            });
+        }
+    }
+}
+
+impl Drop for Place {
+    fn drop(&mut self) {
+        if self.lane == Lane::Free {
+            return;
+        }
+        self.places.taken.send_if_modified(|taken| {
+            *taken.of(self.lane) -= 1;
+            false
+        });
+    }
+}
+
+fn overloaded(limit: u32, again: Duration) -> Problem {
+    counter!("quorate_calls_limited_total", "reason" => "OVERLOADED").increment(1);
+    let what = format!("{limit} calls are under way already");
+    Problem::new(ErrorCode::Overloaded, what).with("limit", limit).retry_after(again)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fill(places: &Places, lane: Lane) -> (Vec<Place>, Box<Problem>) {
+        let mut held = Vec::new();
+        loop {
+            match places.enter(lane) {
+                Ok(place) => held.push(place),
+                Err(problem) => return (held, problem),
+            }
+        }
+    }
+
+    #[test]
+    fn agents_get_in_when_votes_do_not_and_questions_take_nobodys_place() {
+        let places = Places::new(256);
+        // A quick disk: people may have as many places as they ever can.
+        for _ in 0..100 {
+            fill(&places, Lane::Texts).0.into_iter().for_each(|place| place.leave(true));
+        }
+        let (questions, refused) = fill(&places, Lane::Questions);
+        assert_eq!(questions.len(), QUESTIONS_MAX as usize);
+        assert_eq!(refused.code(), ErrorCode::Overloaded);
+        let (texts, refused) = fill(&places, Lane::Texts);
+        assert_eq!(texts.len(), 192, "the rest is the agents'");
+        assert!(refused.delay().is_some_and(|again| AGAIN.contains(&again)), "{refused:?}");
+        let (agents, _) = fill(&places, Lane::Agents);
+        assert_eq!(texts.len() + agents.len(), 256);
+        assert!(places.enter(Lane::Free).is_ok());
+    }
+
+    #[test]
+    fn a_place_is_free_again_when_its_call_has_ended() {
+        let places = Places::new(1);
+        let (held, _) = fill(&places, Lane::Texts);
+        assert_eq!(held.len(), 1);
+        drop(held);
+        assert!(places.enter(Lane::Agents).is_ok());
+        assert!(places.enter(Lane::Texts).is_ok());
+    }
+}

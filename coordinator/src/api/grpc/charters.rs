@@ -1,0 +1,185 @@
+//! Charters: the root of trust, one per epoch.
+
+use quorate_attest::{
+    charter::{Charter, Limit},
+    quorum::{Electorate, Tally, TallyResult},
+    signed::Signed,
+    text::Statement as _,
+};
+use quorate_core::{Body, Outcome};
+use quorate_proto::{
+    blocking, convert,
+    error_code::ErrorCode,
+    page::Page,
+    pb::v1::{
+        self as pb, AmendCharterRequest, AmendCharterResponse, GetCharterRequest,
+        GetCharterResponse, ListChartersRequest, ListChartersResponse, TallyState, View,
+        charters_server::Charters,
+    },
+    problem::Problem,
+};
+use tonic::{Request, Response, Status};
+
+use super::{Context, caller, log::unread, show, size_limit::Room};
+use crate::replica::{error::malformed, verify};
+use crate::storage::catalog;
+
+/// A charter's note: its text, then the signature lines.
+pub(crate) const NOTE_BYTES_MAX: usize = Charter::BYTES_MAX;
+
+#[tonic::async_trait]
+impl Charters for Context {
+    async fn get_charter(
+        &self,
+        request: Request<GetCharterRequest>,
+    ) -> Result<Response<GetCharterResponse>, Status> {
+        let request = request.into_inner();
+        let view = convert::known::<View>("view", request.view).map_err(Problem::from)?;
+        let read = self.read(request.consistency).await?;
+        let size = self.handle.leaves().size().get();
+        let index = self.catalog.charter(request.epoch, size).await.ok_or_else(|| {
+            let what = format!("the log has no charter of epoch {}", request.epoch);
+            Status::from(
+                Problem::new(ErrorCode::UnknownTarget, what)
+                    .with("name", format_args!("epoch {}", request.epoch)),
+            )
+        })?;
+        let charter = self.charter_at(index, view != View::Basic).await?;
+        Ok(Response::new(GetCharterResponse { charter: Some(charter), read: Some(read) }))
+    }
+
+    async fn list_charters(
+        &self,
+        request: Request<ListChartersRequest>,
+    ) -> Result<Response<ListChartersResponse>, Status> {
+        let request = request.into_inner();
+        let page = Page::parse(request.page_size, &request.page_token, b"charters")?;
+        let view = convert::known::<View>("view", request.view).map_err(Problem::from)?;
+        let full = matches!(view, View::Full | View::WithProof);
+        let read = self.read(request.consistency).await?;
+        let after = page.after_index()?;
+        let mut rest = self.catalog.charters();
+        rest.retain(|index| after.is_none_or(|after| *index > after));
+        let (mut charters, mut room) = (Vec::new(), Room::of_page(page.size()));
+        for index in rest.iter().take(page.size()) {
+            let charter = self.charter_at(*index, full).await?;
+            if !room.take(&charter) {
+                break;
+            }
+            charters.push(charter);
+        }
+        let last = charters.last().filter(|_| charters.len() < rest.len());
+        let next_page_token = last.map(|it| page.token_of_index(it.leaf_index)).unwrap_or_default();
+        Ok(Response::new(ListChartersResponse { charters, next_page_token, read: Some(read) }))
+    }
+
+    async fn amend_charter(
+        &self,
+        request: Request<AmendCharterRequest>,
+    ) -> Result<Response<AmendCharterResponse>, Status> {
+        let caller = caller(&request)?;
+        let request = request.into_inner();
+        if request.note.len() > NOTE_BYTES_MAX {
+            let (found, limit) = (request.note.len(), Limit::Bytes);
+            let why = format!(
+                "{found} bytes, and the limit `{limit}` is {NOTE_BYTES_MAX} with the signatures"
+            );
+            return Err(malformed("note", why));
+        }
+        let note = request.note;
+        let signed = blocking::run(move || Signed::<Charter>::parse(&note)).await;
+        let signed = signed.map_err(|error| Status::internal(error.to_string()))?;
+        let signed = signed.map_err(|error| verify::not_a_note(&error))?;
+        let in_force = self
+            .handle
+            .in_force()
+            .ok_or_else(|| Problem::new(ErrorCode::NoQuorum, "the log has no charter yet"))?;
+        let old = in_force.charter.clone();
+        if signed.statement.origin != old.origin {
+            return Err(verify::wrong_origin(&signed.statement.origin, &old.origin).into());
+        }
+        signed.statement.check_growth(&old).map_err(|error| malformed("note", error))?;
+        self.expect(request.expect, None).await?;
+        let signed = verify::operators_signed(&self.verifiers, signed, &old).await?;
+        let tallies = (tally(&old, &signed), tally(&signed.statement, &signed));
+        let ended_proposals = self
+            .machine(|machine| machine.state().open().keys().map(ToString::to_string).collect())?;
+        let body = Body::Amend(signed.clone());
+        let (outcome, applied_index) = if request.validate_only {
+            (self.consider(body).await?, 0)
+        } else {
+            if signed.statement.version() > old.version() {
+                // A coordinator that lacks the new version may be unable to decode the command.
+                self.consider(body.clone()).await?;
+            }
+            let (outcome, written) = self.write(body, &caller, &request.request_id).await?;
+            (outcome, written.index)
+        };
+        let Outcome::Chartered { index, .. } = outcome else {
+            return Err(Status::internal("an amendment was answered like something else"));
+        };
+        Ok(Response::new(AmendCharterResponse {
+            charter: Some(pb::Charter {
+                note: signed.to_bytes(),
+                ..show::charter(&signed.statement, index.get())
+            }),
+            old_operators: tallies.0,
+            new_operators: tallies.1,
+            ended_proposals,
+            applied_index,
+        }))
+    }
+}
+
+impl Context {
+    /// Reads the charter whose only or last entry is at `index`.
+    async fn charter_at(&self, index: u64, full: bool) -> Result<pb::Charter, Status> {
+        let (view, in_force) = (self.view()?, self.handle.in_force());
+        let read = blocking::run(move || {
+            let note = catalog::charter_note(&view, index).ok()??;
+            // Parsing checks every key on the curve, so the charter in force is not parsed again.
+            let known = in_force.filter(|known| {
+                note.strip_prefix(known.charter.text().as_bytes())
+                    .is_some_and(|rest| rest.starts_with(b"\n"))
+            });
+            let mut shown = match known {
+                Some(known) => show::charter(&known.charter, index),
+                None => show::charter(&Signed::<Charter>::parse(&note).ok()?.statement, index),
+            };
+            shown.note = if full { note } else { Vec::new() };
+            Some(shown)
+        });
+        unread(read.await)
+    }
+}
+
+/// The operators of `charter` among the signers of an amendment.
+fn tally(charter: &Charter, signed: &Signed<Charter>) -> Option<pb::Tally> {
+    let electorate = Electorate::of_charter(charter)?;
+    let signers: std::collections::BTreeSet<_> = signed
+        .lines
+        .iter()
+        .filter_map(|line| charter.operator_of_line(line))
+        .map(|key| key.name().clone())
+        .collect();
+    let none = std::collections::BTreeSet::new();
+    let counted: Tally = electorate.tally(&signers, &none, &none);
+    let missing = electorate.operators.iter().filter(|name| !signers.contains(*name));
+    Some(pb::Tally {
+        state: match counted.result {
+            TallyResult::Pending => TallyState::Pending,
+            TallyResult::Won => TallyState::Won,
+            TallyResult::Lost => TallyState::Lost,
+        }
+        .into(),
+        have: counted.have,
+        need: counted.need,
+        voices: counted.voices,
+        operators_have: counted.operators_have,
+        operators_need: counted.operators_need,
+        approved: signers.iter().map(|name| show::voter(charter, name, "")).collect(),
+        rejected: Vec::new(),
+        missing: missing.map(|name| show::voter(charter, name, "")).collect(),
+        excluded: Vec::new(),
+    })
+}

@@ -1,0 +1,284 @@
+//! A decision and what became of it, put together from the leaves after it and the live state.
+
+use std::{cmp::Ordering, collections::BTreeMap, ops::Range};
+
+use quorate_attest::{
+    agent_statement::{Answer, Effect, Finality, Report, Rollback},
+    id::ClusterId,
+    leaf::{Leaf, LeafKind as Kind},
+    number::DecisionNumber,
+};
+use quorate_core::Machine;
+use quorate_proto::{
+    blocking,
+    pb::v1::{self as pb, ActionClass, DecisionState},
+};
+use quorate_store::LeavesView;
+use tonic::Status;
+
+use super::{
+    Context,
+    history::{Placed, place},
+    leaves,
+};
+
+/// What only the live state knows of a decision.
+#[derive(Debug, Default)]
+struct Live {
+    claims: Vec<(String, u64)>,
+    instances: BTreeMap<String, String>,
+    reports: Vec<Report>,
+    holds_slot: bool,
+}
+
+impl Context {
+    /// A decision by name; `None` if there is none.
+    pub(crate) async fn decision(
+        &self,
+        cluster: &str,
+        number: u64,
+        full: bool,
+    ) -> Result<Option<pb::Decision>, Status> {
+        self.decision_from(self.catalog.near(cluster, number), cluster, number, full).await
+    }
+
+    /// The same, for who knows a leaf at or before it.
+    async fn decision_from(
+        &self,
+        near: u64,
+        cluster: &str,
+        number: u64,
+        full: bool,
+    ) -> Result<Option<pb::Decision>, Status> {
+        match self.placed(near, cluster, number).await? {
+            Some(placed) => self.show_decision(placed, full).await.map(Some),
+            None => Ok(None),
+        }
+    }
+
+    /// Finds a decision at or after the leaf `near`, and reads the leaves that follow it.
+    pub(super) async fn placed(
+        &self,
+        near: u64,
+        cluster: &str,
+        number: u64,
+    ) -> Result<Option<Placed>, Status> {
+        let (view, cluster) = (self.view()?, cluster.to_owned());
+        let catalog = self.catalog.clone();
+        let found = blocking::run(move || {
+            let index = find(&view, near, &cluster, number)?;
+            place(&view, &catalog, &[index]).pop()
+        });
+        found.await.map_err(|error| Status::internal(error.to_string()))
+    }
+
+    /// The decision that an entry with these leaves may have brought: it is looked for there first, because the
+    /// catalog may not have read them yet.
+    pub(crate) async fn decision_written(
+        &self,
+        leaves: Range<u64>,
+        cluster: &str,
+        number: u64,
+    ) -> Result<Option<pb::Decision>, Status> {
+        if !leaves.is_empty()
+            && let Some(decision) = self.decision_from(leaves.start, cluster, number, false).await?
+        {
+            return Ok(Some(decision));
+        }
+        self.decision(cluster, number, false).await
+    }
+
+    /// The last decisions `among` some leaves, at `most` so many, in the log's order.
+    pub(super) async fn last_decisions(
+        &self,
+        among: Range<u64>,
+        most: usize,
+    ) -> Result<Vec<Placed>, Status> {
+        let (view, catalog) = (self.view()?, self.catalog.clone());
+        let found = blocking::run(move || {
+            let mut indexes = Vec::new();
+            leaves::backwards(&view, among.end, among.end - among.start, |index, bytes| {
+                indexes.extend((Kind::of_entry(bytes) == Some(Kind::Decision)).then_some(index));
+                (indexes.len() >= most).then_some(())
+            });
+            indexes.reverse();
+            place(&view, &catalog, &indexes)
+        });
+        found.await.map_err(|error| Status::internal(error.to_string()))
+    }
+
+    /// The leaf of a decision by name.
+    pub(crate) async fn decision_leaf(
+        &self,
+        cluster: &str,
+        number: u64,
+    ) -> Result<Option<u64>, Status> {
+        let near = self.catalog.near(cluster, number);
+        let (view, cluster) = (self.view()?, cluster.to_owned());
+        let found = blocking::run(move || find(&view, near, &cluster, number));
+        found.await.map_err(|error| Status::internal(error.to_string()))
+    }
+
+    /// Joins what the log says with the live state.
+    pub(crate) async fn show_decision(
+        &self,
+        placed: Placed,
+        full: bool,
+    ) -> Result<pb::Decision, Status> {
+        let certified = self.signer.certified().borrow().as_ref().map_or(0, |head| head.size);
+        let (cluster, number) = (placed.decision.cluster.clone(), placed.decision.number);
+        let live = self.machine(move |machine| live(machine, &cluster, number))?;
+        let refused = self.signer.refusals();
+        let refused_by = refused
+            .iter()
+            .filter(|refusal| refusal.statement.leaf.get() == placed.index)
+            .flat_map(|refusal| refusal.lines.iter().map(|line| line.name.clone()))
+            .collect();
+        let mut shown = show(&placed, &live, certified, full);
+        shown.refused_by = refused_by;
+        self.explain(&placed, &mut shown).await?;
+        Ok(shown)
+    }
+}
+
+/// The leaf of decision `number`, reading on from `near`.
+fn find(view: &LeavesView, near: u64, cluster: &str, number: u64) -> Option<u64> {
+    leaves::forwards(view, near, leaves::SCAN_MAX, |index, bytes| {
+        if Kind::of_entry(bytes) != Some(Kind::Decision) {
+            return None;
+        }
+        let Leaf::Decision(decision) = Leaf::parse(bytes).ok()? else { return None };
+        if decision.cluster.as_str() != cluster {
+            return None;
+        }
+        match decision.number.get().cmp(&number) {
+            Ordering::Less => None,
+            Ordering::Equal => Some(Some(index)),
+            // Past it: there is no such decision.
+            Ordering::Greater => Some(None),
+        }
+    })
+    .flatten()
+}
+
+fn live(machine: &Machine, cluster: &ClusterId, number: DecisionNumber) -> Live {
+    let state = machine.state();
+    let claims = state.claims().holders(cluster, number);
+    let claims: Vec<_> = claims.map(|(agent, seq)| (agent.clone(), seq.get())).collect();
+    let instances = claims.iter().filter_map(|(agent, _)| {
+        Some((agent.to_string(), state.claims().journal(agent)?.instance.to_string()))
+    });
+    Live {
+        instances: instances.collect(),
+        reports: state
+            .reports(cluster, number)
+            .map(|taken| taken.report.statement.clone())
+            .collect(),
+        holds_slot: state
+            .ledger()
+            .and_then(|ledger| ledger.slot(cluster))
+            .is_some_and(|slot| slot.token.number == number),
+        claims: claims.into_iter().map(|(agent, seq)| (agent.to_string(), seq)).collect(),
+    }
+}
+
+fn show(placed: &Placed, live: &Live, certified: u64, full: bool) -> pb::Decision {
+    let Placed { index, decision, bytes, story } = placed;
+    let proposal = &decision.proposal;
+    let votes = decision.votes.lines.iter().map(|line| line.name.clone());
+    let (acknowledged_by, acknowledgement) = story.acknowledged.clone().unwrap_or_default();
+    pb::Decision {
+        cluster: decision.cluster.to_string(),
+        number: decision.number.get(),
+        token: decision.token().to_string(),
+        state: state(placed, live, *index < certified).into(),
+        proposal_id: proposal.id().to_string(),
+        incident: proposal.incident.to_string(),
+        kind: proposal.kind.to_string(),
+        class: ActionClass::from(proposal.kind.class()).into(),
+        target: proposal.target.to_string(),
+        epoch: decision.epoch.get(),
+        continues: decision.continues.map_or(0, DecisionNumber::get),
+        time: Some(decision.time.into()),
+        approved: Some(decision.approved.into()),
+        not_before: Some(decision.not_before.into()),
+        expires: Some(decision.expires.into()),
+        leaf_index: *index,
+        executions: executions(placed, live),
+        approved_by: votes.collect(),
+        acknowledged: story.acknowledged.is_some(),
+        acknowledged_by,
+        acknowledgement,
+        refused_by: Vec::new(),
+        leaf: if full { bytes.clone() } else { Vec::new() },
+        certificate: Vec::new(),
+        continued_by: story.continued_by.map_or(0, DecisionNumber::get),
+        ..pb::Decision::default()
+    }
+}
+
+fn state(placed: &Placed, live: &Live, is_certified: bool) -> DecisionState {
+    let story = &placed.story;
+    if story.voided {
+        return DecisionState::Voided;
+    }
+    if story.abandoned {
+        return DecisionState::Abandoned;
+    }
+    if story.continued_by.is_some() {
+        return DecisionState::Continued;
+    }
+    let executors = placed.decision.proposal.executor.len();
+    if !live.holds_slot && (!story.outcomes.is_empty() || executors == 0) {
+        return worst(story.outcomes.iter().map(|(_, report)| report.effect));
+    }
+    let is_open =
+        |report: &Report| report.effect == Effect::Inconclusive || report.answer == Answer::Unknown;
+    if live.reports.iter().any(is_open) {
+        return DecisionState::Inconclusive;
+    }
+    // The live state is read after the leaves: it may already have a report that they lack.
+    if !live.claims.is_empty() || !live.reports.is_empty() || !story.outcomes.is_empty() {
+        return DecisionState::Executing;
+    }
+    if is_certified { DecisionState::Certified } else { DecisionState::Decided }
+}
+
+/// The state of a decision whose executors all answered: the worst of their effects.
+fn worst(effects: impl Iterator<Item = Effect>) -> DecisionState {
+    let rank = |effect: Effect| match effect {
+        Effect::None => (0, DecisionState::None),
+        Effect::Effective => (1, DecisionState::Effective),
+        Effect::Ineffective => (2, DecisionState::Ineffective),
+        Effect::Inconclusive => (3, DecisionState::Inconclusive),
+        Effect::Harmful => (4, DecisionState::Harmful),
+    };
+    effects.map(rank).max_by_key(|(rank, _)| *rank).map_or(DecisionState::None, |(_, state)| state)
+}
+
+fn executions(placed: &Placed, live: &Live) -> Vec<pb::Execution> {
+    let execution = |agent: &quorate_attest::id::KeyName| {
+        let name = agent.to_string();
+        let claim = live.claims.iter().find(|(of, _)| *of == name);
+        let leaf = placed.story.outcomes.iter().rev().find(|(_, report)| report.agent == *agent);
+        let newest = live.reports.iter().rev().find(|report| report.agent == *agent);
+        let report = leaf.map(|(_, report)| report).or(newest);
+        pb::Execution {
+            claimed: claim.is_some(),
+            instance: live.instances.get(&name).cloned().unwrap_or_default(),
+            sequence: claim.map_or(0, |(_, sequence)| *sequence),
+            claimed_at: None,
+            answer: report.map(|report| report.answer.to_string()).unwrap_or_default(),
+            effect: report.map(|report| report.effect.to_string()).unwrap_or_default(),
+            terminal: report.is_some_and(|report| {
+                report.finality(Rollback::NoneOrOrdered) == Finality::Terminal
+            }),
+            started: report.and_then(|report| report.started).map(Into::into),
+            finished: report.map(|report| report.finished.into()),
+            leaf_index: leaf.map(|(index, _)| *index),
+            agent: name,
+            detail: String::new(),
+        }
+    };
+    placed.decision.proposal.executor.iter().map(execution).collect()
+}

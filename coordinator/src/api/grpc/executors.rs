@@ -1,0 +1,236 @@
+//! Executors: check-ins, positions and preflights.
+
+use std::time::Duration;
+
+use quorate_attest::{
+    agent_statement::Observe,
+    charter::AgentLine,
+    id::{ClusterId, KeyName, MemberId},
+    position::Position,
+    preflight::{self, AcceptedLoss, Preflight, Purpose, printable},
+    proposal::Proposal,
+    signed::Signed,
+    text::Statement as _,
+};
+use quorate_core::{Body, Health, Machine, Observers, health};
+use quorate_proto::pb::v1::{
+    self as pb, AgentState, CheckInRequest, CheckInResponse, ListPositionsRequest,
+    ListPositionsResponse, MemberState, RunPreflightRequest, RunPreflightResponse,
+    SubmitPreflightRequest, SubmitPreflightResponse, executors_server::Executors,
+};
+use tonic::{Request, Response, Status};
+
+use super::{Context, caller, explain::DETAIL_BYTES_MAX, own_text, parse, proposals::read_text};
+use crate::replica::{authority, verify};
+
+/// A coordinator that has been cut off for longer hands out no preflights of open proposals.
+const AGE_MAX: Duration = Duration::from_secs(5);
+
+#[tonic::async_trait]
+impl Executors for Context {
+    async fn check_in(
+        &self,
+        request: Request<CheckInRequest>,
+    ) -> Result<Response<CheckInResponse>, Status> {
+        let caller = caller(&request)?;
+        let (agent, request) = (caller.key_name(), request.into_inner());
+        authority::check_caller(&self.handle, &agent, None).map_err(|refused| *refused)?;
+        let held = self.presence.position(&agent).map(|held| held.to_bytes());
+        let mut position = None;
+        if !request.position.is_empty() && held.as_ref() != Some(&request.position) {
+            let signed: Signed<Position> =
+                verify::verified(&self.handle, &self.verifiers, &request.position).await?;
+            own_text(&caller, &signed.statement.agent)?;
+            position = Some(signed);
+        }
+        let progress = request
+            .progress
+            .map(|progress| (progress.number, printable(&progress.detail, DETAIL_BYTES_MAX)));
+        self.presence.check_in(agent.clone(), self.now(), position, progress);
+        let task = |proposal: &Proposal, dry_run| pb::PreflightTask {
+            proposal: proposal.text().into_bytes(),
+            dry_run,
+        };
+        let mut tasks = Vec::new();
+        if self.handle.age() <= AGE_MAX {
+            let open = self.machine(|machine| awaiting_preflight(machine, &agent))?;
+            tasks.extend(open.iter().map(|proposal| task(proposal, false)));
+        }
+        let dry_runs = self.presence.dry_runs_for(&agent);
+        tasks.extend(dry_runs.iter().map(|proposal| task(proposal, true)));
+        Ok(Response::new(CheckInResponse { tasks }))
+    }
+
+    async fn submit_preflight(
+        &self,
+        request: Request<SubmitPreflightRequest>,
+    ) -> Result<Response<SubmitPreflightResponse>, Status> {
+        let caller = caller(&request)?;
+        let signed: Signed<Preflight> =
+            verify::verified(&self.handle, &self.verifiers, &request.get_ref().preflight).await?;
+        own_text(&caller, &signed.statement.agent)?;
+        match signed.statement.purpose {
+            Purpose::DryRun => self.presence.finish_dry_run(signed),
+            Purpose::Opened => {
+                let body = Body::Preflight(signed);
+                // Under version 1 it is refused here: an older leader could not even read it.
+                self.consider(body.clone()).await?;
+                self.write(body, &caller, "").await?;
+            }
+        }
+        Ok(Response::new(SubmitPreflightResponse {}))
+    }
+
+    async fn run_preflight(
+        &self,
+        request: Request<RunPreflightRequest>,
+    ) -> Result<Response<RunPreflightResponse>, Status> {
+        let caller = caller(&request)?;
+        let proposal = read_text(&request.get_ref().proposal)?;
+        own_text(&caller, &proposal.proposer)?;
+        authority::check_operator(&self.handle, Some(&proposal.proposer)).map_err(|no| *no)?;
+        verify::proposal_reason(&self.handle, &proposal)?;
+        let is_v2 = verify::in_force(&self.handle)?.charter.is_v2();
+        let results = self.presence.dry_run(&proposal);
+        let accepted = AcceptedLoss::of(&proposal);
+        let run = |agent: &KeyName| {
+            let (state, heard) = self.presence.liveness(agent, is_v2);
+            pb::DryRun {
+                agent: agent.to_string(),
+                agent_state: state.into(),
+                agent_heard: heard.map(Into::into),
+                preflight: results.get(agent).map(|it| pb::Preflight::evaluated(it, accepted)),
+            }
+        };
+        let mut runs: Vec<_> = proposal.executor.iter().map(run).collect();
+        super::size_limit::fit_preflights(runs.iter_mut().filter_map(|run| run.preflight.as_mut()));
+        Ok(Response::new(RunPreflightResponse { runs, coordinator_id: self.handle.own() }))
+    }
+
+    async fn list_positions(
+        &self,
+        request: Request<ListPositionsRequest>,
+    ) -> Result<Response<ListPositionsResponse>, Status> {
+        let request = request.into_inner();
+        let cluster: ClusterId = parse("cluster", &request.cluster)?;
+        let read = self.read(request.consistency).await?;
+        let in_force = verify::in_force(&self.handle)?;
+        let notes = self.machine(|machine| {
+            let agents = in_force.charter.agents(&cluster);
+            let known = agents.filter_map(|line| self.last_position(machine, line.key.name()));
+            known.map(|signed| signed.to_bytes()).collect()
+        })?;
+        Ok(Response::new(ListPositionsResponse { notes, read: Some(read) }))
+    }
+}
+
+/// Returns the open proposals that lack a passing preflight of `agent`.
+fn awaiting_preflight(machine: &Machine, agent: &KeyName) -> Vec<Proposal> {
+    let state = machine.state();
+    let Some(ledger) = state.ledger() else { return Vec::new() };
+    let waiting = state.open().values().filter(|open| {
+        let proposal = open.proposal();
+        let passes = |signed: &Signed<Preflight>| {
+            signed.statement.agent == *agent
+                && signed.statement.permits(AcceptedLoss::of(proposal)).is_ok()
+        };
+        preflight::is_required(ledger.charter(), proposal)
+            && proposal.executor.contains(agent)
+            && !state.preflights(&open.id()).iter().any(passes)
+    });
+    waiting.map(|open| open.proposal().clone()).collect()
+}
+
+impl Context {
+    /// Returns the newer of an agent's held and replicated positions.
+    fn last_position(&self, machine: &Machine, agent: &KeyName) -> Option<Signed<Position>> {
+        let replicated = machine.state().position(agent).cloned();
+        let both = replicated.into_iter().chain(self.presence.position(agent));
+        both.max_by_key(|signed| signed.statement.observed)
+    }
+
+    /// Adds each member's current health, its agent's liveness and its last known position.
+    pub(super) async fn add_presence(
+        &self,
+        clusters: &mut [pb::ClusterStatus],
+    ) -> Result<(), Status> {
+        let held = self.signer.held().await.observations;
+        self.machine(|machine| {
+            for status in clusters {
+                if let Ok(cluster) = status.name.parse() {
+                    self.add_members(machine, &held, &cluster, &mut status.members);
+                }
+            }
+        })
+    }
+
+    /// Counts the members that are up by the newest observations of live agents; `None` under
+    /// version 1. The replicated facts cannot tell: they go stale while no proposal is open.
+    pub(super) async fn answering(&self, cluster: &ClusterId) -> Result<Option<u32>, Status> {
+        let held = self.signer.held().await.observations;
+        self.machine(|machine| {
+            let charter = machine.state().ledger()?.charter();
+            if !charter.is_v2() {
+                return None;
+            }
+            let mut members: Vec<pb::MemberStatus> = charter
+                .members(cluster)
+                .map(|line| pb::MemberStatus {
+                    member: line.member.to_string(),
+                    ..Default::default()
+                })
+                .collect();
+            self.add_members(machine, &held, cluster, &mut members);
+            let up = members.iter().filter(|member| member.health() == MemberState::Up);
+            u32::try_from(up.count()).ok()
+        })
+    }
+
+    fn add_members(
+        &self,
+        machine: &Machine,
+        held: &[Signed<Observe>],
+        cluster: &ClusterId,
+        members: &mut [pb::MemberStatus],
+    ) {
+        let Some(ledger) = machine.state().ledger() else { return };
+        let (charter, now) = (ledger.charter(), self.now());
+        let liveness = |line: &AgentLine| self.presence.liveness(line.key.name(), charter.is_v2());
+        let voices: Vec<&AgentLine> = charter
+            .agents(cluster)
+            .filter(|line| ledger.tombstone(cluster, &line.member).is_none())
+            .collect();
+        // An agent sends every change, so the newest observation of a live one is current at any age.
+        let current = |line: &&AgentLine| {
+            let name = line.key.name();
+            let held = held.iter().map(|signed| &signed.statement).filter(|it| it.agent == *name);
+            let all = held.chain(machine.state().observations().latest(name));
+            let all = all.filter(|seen| seen.cluster == *cluster);
+            all.max_by_key(|seen| seen.sequence).filter(|seen| match liveness(line) {
+                (state, Some(_)) => state == AgentState::Live,
+                (_, None) => now.since(seen.observed) <= charter.freshness(cluster),
+            })
+        };
+        let observations: Vec<&Observe> = voices.iter().filter_map(current).collect();
+        for status in members {
+            let Ok(member) = status.member.parse::<MemberId>() else { continue };
+            let own = charter.agents(cluster).find(|line| line.member == member);
+            let others = voices.iter().filter(|line| line.member != member).count();
+            let observers = Observers { own: own.map(|line| line.key.name()), others };
+            status.set_health(match health(observations.iter().copied(), observers, &member) {
+                _ if ledger.tombstone(cluster, &member).is_some() => MemberState::Dead,
+                Health::Healthy => MemberState::Up,
+                Health::Down => MemberState::Down,
+                Health::Unreachable => MemberState::Unreachable,
+                Health::Unknown => MemberState::Unspecified,
+            });
+            let Some(own) = own else { continue };
+            let (state, heard) = liveness(own);
+            status.set_agent_state(state);
+            status.agent_heard = heard.map(Into::into);
+            let last = self.last_position(machine, own.key.name()).map(|signed| signed.statement);
+            status.position = last.as_ref().map(|last| last.position);
+            status.position_observed = last.map(|last| last.observed.into());
+        }
+    }
+}

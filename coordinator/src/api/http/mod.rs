@@ -1,0 +1,45 @@
+//! HTTP on the public port: health, metrics, tlog tiles. One port with gRPC, served through tonic.
+
+mod health;
+mod metrics;
+mod tiles;
+
+use axum::{Router, routing::get};
+
+// Released path.
+pub use crate::transport::accept;
+use crate::{
+    replica::handle::Handle,
+    runtime::Readiness,
+    signer::SignerHandle,
+    storage::{catalog::Catalog, records::Records, store_watch::StoreWatch},
+};
+
+/// What the HTTP side reads.
+#[derive(Clone)]
+pub struct HttpState {
+    /// The coordinator.
+    pub handle: Handle,
+    /// Certified heads.
+    pub signer: SignerHandle,
+    /// Whether this process serves.
+    pub readiness: Readiness,
+    /// Bytes used and allowed.
+    pub store: StoreWatch,
+    /// The records of executed decisions.
+    pub records: Records,
+    /// Where decisions stand.
+    pub catalog: Catalog,
+}
+
+/// Every HTTP path of the public port.
+pub fn router(state: HttpState) -> Router {
+    Router::new()
+        .route("/livez", get(health::livez))
+        .route("/readyz", get(health::readyz))
+        .route("/leaderz", get(health::leaderz))
+        .route("/metrics", get(metrics::metrics))
+        .route("/tlog/checkpoint", get(tiles::checkpoint))
+        .route("/tlog/tile/{*path}", get(tiles::tile))
+        .with_state(state)
+}

@@ -1,0 +1,300 @@
+//! The listeners: public (gRPC and HTTP on one port), peers, and plain text for a demo's readers.
+
+use std::{io, sync::Arc, time::Duration};
+
+use futures::{Stream, TryStreamExt as _};
+use metrics::{gauge, histogram};
+use quorate_proto::{
+    identity::{Identity, Role},
+    pb::raft::v1::{
+        amendments_server::AmendmentsServer, exchange_server::ExchangeServer as ExchangeService,
+        raft_server, reachability_server::ReachabilityServer,
+    },
+    tls::{ClientAuth, TlsMaterial},
+};
+use quorate_store::{CommitObserver, codec::MESSAGE_BYTES_MAX};
+use tokio::time::timeout;
+use tokio_util::{sync::CancellationToken, task::TaskTracker};
+use tonic::{
+    grpc::Routes,
+    transport::{Server, server::Router},
+};
+use tower::layer::util::Stack;
+
+use crate::{
+    admission::{Door, access::Caller},
+    api::{
+        grpc::{self, Context},
+        http::{self, HttpState},
+        local_refusals::LocalRefusals,
+    },
+    app::{Addresses, StartError, bind},
+    replica::raft::server::RaftServer,
+    runtime::{
+        config::Config,
+        environment::{Ground, Listener},
+    },
+    signer::exchange::{self, ExchangeServer},
+    tasks::handover::probe::Prober,
+    telemetry::Timed,
+    transport::accept::{Accepted, Door as ListenerDoor, Limits, accept},
+};
+
+/// Streams one client connection may have open.
+pub(crate) const STREAMS_MAX: u32 = 64;
+/// Streams one peer connection may have open.
+pub(crate) const PEER_STREAMS_MAX: u32 = 256;
+/// A unary call has to be answered within this time.
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// Header lists of HTTP/2.
+pub(crate) const HEADERS_BYTES_MAX: u32 = 16 * 1024;
+/// Between two PINGs to the other end, and how long it may take to answer one.
+pub(crate) const PING_EVERY: Duration = Duration::from_secs(10);
+pub(crate) const PING_TIMEOUT: Duration = Duration::from_secs(10);
+/// A client connection gets GOAWAY at this age; watches resume by index.
+pub(crate) const AGE: Duration = Duration::from_secs(600);
+/// The time between that GOAWAY and the close.
+pub(crate) const AGE_GRACE: Duration = Duration::from_secs(30);
+
+const LIFETIME: Option<Duration> = Some(AGE.saturating_add(AGE_GRACE));
+
+/// Builds a server that sends GOAWAY at [`AGE`]. The connection ends itself after its [`LIFETIME`],
+/// because tonic sends no GOAWAY at all when its own grace period is set.
+fn aging_server() -> Server {
+    Server::builder().max_connection_age(AGE)
+}
+
+/// What is served, and how.
+pub(crate) struct Plan<'a> {
+    pub(crate) config: &'a Config,
+    pub(crate) ground: &'a Ground,
+    pub(crate) tls: &'a TlsMaterial,
+    pub(crate) context: Context,
+    pub(crate) server: RaftServer,
+    pub(crate) door: Door,
+    /// Clients: ended first.
+    pub(crate) clients: Listening,
+    /// The other coordinators: ended after Raft, whose streams they hold open.
+    pub(crate) peers: Listening,
+}
+
+/// The tasks of some listeners, and what ends them.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Listening {
+    pub(crate) tasks: TaskTracker,
+    pub(crate) drain: CancellationToken,
+}
+
+impl Listening {
+    /// Takes no more connections, and waits until the open ones have ended, but not for ever.
+    pub(crate) async fn end(&self, patience: Duration) {
+        self.drain.cancel();
+        self.tasks.close();
+        if timeout(patience, self.tasks.wait()).await.is_err() {
+            tracing::warn!(?patience, "some connections were not drained in time");
+        }
+    }
+
+    fn spawn(
+        &self,
+        name: &'static str,
+        router: Router<Layers>,
+        listener: Box<dyn Listener>,
+        door: ListenerDoor,
+        limits: Limits,
+        lifetime: Option<Duration>,
+    ) {
+        let accepted = accept(listener, door, limits, self.drain.clone());
+        let accepted = accepted.map_ok(move |connection| connection.closing_after(lifetime));
+        self.tasks.spawn(serve(name, router, accepted, self.drain.clone()));
+    }
+}
+
+impl Plan<'_> {
+    /// Binds every listener and serves them.
+    pub(crate) async fn listen(self) -> Result<Addresses, StartError> {
+        if let Some(not_after) = grpc::tls_not_after(&self.config.tls.certificate) {
+            gauge!("quorate_tls_certificate_not_after_timestamp_seconds").set(not_after);
+        }
+        let public = bind(self.ground, self.config.listen).await?;
+        let peers = bind(self.ground, self.config.peer_listen).await?;
+        let reader = match self.config.reader_listen {
+            Some(address) => Some(bind(self.ground, address).await?),
+            None => None,
+        };
+        let local = |listener: &dyn Listener| {
+            listener.address().map_err(|source| crate::app::io_error("a listener".into(), source))
+        };
+        let addresses = Addresses {
+            public: local(&*public)?,
+            peers: local(&*peers)?,
+            reader: reader.as_deref().map(local).transpose()?,
+        };
+        let routes = self.public_routes()?;
+        let tls = self.tls.server_config(ClientAuth::Optional)?;
+        let limits = Limits::public(
+            self.config.limits.connections,
+            self.config.limits.connections_per_address,
+        );
+        let door = ListenerDoor::Tls(tls);
+        self.clients.spawn("public", self.public(routes.clone()), public, door, limits, LIFETIME);
+        if let Some(listener) = reader {
+            let caller = plain_reader(&self.context)?;
+            let door = ListenerDoor::Plain(caller);
+            self.clients.spawn("reader", self.public(routes), listener, door, limits, LIFETIME);
+        }
+        let tls = self.tls.server_config(ClientAuth::Required)?;
+        let door = ListenerDoor::Tls(tls);
+        self.peers.spawn("peers", self.peer_router()?, peers, door, Limits::peers(), None);
+        Ok(addresses)
+    }
+
+    fn public_routes(&self) -> Result<Routes, StartError> {
+        let state = HttpState {
+            handle: self.context.handle.clone(),
+            signer: self.context.signer.clone(),
+            readiness: self.context.readiness.clone(),
+            store: self.context.store.clone(),
+            records: self.context.records.clone(),
+            catalog: self.context.catalog.clone(),
+        };
+        grpc::routes(Routes::from(http::router(state)), &self.context, self.config.reflection)
+            .map_err(|error| StartError::Reflection(error.to_string()))
+    }
+
+    fn public(&self, routes: Routes) -> Router<Layers> {
+        aging_server()
+            .accept_http1(true)
+            .max_concurrent_streams(STREAMS_MAX)
+            .concurrency_limit_per_connection(STREAMS_MAX as usize)
+            .load_shed(true)
+            .timeout(CALL_TIMEOUT)
+            .http2_keepalive_interval(Some(PING_EVERY))
+            .http2_keepalive_timeout(Some(PING_TIMEOUT))
+            .http2_max_header_list_size(HEADERS_BYTES_MAX)
+            .layer(Timed { clock: self.ground.clock.clone() })
+            .layer(LocalRefusals(self.context.handle.clone()))
+            .layer(self.door.clone())
+            .add_routes(routes)
+    }
+
+    fn peer_router(&self) -> Result<Router<Layers>, StartError> {
+        let raft = raft_server::RaftServer::new(self.server.clone())
+            .max_decoding_message_size(MESSAGE_BYTES_MAX)
+            .max_encoding_message_size(MESSAGE_BYTES_MAX);
+        let exchange = ExchangeService::new(ExchangeServer::new(
+            self.context.handle.clone(),
+            self.context.signer.clone(),
+            self.context.verifiers.clone(),
+        ))
+        .max_decoding_message_size(exchange::MESSAGE_BYTES_MAX);
+        let amendments = AmendmentsServer::new(self.context.clone())
+            .max_decoding_message_size(grpc::amendments::MESSAGE_BYTES_MAX);
+        let prober = Prober::new(
+            self.context.handle.clone(),
+            self.config.peers.clone(),
+            self.ground.dial.clone(),
+            self.tls.client_config()?,
+        );
+        let reachability =
+            ReachabilityServer::new(prober).max_decoding_message_size(grpc::SMALL_BYTES_MAX);
+        let routes = Routes::new(raft)
+            .add_service(exchange)
+            .add_service(amendments)
+            .add_service(reachability);
+        Ok(Server::builder()
+            .max_concurrent_streams(PEER_STREAMS_MAX)
+            // Who dials finds a dead peer itself; this end only tidies up.
+            .http2_keepalive_interval(Some(PING_EVERY))
+            .http2_keepalive_timeout(Some(PING_TIMEOUT))
+            .http2_max_header_list_size(HEADERS_BYTES_MAX)
+            .layer(Timed { clock: self.ground.clock.clone() })
+            .layer(LocalRefusals(self.context.handle.clone()))
+            .layer(self.door.clone())
+            .add_routes(routes))
+    }
+}
+
+/// Timing outside, so that refusals are counted; then this coordinator's name; then the door.
+type Layers = Stack<Door, Stack<LocalRefusals, Stack<Timed, tower::layer::util::Identity>>>;
+
+/// The caller on the plain-text listener of a demo.
+fn plain_reader(context: &Context) -> Result<Caller, StartError> {
+    let network = context.handle.network().clone();
+    let identity = Identity::new(network, Role::Reader, "demo")
+        .map_err(|error| StartError::Tls(error.into()))?;
+    Ok(Caller::Known(identity))
+}
+
+async fn serve(
+    listener: &'static str,
+    router: Router<Layers>,
+    accepted: impl Stream<Item = io::Result<Accepted>>,
+    drain: CancellationToken,
+) {
+    let served =
+        router.serve_with_incoming_shutdown(accepted, async move { drain.cancelled().await }).await;
+    if let Err(error) = served {
+        tracing::error!(listener, %error, "a listener ended");
+    }
+}
+
+/// Records how long durable commits take.
+pub(crate) fn commit_observer() -> CommitObserver {
+    Arc::new(|_, elapsed: Duration| {
+        histogram!("quorate_store_fsync_seconds").record(elapsed.as_secs_f64());
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use futures::future::BoxFuture;
+    use quorate_proto::client::Io;
+    use tokio::{
+        io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex},
+        sync::{Mutex, mpsc},
+        time::Instant,
+    };
+
+    use super::*;
+
+    /// A fake listener for in-memory connections, so that the test's clock can be paused.
+    struct InMemory(Mutex<mpsc::Receiver<DuplexStream>>);
+
+    impl Listener for InMemory {
+        fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Io>, SocketAddr)>> {
+            Box::pin(async {
+                let stream = self.0.lock().await.recv().await.unwrap();
+                Ok((Box::new(stream) as Box<dyn Io>, self.address()?))
+            })
+        }
+
+        fn address(&self) -> io::Result<SocketAddr> {
+            Ok(SocketAddr::from(([127, 0, 0, 1], 1)))
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_old_connection_gets_goaway_and_is_closed_after_the_grace() {
+        const GOAWAY: u8 = 7;
+        let ((dial, dialed), (mut client, server)) = (mpsc::channel(1), duplex(4_096));
+        dial.send(server).await.unwrap();
+        let (listener, door) = (InMemory(dialed.into()), ListenerDoor::Plain(Caller::Anonymous));
+        let accepted = accept(Box::new(listener), door, Limits::public(1, 1), Default::default());
+        let accepted = accepted.map_ok(|connection| connection.closing_after(LIFETIME));
+        tokio::spawn(aging_server().add_routes(Routes::default()).serve_with_incoming(accepted));
+        // The preface and empty SETTINGS. This client ignores the GOAWAY.
+        client.write_all(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0").await.unwrap();
+        let (begun, mut goaway, mut header) = (Instant::now(), None, [0; 9]);
+        while timeout(AGE * 2, client.read_exact(&mut header)).await.unwrap().is_ok() {
+            let length = usize::from(u16::from_be_bytes([header[1], header[2]]));
+            client.read_exact(&mut vec![0; length]).await.unwrap();
+            if header[3] == GOAWAY {
+                goaway.get_or_insert(begun.elapsed().as_secs());
+            }
+        }
+        assert_eq!((goaway, begun.elapsed().as_secs()), (Some(600), 630));
+    }
+}

@@ -1,0 +1,61 @@
+//! Group commit for the whole quorum: what is asked while entries are replicated goes out together.
+//!
+//! A round costs a transaction and an fsync on every disk and a message to each follower and back,
+//! however many entries it carries. Whoever comes alone waits for nobody. Each command stays an entry
+//! of its own, with an answer of its own.
+
+use std::time::Duration;
+
+use futures::StreamExt;
+use openraft::raft::WriteResult;
+use quorate_store::{Proposed, TypeConfig};
+use tokio::{
+    sync::{mpsc, oneshot},
+    time::timeout,
+};
+
+use crate::replica::raft::Raft;
+
+/// The most commands in one batch.
+const BATCH_MAX: usize = 256;
+/// A batch waits no longer for the one before it: over a long way, or on slow disks, several travel.
+const WAIT_MAX: Duration = Duration::from_millis(10);
+
+type Answer = oneshot::Sender<WriteResult<TypeConfig>>;
+
+/// The way into Raft's log.
+pub(super) struct Batches(mpsc::Sender<(Proposed, Answer)>);
+
+impl Batches {
+    /// Its task ends when this is dropped.
+    pub(super) fn start(raft: Raft) -> Self {
+        let (commands, queue) = mpsc::channel(BATCH_MAX);
+        tokio::spawn(append(raft, queue));
+        Self(commands)
+    }
+
+    /// Raft's answer to `command`; `None` if Raft has ended.
+    pub(super) async fn write(&self, command: Proposed) -> Option<WriteResult<TypeConfig>> {
+        let (answer, answered) = oneshot::channel();
+        self.0.send((command, answer)).await.ok()?;
+        answered.await.ok()
+    }
+}
+
+async fn append(raft: Raft, mut queue: mpsc::Receiver<(Proposed, Answer)>) {
+    let mut batch = Vec::new();
+    while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
+        let (commands, answers): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
+        let Ok(mut results) = raft.client_write_many(commands).await else { return };
+        let mut answering = Box::pin(async move {
+            for answer in answers {
+                let Some(Ok(result)) = results.next().await else { return };
+                // Its caller may have given up.
+                drop(answer.send(result));
+            }
+        });
+        if timeout(WAIT_MAX, &mut answering).await.is_err() {
+            tokio::spawn(answering);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Raft between coordinators: openraft over tonic.
+//!
+//! This folder, `handle` and the crate `quorate-store` are the only places that name an openraft
+//! type. Reading order: [`peers`] (who is where, one channel per lane), [`envelope`] (who speaks to
+//! whom, in which log), [`network`] (what we send), `heartbeat` (on one open stream), `confirmed`
+//! (whose answer lets a leader serve a read), `piggyback` (commits travel with entries), [`timer`]
+//! (when to beat, when to stand for election), [`server`] (what we accept), `roster` (from which peers),
+//! [`clock_door`] (entries
+//! from the future are lost messages), [`peer_clocks`] (so none is written), [`membership`] (the
+//! charter is the only source), [`rollback`] (what is asked before the first message).
+
+mod heartbeat;
+pub mod membership;
+pub mod network;
+mod piggyback;
+pub mod rollback;
+pub(crate) mod roster;
+pub mod server;
+pub mod skew_check;
+mod snapshot;
+mod stale_stream;
+pub(crate) mod time_reset;
+pub mod timer;
+pub mod view;
+
+use std::sync::Arc;
+
+use metrics::counter;
+use openraft::{ConfigError, SnapshotPolicy, async_runtime::WatchReceiver};
+use quorate_store::{Fault, FaultCell, StateMachine, TypeConfig};
+use tokio_util::sync::CancellationToken;
+
+// Released paths.
+pub use self::skew_check as clock_door;
+use crate::runtime::config::RaftConfig;
+pub use crate::transport::{envelope, peer_clocks, peers};
+
+/// What is logged by default. openraft's core would tell of every heartbeat; its engine tells of votes and roles.
+pub const LOG_FILTER: &str = "info,openraft::core::raft_core=warn";
+
+/// The replica.
+pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
+
+/// What openraft is run with.
+pub fn config(network: &str, raft: &RaftConfig) -> Result<Arc<openraft::Config>, ConfigError> {
+    openraft::Config {
+        cluster_name: network.to_owned(),
+        // The timers are ours. That leaves three numbers one meaning each: how long the answer to a
+        // heartbeat may take, how long that to a candidate, and the leader's lease.
+        enable_tick: false,
+        heartbeat_interval: raft.election_min_ms / 2,
+        election_timeout_min: raft.election_min_ms - 1,
+        election_timeout_max: raft.election_min_ms,
+        enable_pre_vote: Some(true),
+        max_payload_entries: 300,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(raft.snapshot_entries),
+        max_in_snapshot_log_to_keep: raft.snapshot_entries / 5,
+        // Larger than the snapshot distance, or snapshots never cure the lag.
+        replication_lag_threshold: raft.snapshot_entries * 2,
+        install_snapshot_timeout: 10_000,
+        allow_log_reversion: Some(false),
+        // Left out it means yes. A leader sends entries while its own disk still writes them: one that
+        // came back as the leader of the same term, without what its disk had lost, would give the
+        // same term and index to another entry (*log-append-only*).
+        enable_leader_restore: Some(false),
+        ..openraft::Config::default()
+    }
+    .validate()
+    .map(Arc::new)
+}
+
+/// A Raft core that ended is a fault: otherwise a process without Raft would go on answering.
+pub async fn watch_core(raft: Raft, fault: FaultCell, stop: CancellationToken) {
+    let mut metrics = raft.server_metrics();
+    let mut leader = None;
+    let ended = async {
+        loop {
+            let now_leads = metrics.borrow_and_update().current_leader;
+            if now_leads.is_some() && now_leads != leader {
+                if leader.is_some() {
+                    counter!("quorate_raft_leader_changes_total").increment(1);
+                }
+                leader = now_leads;
+            }
+            if metrics.changed().await.is_err() {
+                let fatal = raft.metrics().borrow_watched().running_state.clone().err();
+                return fatal.map_or("its core has gone".to_owned(), |fatal| fatal.to_string());
+            }
+        }
+    };
+    tokio::select! {
+        () = stop.cancelled() => {}
+        reason = ended => {
+            fault.raise(Fault::Raft { reason });
+        }
+    }
+}

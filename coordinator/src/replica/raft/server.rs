@@ -1,0 +1,330 @@
+//! What Raft accepts: each message is checked before openraft sees it.
+//!
+//! The charter authorizes the sender (`roster`), `to` is me, `from` is the certificate's coordinator, `origin` is mine (this fences a recovered
+//! quorum from its old peers), numbers are bounded by the codec, and no entry comes from the
+//! future. A stream stops at its first bad message: skipping one would shift every answer after it.
+
+use std::{pin::Pin, time::Duration};
+
+use futures::{Stream, StreamExt, stream};
+use metrics::counter;
+use openraft::{
+    async_runtime::WatchReceiver,
+    raft::{AppendEntriesRequest, TransferLeaderRequest, VoteRequest},
+};
+use quorate_attest::failpoint::Failpoint;
+use quorate_proto::{
+    error_code::ErrorCode,
+    pb::raft::v1::{Message, ProposeRequest, ProposeResponse, SnapshotPart, raft_server},
+    problem::Problem,
+};
+use quorate_store::{
+    SnapshotReceiver, TypeConfig,
+    codec::{ReadLogId, Record, StreamAppendAnswer, TransferLeaderAnswer},
+};
+use tokio::{
+    sync::{oneshot, watch},
+    time::timeout,
+};
+use tonic::{Request, Response, Status, Streaming};
+
+use super::skew_check::ClockDoor;
+use crate::transport::envelope::EnvelopeRefused;
+use crate::{
+    admission::{Connection, Verifiers},
+    replica::handle::Handle,
+};
+
+/// How long a vote that claims a leadership transfer may overtake the leader's own announcement.
+const TRANSFER_OVERTAKES: Duration = Duration::from_millis(50);
+
+/// Ten elections a second for thirteen years.
+const TERMS_AHEAD_MAX: u64 = 1 << 32;
+
+/// The Raft service of one coordinator.
+#[derive(Clone)]
+pub struct RaftServer {
+    handle: Handle,
+    door: ClockDoor,
+    receiver: SnapshotReceiver,
+    /// Closed until peers have said that this disk was not rolled back.
+    gate: watch::Receiver<bool>,
+    /// The leader's announced transfer: (its term, the target). Its lease binds us otherwise.
+    transfer: watch::Sender<(u64, u64)>,
+    verifiers: Verifiers,
+}
+
+impl RaftServer {
+    /// Serves the replica behind `handle`.
+    pub fn new(
+        handle: Handle,
+        door: ClockDoor,
+        receiver: SnapshotReceiver,
+        gate: watch::Receiver<bool>,
+        verifiers: Verifiers,
+    ) -> Self {
+        Self { handle, door, receiver, gate, transfer: watch::Sender::new((0, 0)), verifiers }
+    }
+
+    /// Returns the calling coordinator if it may campaign and lead.
+    fn leading_peer<T>(&self, request: &Request<T>) -> Result<u64, Status> {
+        let peer = self.peer(request)?;
+        self.authorize_leader(peer).map(|()| peer)
+    }
+
+    pub(super) fn authorize_leader(&self, peer: u64) -> Result<(), Status> {
+        self.handle.authorize_leader(peer)
+    }
+
+    /// The coordinator at the other end, from its certificate; nobody else may speak here.
+    fn peer<T>(&self, request: &Request<T>) -> Result<u64, Status> {
+        if !*self.gate.borrow() {
+            return Err(Status::unavailable("this replica does not take part yet"));
+        }
+        peer_of(request, &self.handle)
+    }
+
+    pub(super) fn open<R: Record>(&self, peer: u64, message: &Message) -> Result<R, Status> {
+        self.handle.peers().desk().open(peer, message).map_err(|refused| refuse(peer, &refused))
+    }
+
+    /// Refuses a term that no elections can have reached since this replica last heard of one. Terms
+    /// never fall: a single message could end elections for ever, also after its sender was removed.
+    pub(super) fn check_term(&self, peer: u64, have: u64) -> Result<(), Status> {
+        let own = self.raft().metrics().borrow_watched().current_term;
+        if have.saturating_sub(own) <= TERMS_AHEAD_MAX {
+            return Ok(());
+        }
+        Err(refuse(peer, &EnvelopeRefused::Term { have, own }))
+    }
+
+    pub(super) fn seal<R: Record>(&self, peer: u64, record: &R) -> Message {
+        self.handle.peers().desk().seal(peer, record)
+    }
+
+    fn answer<R: Record>(&self, peer: u64, record: &R) -> Response<Message> {
+        Response::new(self.seal(peer, record))
+    }
+
+    pub(super) fn raft(&self) -> &super::Raft {
+        self.handle.raft()
+    }
+
+    pub(super) fn receiver(&self) -> &SnapshotReceiver {
+        &self.receiver
+    }
+
+    /// A transfer overrides leases, so a vote may claim one only if the present leader announced
+    /// it: otherwise it is an ordinary request, judged by the ordinary lease.
+    async fn judge_transfer(&self, request: &mut VoteRequest<TypeConfig>, peer: u64) {
+        if !request.leadership_transfer {
+            return;
+        }
+        let term = request.vote.leader_id().term;
+        let announced = |(leader_term, target): &(u64, u64)| {
+            *leader_term > 0 && *leader_term < term && *target == peer
+        };
+        let mut transfer = self.transfer.subscribe();
+        let waited = timeout(TRANSFER_OVERTAKES, transfer.wait_for(announced)).await;
+        request.leadership_transfer = matches!(waited, Ok(Ok(_)));
+    }
+}
+
+/// Returns the coordinator that sent `request`, if it is in the charter or is leaving it.
+pub(crate) fn peer_of<T>(request: &Request<T>, handle: &Handle) -> Result<u64, Status> {
+    let peer = certified_peer(request, handle)?;
+    handle.authorize_peer(peer).map(|()| peer)
+}
+
+/// Returns the coordinator that the TLS certificate names. It may have been removed since.
+pub(crate) fn certified_peer<T>(request: &Request<T>, handle: &Handle) -> Result<u64, Status> {
+    request
+        .extensions()
+        .get::<Connection>()
+        .and_then(|connection| connection.caller.coordinator(handle.network()))
+        .ok_or_else(|| Status::permission_denied("only coordinators of this network speak here"))
+}
+
+/// The status of a refused envelope, counted: misconfiguration has to be visible.
+pub(crate) fn refuse(peer: u64, refused: &EnvelopeRefused) -> Status {
+    let labels = [("peer", peer.to_string()), ("reason", refused.label().to_owned())];
+    counter!("quorate_raft_messages_refused_total", &labels).increment(1);
+    tracing::warn!(peer, %refused, "a message of a peer is refused");
+    let problem = |code| Problem::new(code, refused.to_string());
+    match refused {
+        EnvelopeRefused::From { want, .. } => problem(ErrorCode::NotYours).with("owner", want),
+        EnvelopeRefused::Origin { have, want } => {
+            problem(ErrorCode::WrongOrigin).with("have", have).with("want", want)
+        }
+        EnvelopeRefused::Missing
+        | EnvelopeRefused::To { .. }
+        | EnvelopeRefused::Codec { .. }
+        | EnvelopeRefused::Term { .. }
+        | EnvelopeRefused::Body(_) => problem(ErrorCode::Malformed).with("field", refused.label()),
+    }
+    .into()
+}
+
+fn fatal(error: &dyn std::fmt::Display) -> Status {
+    Status::unavailable(format!("this replica has stopped: {error}"))
+}
+
+type Messages = Pin<Box<dyn Stream<Item = Result<Message, Status>> + Send>>;
+
+#[tonic::async_trait]
+impl raft_server::Raft for RaftServer {
+    type StreamAppendStream = Messages;
+
+    async fn stream_append(
+        &self,
+        request: Request<Streaming<Message>>,
+    ) -> Result<Response<Messages>, Status> {
+        let peer = self.leading_peer(&request)?;
+        let (bad, first_bad) = oneshot::channel();
+        let incoming =
+            Incoming { messages: request.into_inner(), peer, server: self.clone(), bad: Some(bad) };
+        let requests = stream::unfold(incoming, Incoming::next);
+        let desk = self.handle.peers().desk().clone();
+        let answers = self.handle.raft().stream_append(requests).map(move |answer| match answer {
+            Ok(answer) => Ok(desk.seal(peer, &StreamAppendAnswer(answer))),
+            Err(stopped) => Err(fatal(&stopped)),
+        });
+        // After the answers to everything before it: why the stream stopped.
+        let ending = stream::once(first_bad).filter_map(async |bad| bad.ok().map(Err));
+        Ok(Response::new(Box::pin(answers.chain(ending))))
+    }
+
+    async fn vote(&self, request: Request<Message>) -> Result<Response<Message>, Status> {
+        let peer = self.leading_peer(&request)?;
+        let mut vote: VoteRequest<TypeConfig> = self.open(peer, request.get_ref())?;
+        if vote.vote.leader_id().voted_for != peer {
+            return Err(Status::permission_denied("a coordinator asks for votes for itself only"));
+        }
+        self.check_term(peer, vote.vote.leader_id().term)?;
+        self.judge_transfer(&mut vote, peer).await;
+        let answer = self.handle.raft().vote(vote).await.map_err(|stopped| fatal(&stopped))?;
+        Ok(self.answer(peer, &answer))
+    }
+
+    async fn pre_vote(&self, request: Request<Message>) -> Result<Response<Message>, Status> {
+        let peer = self.leading_peer(&request)?;
+        let mut vote: VoteRequest<TypeConfig> = self.open(peer, request.get_ref())?;
+        vote.leadership_transfer = false;
+        self.check_term(peer, vote.vote.leader_id().term)?;
+        let answer = self.handle.raft().pre_vote(vote).await.map_err(|stopped| fatal(&stopped))?;
+        Ok(self.answer(peer, &answer))
+    }
+
+    async fn transfer_leader(
+        &self,
+        request: Request<Message>,
+    ) -> Result<Response<Message>, Status> {
+        let peer = self.peer(&request)?;
+        // A leader that was just removed hands over.
+        if self.handle.leader() != Some(peer) {
+            self.authorize_leader(peer)?;
+        }
+        let transfer: TransferLeaderRequest<TypeConfig> = self.open(peer, request.get_ref())?;
+        let leader = transfer.from_leader();
+        if !leader.is_committed() || leader.leader_id().voted_for != peer {
+            return Err(Status::permission_denied("only the present leader hands over"));
+        }
+        self.check_term(peer, leader.leader_id().term)?;
+        self.transfer.send_replace((leader.leader_id().term, *transfer.to_node_id()));
+        let answer =
+            self.handle.raft().handle_transfer_leader(transfer).await.map_err(|e| fatal(&e))?;
+        Ok(self.answer(peer, &TransferLeaderAnswer(answer)))
+    }
+
+    type SnapshotStream = super::snapshot::Answers;
+
+    async fn snapshot(
+        &self,
+        request: Request<Streaming<SnapshotPart>>,
+    ) -> Result<Response<super::snapshot::Answers>, Status> {
+        let peer = self.leading_peer(&request)?;
+        let answers = super::snapshot::receive(self.clone(), peer, request.into_inner()).await?;
+        Ok(Response::new(answers))
+    }
+
+    async fn read_index(&self, request: Request<Message>) -> Result<Response<Message>, Status> {
+        let peer = self.peer(&request)?;
+        self.handle
+            .peers()
+            .desk()
+            .check_message(peer, request.get_ref())
+            .map_err(|refused| refuse(peer, &refused))?;
+        let read_log_id: ReadLogId = self.handle.leader_read_index().await?;
+        Ok(self.answer(peer, &read_log_id))
+    }
+
+    async fn propose(
+        &self,
+        request: Request<ProposeRequest>,
+    ) -> Result<Response<ProposeResponse>, Status> {
+        let peer = self.peer(&request)?;
+        self.handle.authorize_listed(peer)?;
+        let request = request.into_inner();
+        let desk = self.handle.peers().desk();
+        desk.check_envelope(peer, request.envelope.as_ref())
+            .and_then(|()| desk.check_codec(request.codec))
+            .map_err(|refused| refuse(peer, &refused))?;
+        Ok(Response::new(self.handle.forwarded(peer, request, &self.verifiers).await?))
+    }
+}
+
+/// The messages of one stream, until the first bad one.
+struct Incoming {
+    messages: Streaming<Message>,
+    peer: u64,
+    server: RaftServer,
+    bad: Option<oneshot::Sender<Status>>,
+}
+
+impl Incoming {
+    async fn next(mut self) -> Option<(AppendEntriesRequest<TypeConfig>, Self)> {
+        let status = match self.messages.next().await? {
+            Ok(message) => match self.check(&message) {
+                Ok(request) => return Some((request, self)),
+                Err(status) => status,
+            },
+            Err(status) => status,
+        };
+        if let Some(bad) = self.bad.take() {
+            // The caller may have gone; then nobody has to be told.
+            drop(bad.send(status));
+        }
+        None
+    }
+
+    fn check(&self, message: &Message) -> Result<AppendEntriesRequest<TypeConfig>, Status> {
+        // The stream may be older than the amendment that removed its sender.
+        self.server.authorize_leader(self.peer)?;
+        let request: AppendEntriesRequest<TypeConfig> = self.server.open(self.peer, message)?;
+        if request.vote.leader_id().voted_for != self.peer {
+            return Err(Status::permission_denied("a coordinator leads in its own name only"));
+        }
+        self.server.check_term(self.peer, request.vote.leader_id().term)?;
+        let applied = self.server.handle.applied_index();
+        let last = self.server.handle.raft().data_metrics().borrow_watched().last_log;
+        // Raft replaces neither a committed entry nor one of the same term.
+        let holds = |id: &quorate_store::LogId| {
+            id.index <= applied
+                || last.is_some_and(|last| id.leader_id == last.leader_id && id.index <= last.index)
+        };
+        self.server.door.admit_new(&request, holds).map_err(|ahead| {
+            counter!("quorate_raft_clock_refusals_total", "peer" => self.peer.to_string())
+                .increment(1);
+            Status::aborted(ahead.to_string())
+        })?;
+        self.server.handle.hear(self.peer);
+        if self.server.handle.follows(&request.vote) {
+            self.server.door.note(&request);
+            self.server.handle.hear_commit(request.leader_commit.map_or(0, |log_id| log_id.index));
+        }
+        if !request.entries.is_empty() {
+            Failpoint::EntriesArrived.reach();
+        }
+        Ok(request)
+    }
+}

@@ -1,0 +1,318 @@
+//! Judging new leaves, and refusing what something held here stands against.
+
+use std::time::Duration;
+
+use metrics::counter;
+use quorate_attest::{
+    charter::Charter,
+    history::Refusers,
+    refusal::{Cause, Refusal},
+    signed::Signed,
+};
+use quorate_core::{Body, NoGrounds};
+use quorate_proto::blocking;
+use quorate_store::{LeavesView, SignRefused};
+use tokio::time::Instant;
+
+use super::{
+    lie::{Differs, VerifyError},
+    sign::own_root,
+    suspect::Suspect,
+    task::{Task, head_policy},
+    verify::Verifier,
+    window::Windows,
+};
+use crate::replica::handle::Asked;
+
+/// The leader proposes the same refusals again only after this time.
+const PROPOSE_AGAIN: Duration = Duration::from_secs(2);
+/// Whoever has judged a long log hears within this time that others have certified it.
+const CERTIFIED_WITHIN: Duration = Duration::from_secs(10);
+
+impl Task {
+    /// Judges the next leaves off the runtime's threads.
+    pub(super) async fn judge(&mut self, view: LeavesView) -> (Option<LeavesView>, bool) {
+        let Some(mut verifier) = self.verifier.take() else { return (Some(view), false) };
+        if verifier.size() == view.size().get() || self.stopped.is_some() {
+            self.verifier = Some(verifier);
+            return (Some(view), false);
+        }
+        let judged = blocking::run(move || {
+            let result = verifier.step(&view);
+            (verifier, view, result)
+        });
+        let Ok((mut verifier, view, result)) = judged.await else {
+            self.stop("the second judge panicked".to_owned());
+            return (None, false);
+        };
+        for (index, charter) in verifier.take_charters() {
+            self.charter_in_force(index, charter);
+        }
+        self.refused.sift(verifier.size(), |leaf| verifier.suspect(leaf));
+        self.verifier = Some(verifier);
+        match result {
+            Ok(more) => (Some(view), more),
+            Err(VerifyError::Leaves(error)) => {
+                tracing::debug!(%error, "leaves cannot be read");
+                (None, false)
+            }
+            Err(VerifyError::Differs(differs)) => {
+                self.differs(&differs).await;
+                (Some(view), false)
+            }
+            Err(VerifyError::Lie(lie)) => {
+                counter!("quorate_cosign_refusals_total", "cause" => "votes").increment(1);
+                self.evidence(&format!("leaf-{}", lie.index), &lie.leaf);
+                self.stop(lie.to_string());
+                (Some(view), false)
+            }
+        }
+    }
+
+    /// The machine came from a snapshot: its ledger has to be what the leaves make of it. The
+    /// machine is read before the leaves are looked at, so they reach at least as far.
+    pub(super) async fn expect_ledger(&mut self) {
+        let restored = *self.restored.borrow();
+        if restored == self.compared {
+            return;
+        }
+        let said = self.handle.machine(|machine| {
+            let ledger = machine.state().ledger()?;
+            Some((ledger.history().size().get(), ledger.hash()))
+        });
+        let Ok(said) = said else { return };
+        if let (Some((size, hash)), Some(verifier)) = (said, &mut self.verifier)
+            && let Err(differs) = verifier.expect(size, hash)
+        {
+            self.differs(&differs).await;
+        }
+        self.compared = restored;
+        // Where somebody may lie, a machine that another one sent says neither what its decisions rested on nor since
+        // when approvals are known.
+        if restored > self.installed && self.charter.faults > 0 {
+            self.hearsay = said.map_or(0, |(size, _)| size);
+            self.windows = Windows::default();
+        }
+        self.installed = restored.max(self.installed);
+    }
+
+    async fn differs(&mut self, differs: &Differs) {
+        if let Ok(state) = self.handle.machine(quorate_core::Machine::snapshot) {
+            self.evidence(&format!("state-{}", differs.size), &state);
+        }
+        self.stop(differs.to_string());
+    }
+
+    fn charter_in_force(&mut self, index: u64, charter: Charter) {
+        match head_policy(&charter) {
+            // Certificates switch to the new k at that leaf.
+            Ok(policy) => self.book.policy_from(if index == 0 { 0 } else { index + 1 }, policy),
+            Err(error) => return self.stop(format!("the charter at leaf {index}: {error}")),
+        }
+        // Where the log is judged again, the newest one stays in force.
+        if charter.epoch >= self.charter.epoch {
+            self.charter = charter;
+        }
+    }
+
+    /// Whether every decision that was forgotten unexamined is certified. If others do not certify it without this
+    /// coordinator, the log is judged again, and none is forgotten.
+    pub(super) fn has_examined(&mut self, more: bool) -> bool {
+        let Some(verifier) = &self.verifier else { return false };
+        if self.book.certified_size() >= verifier.forgotten() {
+            self.unexamined_since = None;
+            return true;
+        }
+        // Whoever hears of too few others does not know what they have certified.
+        if more || self.stopped.is_some() || !self.is_believed() {
+            self.unexamined_since = None;
+            return false;
+        }
+        if self.unexamined_since.get_or_insert_with(Instant::now).elapsed() > CERTIFIED_WITHIN {
+            tracing::warn!("nobody has certified a long log: all of it is judged again");
+            self.verifier.iter_mut().for_each(|verifier| verifier.begin_again(self.signed));
+            // Its ledger has to be compared with the machine's again, too.
+            self.compared = 0;
+            self.unexamined_since = None;
+        }
+        false
+    }
+
+    /// Refuses every decision that something held here stands against; answers whether each was
+    /// considered, and what had to be refused was.
+    pub(super) async fn refuse_suspects(&mut self) -> bool {
+        let from = self.signed.max(self.book.certified_size());
+        let Some(verifier) = &self.verifier else { return false };
+        let suspects: Vec<Suspect> = verifier
+            .suspects_from(from)
+            .filter(|suspect| suspect.abandoned.is_none())
+            // A void that too few vouch for hides no veto.
+            .filter(|suspect| suspect.voided.is_none() || !self.enough_refuse(verifier, suspect))
+            .filter(|suspect| !self.has_refused(suspect.index))
+            .cloned()
+            .collect();
+        self.unjudged.clear();
+        let mut settled = true;
+        for suspect in suspects {
+            settled &= match self.cause_against(&suspect).await {
+                Ok(None) => true,
+                Ok(Some(cause)) => self.refuse(&suspect, cause).await,
+                Err(NoGrounds) => {
+                    self.unjudged.insert(suspect.index);
+                    false
+                }
+            };
+        }
+        settled
+    }
+
+    pub(super) fn has_refused(&self, leaf: u64) -> bool {
+        self.refused.has_own(leaf)
+    }
+
+    /// What stands against a decision. If that cannot be told, it is not signed alone: it has ended since, and the
+    /// next view of the log shows how, or others vouch for it.
+    async fn cause_against(&self, suspect: &Suspect) -> Result<Option<Cause>, NoGrounds> {
+        let decision = &suspect.decision;
+        let now = self.handle.clock().now();
+        // The machine has applied at least what the judged view holds.
+        let term = self.handle.machine(|machine| machine.state().applied().term);
+        let term = term.map_err(|_| NoGrounds)?;
+        if self.liveness.refuses_time_of(decision, suspect.index, term, now) {
+            return Ok(Some(Cause::Clock));
+        }
+        // What goes on was decided before: a veto comes too late for it, and would only stand
+        // before the rollback that a harmful effect needs.
+        let history = self.verifier.as_ref().and_then(Verifier::history).ok_or(NoGrounds)?;
+        if decision.continues.is_none() && self.held.vetoes_against(history, decision) {
+            return Ok(Some(Cause::Vetoed));
+        }
+        if suspect.voided.is_some() {
+            // Too few vouch for the void, and the machine has forgotten the decision: whoever has not signed it
+            // makes the void a true one.
+            return Ok(Some(Cause::Contradicted));
+        }
+        if !decision.proposal.kind.takes_slot() {
+            return Ok(None);
+        }
+        // An agent may have been removed, or moved to another cluster, since it was heard.
+        let charter = super::held::charter_of(history, decision);
+        let observations: Vec<_> = self
+            .held
+            .observations()
+            .map(|observe| &observe.statement)
+            .filter(|observe| observe.cluster == decision.cluster)
+            .filter(|observe| {
+                charter.agent(&observe.agent).is_some_and(|line| line.cluster == decision.cluster)
+            })
+            .cloned()
+            .collect();
+        let (cluster, number) = (decision.cluster.clone(), decision.number);
+        let contradicted = self.handle.machine(move |machine| {
+            let found = machine.contradiction(now, &cluster, number, &observations)?;
+            Ok(found.map(|_| Cause::Contradicted))
+        });
+        let is_hearsay = suspect.index < self.hearsay && decision.continues.is_none();
+        match contradicted.unwrap_or(Err(NoGrounds)) {
+            Ok(None) if is_hearsay && !self.is_vouched_for(suspect) => Err(NoGrounds),
+            Err(NoGrounds) if self.is_vouched_for(suspect) => Ok(None),
+            found => found,
+        }
+    }
+
+    /// Whether more than f others signed a head in which the decision stands alone: one of them is honest, and could
+    /// tell.
+    fn is_vouched_for(&self, suspect: &Suspect) -> bool {
+        let Ok(view) = self.handle.leaves().view() else { return false };
+        let sizes = suspect.index + 1..=self.judged();
+        let signers = self.book.signers_of(sizes, &self.own, |size| own_root(&view, size));
+        signers as u64 > u64::from(self.charter.faults)
+    }
+
+    /// Signs a refusal; answers whether that is done, or came too late for good.
+    async fn refuse(&mut self, suspect: &Suspect, cause: Cause) -> bool {
+        let Some(leaf) = suspect.leaf() else { return false };
+        let refusal = Refusal {
+            // Of the decision: a charter that came since changes nothing of what is refused.
+            origin: suspect.decision.origin.clone(),
+            epoch: suspect.decision.epoch,
+            cluster: suspect.decision.cluster.clone(),
+            number: suspect.decision.number,
+            leaf,
+            cause,
+        };
+        match self.sign_once.refuse(refusal, self.handle.clock().cosign_time()).await {
+            Ok(signed) => {
+                let cause = signed.statement.cause.to_string();
+                counter!("quorate_cosign_refusals_total", "cause" => cause).increment(1);
+                tracing::warn!(
+                    cluster = %suspect.decision.cluster,
+                    decision = %suspect.decision.token(),
+                    cause = %signed.statement.cause,
+                    "this coordinator does not cosign a decision"
+                );
+                self.open_refusals.insert(leaf);
+                self.refused.keep_own(signed);
+                self.send_out();
+                true
+            }
+            Err(SignRefused::AlreadyCosigned { .. }) => true,
+            Err(error) => {
+                tracing::warn!(%error, "a refusal could not be signed");
+                false
+            }
+        }
+    }
+
+    /// The leader proposes refusals once enough coordinators have signed one for a leaf.
+    pub(super) fn propose_refusals(&mut self) {
+        if !self.handle.leads() {
+            return;
+        }
+        let judged = self.judged();
+        let Some(verifier) = &self.verifier else { return };
+        for suspect in verifier.suspects_from(0).filter(|suspect| suspect.is_bare_in(judged)) {
+            let leaf = suspect.index;
+            let Some(refusers) = refusers(verifier, suspect) else { continue };
+            let refusals = countable(&refusers, self.refused.of(suspect));
+            let recent = self.proposed.get(&leaf).is_some_and(|(count, at)| {
+                *count == refusals.len() && at.elapsed() < PROPOSE_AGAIN
+            });
+            if !self.enough_of(&refusers, suspect) || recent {
+                continue;
+            }
+            self.proposed.insert(leaf, (refusals.len(), Instant::now()));
+            let handle = self.handle.clone();
+            let asked = Asked::internally(Body::Refuse(refusals));
+            tokio::spawn(async move {
+                match handle.propose(asked).await.map(|written| written.outcome) {
+                    Ok(Ok(_)) => {}
+                    Ok(Err(rejection)) => tracing::warn!(%rejection, "refusals were rejected"),
+                    Err(error) => tracing::warn!(%error, "refusals could not be proposed"),
+                }
+            });
+        }
+        self.proposed.retain(|leaf, _| verifier.suspect(*leaf).is_some());
+    }
+
+    /// Whether so many refuse a decision that it can never be certified alone, under the charter it
+    /// was made in or the one in force.
+    pub(super) fn enough_refuse(&self, verifier: &Verifier, suspect: &Suspect) -> bool {
+        refusers(verifier, suspect).is_some_and(|refusers| self.enough_of(&refusers, suspect))
+    }
+
+    fn enough_of(&self, refusers: &Refusers, suspect: &Suspect) -> bool {
+        refusers.tally(|name| self.refused.has(suspect, name)).is_enough()
+    }
+}
+
+/// Whose refusals of a decision count.
+fn refusers(verifier: &Verifier, suspect: &Suspect) -> Option<Refusers> {
+    verifier.history()?.refusers(suspect.decision.epoch)
+}
+
+/// Without those of coordinators that neither charter has: the machine takes all or none.
+fn countable(refusers: &Refusers, mut refusals: Vec<Signed<Refusal>>) -> Vec<Signed<Refusal>> {
+    refusals.retain(|refusal| refusal.lines.iter().all(|line| refusers.of_line(line).is_some()));
+    refusals
+}

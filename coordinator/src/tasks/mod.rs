@@ -1,0 +1,7 @@
+//! Background tasks: the leader's duties, leadership handover, alarms and agent check-ins.
+
+pub(crate) mod alarms;
+pub(crate) mod handover;
+pub mod leader;
+pub mod presence;
+pub(crate) mod timers;

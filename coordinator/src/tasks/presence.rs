@@ -1,0 +1,194 @@
+//! The agents' check-ins and the operators' dry runs, kept in this coordinator's memory.
+//!
+//! Every agent checks in with every coordinator, so a leader change loses nothing, and a busy guarded
+//! cluster causes no Raft entries. A position is replicated only once its agent has stopped renewing
+//! it; from then on it also outlives a restart of all coordinators.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use quorate_attest::{
+    id::{KeyName, ProposalId},
+    log_time::LogTime,
+    position::Position,
+    preflight::Preflight,
+    proposal::Proposal,
+    signed::Signed,
+};
+use quorate_core::Body;
+use quorate_proto::pb::v1::AgentState;
+use tokio::{sync::watch, time::Instant};
+use tokio_util::sync::CancellationToken;
+
+use crate::replica::handle::{Asked, Handle};
+
+/// An agent is silent after this time without a check-in.
+const SILENT_AFTER: Duration = Duration::from_secs(5);
+/// A position is replicated after this time without a newer one. Agents renew theirs every 5 s.
+const REPLICATE_AFTER: Duration = Duration::from_secs(10);
+/// The interval between two looks for positions to replicate.
+const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// A dry run is dropped after this time without a request for it.
+const DRY_RUN_KEPT: Duration = Duration::from_secs(5);
+/// Most dry runs at one time. A further one replaces the one that was requested least recently.
+pub(crate) const DRY_RUNS_MAX: usize = 16;
+
+/// The last check-in of one agent.
+#[derive(Debug)]
+struct CheckIn {
+    at: Instant,
+    time: LogTime,
+    /// The newest position, and when it arrived.
+    position: Option<(Signed<Position>, Instant)>,
+    /// A decision number, and the agent's description of its work on it.
+    progress: Option<(u64, String)>,
+}
+
+#[derive(Debug)]
+struct DryRun {
+    proposal: Proposal,
+    requested: Instant,
+    results: BTreeMap<KeyName, Signed<Preflight>>,
+}
+
+#[derive(Debug, Default)]
+struct Memory {
+    agents: BTreeMap<KeyName, CheckIn>,
+    dry_runs: BTreeMap<ProposalId, DryRun>,
+}
+
+/// The check-ins and dry runs. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Presence {
+    memory: Arc<watch::Sender<Memory>>,
+    started: Instant,
+}
+
+impl Presence {
+    /// Starts with an empty memory, and replicates abandoned positions until `stop`.
+    pub(crate) fn start(handle: Handle, stop: CancellationToken) -> Self {
+        let presence = Self { memory: Arc::default(), started: Instant::now() };
+        let replicating = presence.clone();
+        tokio::spawn(async move {
+            stop.run_until_cancelled(async {
+                loop {
+                    tokio::time::sleep(LOOK_EVERY).await;
+                    replicating.replicate(&handle).await;
+                }
+            })
+            .await
+        });
+        presence
+    }
+
+    async fn replicate(&self, handle: &Handle) {
+        let old: Vec<Signed<Position>> = {
+            let memory = self.memory.borrow();
+            let held = memory.agents.values().filter_map(|agent| agent.position.as_ref());
+            held.filter(|(_, at)| at.elapsed() >= REPLICATE_AFTER)
+                .map(|(it, _)| it.clone())
+                .collect()
+        };
+        for position in old {
+            let (body, now) = (Body::Position(position), handle.clock().now());
+            let is_new = handle.machine(|machine| {
+                machine.consider(now, &body).outcome.is_ok_and(|outcome| !outcome.is_repeat())
+            });
+            if is_new.unwrap_or(false)
+                && let Err(error) = handle.propose(Asked::internally(body)).await
+            {
+                tracing::debug!(%error, "a last known position was not replicated yet");
+            }
+        }
+    }
+
+    /// Records a check-in of an agent of the charter. An absent value keeps the earlier one.
+    pub(crate) fn check_in(
+        &self,
+        agent: KeyName,
+        time: LogTime,
+        position: Option<Signed<Position>>,
+        progress: Option<(u64, String)>,
+    ) {
+        let at = Instant::now();
+        self.memory.send_modify(|memory| {
+            let (old_position, old_progress) = memory
+                .agents
+                .remove(&agent)
+                .map_or((None, None), |old| (old.position, old.progress));
+            let position = position.map(|position| (position, at)).or(old_position);
+            let progress = progress.or(old_progress);
+            memory.agents.insert(agent, CheckIn { at, time, position, progress });
+        });
+    }
+
+    /// Returns an agent's liveness and the time of its last check-in. `must_check_in` says that the
+    /// charter admits no agent of a version without check-ins.
+    pub(crate) fn liveness(
+        &self,
+        agent: &KeyName,
+        must_check_in: bool,
+    ) -> (AgentState, Option<LogTime>) {
+        match self.memory.borrow().agents.get(agent) {
+            Some(last) if last.at.elapsed() < SILENT_AFTER => (AgentState::Live, Some(last.time)),
+            Some(last) => (AgentState::Silent, Some(last.time)),
+            None if must_check_in && self.started.elapsed() >= SILENT_AFTER => {
+                (AgentState::Silent, None)
+            }
+            None => (AgentState::Unspecified, None),
+        }
+    }
+
+    /// Returns the position that an agent sent last.
+    pub(crate) fn position(&self, agent: &KeyName) -> Option<Signed<Position>> {
+        Some(self.memory.borrow().agents.get(agent)?.position.as_ref()?.0.clone())
+    }
+
+    /// Returns an agent's description of its work on decision `number`.
+    pub(crate) fn progress(&self, agent: &KeyName, number: u64) -> Option<String> {
+        let memory = self.memory.borrow();
+        let (of, detail) = memory.agents.get(agent)?.progress.as_ref()?;
+        (*of == number).then(|| detail.clone())
+    }
+
+    /// Starts or renews a dry run, and returns its results so far.
+    pub(crate) fn dry_run(&self, proposal: &Proposal) -> BTreeMap<KeyName, Signed<Preflight>> {
+        let (id, requested) = (proposal.id(), Instant::now());
+        let mut results = BTreeMap::new();
+        self.memory.send_modify(|Memory { dry_runs, .. }| {
+            let new = || DryRun { proposal: proposal.clone(), requested, results: BTreeMap::new() };
+            let run = dry_runs.entry(id).or_insert_with(new);
+            run.requested = requested;
+            results = run.results.clone();
+            dry_runs.retain(|_, run| run.requested.elapsed() < DRY_RUN_KEPT);
+            let others = dry_runs.iter().filter(|(other, _)| **other != id);
+            let oldest = others.min_by_key(|(_, run)| run.requested).map(|(id, _)| *id);
+            if let Some(oldest) = oldest.filter(|_| dry_runs.len() > DRY_RUNS_MAX) {
+                dry_runs.remove(&oldest);
+            }
+        });
+        results
+    }
+
+    /// Returns the proposals whose dry run is waiting for `agent`.
+    pub(crate) fn dry_runs_for(&self, agent: &KeyName) -> Vec<Proposal> {
+        let memory = self.memory.borrow();
+        let waiting = memory.dry_runs.values().filter(|run| {
+            run.requested.elapsed() < DRY_RUN_KEPT
+                && run.proposal.executor.contains(agent)
+                && !run.results.contains_key(agent)
+        });
+        waiting.map(|run| run.proposal.clone()).collect()
+    }
+
+    /// Records the result of a dry run. One that no client is waiting for is dropped.
+    pub(crate) fn finish_dry_run(&self, signed: Signed<Preflight>) {
+        self.memory.send_modify(|memory| {
+            let Preflight { proposal, agent, .. } = &signed.statement;
+            if let Some(run) = memory.dry_runs.get_mut(proposal)
+                && run.proposal.executor.contains(agent)
+            {
+                run.results.insert(agent.clone(), signed);
+            }
+        });
+    }
+}

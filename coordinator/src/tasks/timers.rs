@@ -1,0 +1,135 @@
+//! Promises to people that were missed, in the leader's log: each once, when it is missed.
+//!
+//! Whether one is missed is a function of the log and a time; this task only looks, once a second, at
+//! its own replica, and appends nothing. Every replica notices each edge; the one that leads writes the
+//! line. What was missed before a replica came up is no news, so a restart repeats nothing. `incident
+//! list`, `status` and the metric `quorate_incidents_overdue` show the same at every coordinator.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_attest::{
+    history::{History, Incident, Timer},
+    id::{ClusterId, IncidentId, ParamKey},
+    ladder::Severity,
+    log_time::LogTime,
+};
+use tokio_util::sync::CancellationToken;
+
+use crate::replica::handle::Handle;
+
+/// How often a replica looks.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// A promise of an incident that was missed.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Missed {
+    pub(crate) cluster: ClusterId,
+    pub(crate) incident: IncidentId,
+    pub(crate) timer: Timer,
+}
+
+/// How it stands by then: how bad, and who is asked.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Standing {
+    pub(crate) due: LogTime,
+    pub(crate) severity: Severity,
+    pub(crate) asked: Vec<ParamKey>,
+}
+
+/// Every promise that is missed at `now`.
+pub(crate) fn missed(history: &History, now: LogTime) -> BTreeMap<Missed, Standing> {
+    let of = |(cluster, id, incident): (&ClusterId, &IncidentId, &Incident)| {
+        let timers = Timer::ALL.into_iter().filter(|timer| incident.is_overdue(*timer, now));
+        let (severity, asked) = (incident.severity(now), incident.asked(now).to_vec());
+        let missed = timers.filter_map(|timer| {
+            let due = incident.due(timer)?;
+            let (cluster, incident) = (cluster.clone(), id.clone());
+            let standing = Standing { due, severity, asked: asked.clone() };
+            Some((Missed { cluster, incident, timer }, standing))
+        });
+        missed.collect::<Vec<_>>()
+    };
+    history.incidents().flat_map(of).collect()
+}
+
+/// What is missed now and was not before.
+#[derive(Debug, Default)]
+struct Edges {
+    known: Option<BTreeMap<Missed, Standing>>,
+}
+
+impl Edges {
+    fn new_in(&mut self, now: BTreeMap<Missed, Standing>) -> Vec<(Missed, Standing)> {
+        let Some(before) = self.known.replace(now.clone()) else { return Vec::new() };
+        now.into_iter().filter(|(missed, _)| !before.contains_key(missed)).collect()
+    }
+}
+
+/// Writes each edge to the log while this replica leads, until `stop`.
+pub(crate) async fn tell(handle: Handle, stop: CancellationToken) {
+    let mut edges = Edges::default();
+    loop {
+        tokio::select! {
+            () = stop.cancelled() => return,
+            () = tokio::time::sleep(LOOK) => {}
+        }
+        let now = handle.clock().now();
+        let found = handle.machine(move |machine| {
+            let ledger = machine.state().ledger();
+            ledger.map(|ledger| missed(ledger.history(), now)).unwrap_or_default()
+        });
+        // A faulted replica says so elsewhere.
+        let Ok(found) = found else { return };
+        for (missed, standing) in edges.new_in(found) {
+            if handle.leads() {
+                tracing::warn!(alarm = %line(&missed, &standing), "alarm");
+            }
+        }
+    }
+}
+
+/// `overdue: neo-testnet s35-n4-1 first-response p2, asked: on-call validator-lead`.
+fn line(missed: &Missed, standing: &Standing) -> String {
+    let Missed { cluster, incident, timer } = missed;
+    let asked: Vec<_> = standing.asked.iter().map(ParamKey::as_str).collect();
+    let (timer, severity, asked) = (timer.as_str(), standing.severity, asked.join(" "));
+    format!("overdue: {cluster} {incident} {timer} {severity}, asked: {asked}")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(seconds: u64) -> LogTime {
+        LogTime::new(1_790_000_000_000 + seconds * 1_000).unwrap()
+    }
+
+    fn one(timer: Timer) -> BTreeMap<Missed, Standing> {
+        let missed = Missed {
+            cluster: "neo-testnet".parse().unwrap(),
+            incident: "s35-n4-1".parse().unwrap(),
+            timer,
+        };
+        let standing = Standing { due: at(0), severity: Severity::P2, asked: Vec::new() };
+        BTreeMap::from([(missed, standing)])
+    }
+
+    #[test]
+    fn an_edge_is_told_once_and_a_restart_repeats_nothing() {
+        let mut edges = Edges::default();
+        assert!(edges.new_in(BTreeMap::new()).is_empty());
+        let first = one(Timer::FirstResponse);
+        assert_eq!(edges.new_in(first.clone()).len(), 1);
+        assert!(edges.new_in(first.clone()).is_empty(), "the same is no news");
+        let mut both = first.clone();
+        both.extend(one(Timer::Resolution));
+        let told: Vec<_> = edges.new_in(both).into_iter().map(|(missed, _)| missed.timer).collect();
+        assert_eq!(told, [Timer::Resolution]);
+        // Answered, and later missed by another incident of that name: told again.
+        assert!(edges.new_in(BTreeMap::new()).is_empty());
+        assert_eq!(edges.new_in(first.clone()).len(), 1);
+        let mut restarted = Edges::default();
+        assert!(restarted.new_in(first).is_empty());
+    }
+}

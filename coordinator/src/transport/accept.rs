@@ -1,0 +1,302 @@
+//! The accept loop: caps, TLS handshake, the caller's identity, and a limit on silence.
+//!
+//! tonic's own listener offers HTTP/2 only and has none of these limits, so connections are made
+//! here and handed to it one by one. Invariants:
+//!
+//! * at most `connections` are open, at most `per_address` of them from one address; others are
+//!   closed at once, without a handshake;
+//! * a handshake and the greeting after it have a deadline: a silent or slow caller holds nothing
+//!   for ever;
+//! * at the coordinators' own port nobody else holds a place for longer than a refusal takes;
+//! * every connection carries who is calling, read from the verified certificate and nothing else.
+
+use std::{
+    collections::BTreeMap,
+    io,
+    net::{IpAddr, SocketAddr},
+    pin::Pin,
+    sync::Arc,
+    task::{Context, Poll},
+    time::Duration,
+};
+
+use metrics::{counter, gauge};
+use quorate_proto::client::Io;
+use rustls::ServerConfig;
+use tokio::{
+    io::{AsyncRead, AsyncWrite, ReadBuf},
+    sync::{OwnedSemaphorePermit, Semaphore, mpsc},
+    time::{Sleep, sleep, timeout},
+};
+use tokio_rustls::{TlsAcceptor, server::TlsStream};
+use tokio_stream::wrappers::ReceiverStream;
+use tokio_util::sync::CancellationToken;
+use tonic::transport::server::Connected;
+
+use super::deadline::Patience;
+pub use crate::admission::Connection;
+use crate::{admission::access::Caller, runtime::environment::Listener};
+
+/// Limits of one listener.
+#[derive(Debug, Clone, Copy)]
+pub struct Limits {
+    /// Connections open at once.
+    pub connections: usize,
+    /// Of them, from one address.
+    pub per_address: usize,
+    /// The handshake has to end within this time.
+    pub handshake: Duration,
+    /// HTTP/2's preface or the head of a first request has to come within this time after it.
+    pub greeting: Duration,
+    /// Whoever is no coordinator is let go after this time; `None` where everybody may stay.
+    pub strangers: Option<Duration>,
+}
+
+impl Limits {
+    /// The public listener's limits: a client that says nothing is gone after seconds.
+    pub fn public(connections: usize, per_address: usize) -> Self {
+        Self {
+            connections,
+            per_address,
+            handshake: Duration::from_secs(5),
+            greeting: Duration::from_secs(10),
+            strangers: None,
+        }
+    }
+
+    /// The peer listener's limits. From one address as many as seven coordinators on one host need,
+    /// four lanes each, twice for reconnects; in all several times that, so that one address that
+    /// takes every place it can get keeps no coordinator out.
+    pub fn peers() -> Self {
+        Self { strangers: Some(Duration::from_secs(5)), ..Self::public(512, 64) }
+    }
+}
+
+/// How the caller of a new connection is found out.
+#[derive(Clone)]
+pub enum Door {
+    /// TLS; the certificate says who calls, no certificate is [`Caller::Anonymous`].
+    Tls(Arc<ServerConfig>),
+    /// Plain text on loopback: everybody is this caller.
+    Plain(Caller),
+}
+
+/// Accepts on `listener` until `stop` is cancelled. The stream ends then, and connections that are
+/// open stay open until their server closes them.
+pub fn accept(
+    listener: Box<dyn Listener>,
+    door: Door,
+    limits: Limits,
+    stop: CancellationToken,
+) -> ReceiverStream<io::Result<Accepted>> {
+    let (ready, accepted) = mpsc::channel(16);
+    let (closed, departures) = mpsc::unbounded_channel();
+    let acceptor = Acceptor {
+        door,
+        limits,
+        permits: Arc::new(Semaphore::new(limits.connections)),
+        open: BTreeMap::new(),
+        closed,
+        departures,
+        ready,
+    };
+    tokio::spawn(acceptor.run(listener, stop));
+    ReceiverStream::new(accepted)
+}
+
+struct Acceptor {
+    door: Door,
+    limits: Limits,
+    permits: Arc<Semaphore>,
+    open: BTreeMap<IpAddr, usize>,
+    closed: mpsc::UnboundedSender<IpAddr>,
+    departures: mpsc::UnboundedReceiver<IpAddr>,
+    ready: mpsc::Sender<io::Result<Accepted>>,
+}
+
+impl Acceptor {
+    async fn run(mut self, listener: Box<dyn Listener>, stop: CancellationToken) {
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return,
+                Some(address) = self.departures.recv() => self.departed(address),
+                arrived = listener.accept() => match arrived {
+                    Ok((socket, remote)) => self.arrived(socket, remote),
+                    // Out of file descriptors, or a connection that was reset before we took it:
+                    // wait, or this loop spins on the same failure.
+                    Err(error) => {
+                        tracing::warn!(%error, "a connection could not be accepted");
+                        sleep(Duration::from_millis(50)).await;
+                    }
+                },
+            }
+        }
+    }
+
+    fn arrived(&mut self, socket: Box<dyn Io>, remote: SocketAddr) {
+        let from_address = self.open.get(&remote.ip()).copied().unwrap_or(0);
+        let permit = match self.permits.clone().try_acquire_owned() {
+            Ok(permit) if from_address < self.limits.per_address => permit,
+            Ok(_) | Err(_) => {
+                counter!("quorate_connections_refused_total").increment(1);
+                return;
+            }
+        };
+        *self.open.entry(remote.ip()).or_default() += 1;
+        gauge!("quorate_connections").increment(1.0);
+        let lease = Lease { address: remote.ip(), closed: self.closed.clone(), _permit: permit };
+        tokio::spawn(secure(
+            socket,
+            remote,
+            self.door.clone(),
+            self.limits,
+            lease,
+            self.ready.clone(),
+        ));
+    }
+
+    fn departed(&mut self, address: IpAddr) {
+        if let Some(count) = self.open.get_mut(&address) {
+            *count -= 1;
+            if *count == 0 {
+                self.open.remove(&address);
+            }
+        }
+    }
+}
+
+/// Counts a connection as open until it is dropped.
+struct Lease {
+    address: IpAddr,
+    closed: mpsc::UnboundedSender<IpAddr>,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl Drop for Lease {
+    fn drop(&mut self) {
+        gauge!("quorate_connections").decrement(1.0);
+        if self.closed.send(self.address).is_err() {
+            tracing::trace!("the acceptor has gone: nobody counts any more");
+        }
+    }
+}
+
+async fn secure(
+    socket: Box<dyn Io>,
+    remote: SocketAddr,
+    door: Door,
+    limits: Limits,
+    lease: Lease,
+    ready: mpsc::Sender<io::Result<Accepted>>,
+) {
+    let (stream, caller) = match door {
+        Door::Plain(caller) => (Stream::Plain(socket), caller),
+        Door::Tls(config) => {
+            match timeout(limits.handshake, TlsAcceptor::from(config).accept(socket)).await {
+                Ok(Ok(stream)) => {
+                    let caller = Caller::of(stream.get_ref().1.peer_certificates());
+                    (Stream::Tls(Box::new(stream)), caller)
+                }
+                Ok(Err(error)) => {
+                    counter!("quorate_tls_handshake_failures_total").increment(1);
+                    tracing::debug!(%remote, %error, "a TLS handshake failed");
+                    return;
+                }
+                Err(_) => {
+                    counter!("quorate_tls_handshake_failures_total").increment(1);
+                    tracing::debug!(%remote, "a TLS handshake took too long");
+                    return;
+                }
+            }
+        }
+    };
+    let patience = match limits.strangers {
+        Some(stay) if !caller.is_coordinator() => Patience::for_stranger(stay),
+        Some(_) | None => Patience::for_greeting(limits.greeting),
+    };
+    let connection = Connection { remote, caller };
+    let accepted =
+        Accepted { stream, connection, patience: Some(patience), end: None, _lease: lease };
+    // The server has gone: the connection is closed by dropping it.
+    drop(ready.send(Ok(accepted)).await);
+}
+
+enum Stream {
+    Plain(Box<dyn Io>),
+    Tls(Box<TlsStream<Box<dyn Io>>>),
+}
+
+/// One connection: bytes, who is calling, and how long it is waited for.
+pub struct Accepted {
+    stream: Stream,
+    connection: Connection,
+    patience: Option<Patience>,
+    end: Option<Pin<Box<Sleep>>>,
+    _lease: Lease,
+}
+
+impl Accepted {
+    /// Makes reads fail after `lifetime`, which closes the connection.
+    pub(crate) fn closing_after(self, lifetime: Option<Duration>) -> Self {
+        Self { end: lifetime.map(|lifetime| Box::pin(sleep(lifetime))), ..self }
+    }
+}
+
+impl Connected for Accepted {
+    type ConnectInfo = Connection;
+
+    fn connect_info(&self) -> Connection {
+        self.connection.clone()
+    }
+}
+
+impl AsyncRead for Accepted {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        if self.end.as_mut().is_some_and(|end| end.as_mut().poll(context).is_ready()) {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        let before = buffer.filled().len();
+        let read = match &mut self.stream {
+            Stream::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
+            Stream::Tls(stream) => Pin::new(stream).poll_read(context, buffer),
+        };
+        let Some(patience) = &mut self.patience else { return read };
+        if patience.is_satisfied_by(&buffer.filled()[before..]) {
+            self.patience = None;
+        } else if patience.poll_over(context).is_ready() {
+            return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
+        }
+        read
+    }
+}
+
+impl AsyncWrite for Accepted {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        match &mut self.stream {
+            Stream::Plain(stream) => Pin::new(stream).poll_write(context, bytes),
+            Stream::Tls(stream) => Pin::new(stream).poll_write(context, bytes),
+        }
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &mut self.stream {
+            Stream::Plain(stream) => Pin::new(stream).poll_flush(context),
+            Stream::Tls(stream) => Pin::new(stream).poll_flush(context),
+        }
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &mut self.stream {
+            Stream::Plain(stream) => Pin::new(stream).poll_shutdown(context),
+            Stream::Tls(stream) => Pin::new(stream).poll_shutdown(context),
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Who has confirmed this leader since a read began (ReadIndex: Ongaro 2014, section 6.4).
+//!
+//! openraft also counts answers to AppendEntries, and tells them apart only by their last entry. So it
+//! takes an old answer for that to a newer message without entries, and a leader that was deposed while
+//! such answers waited in its buffers would serve a read. Here only heartbeats count, each with its own
+//! answer.
+
+use std::{
+    collections::BTreeMap,
+    sync::atomic::{AtomicU64, Ordering},
+};
+
+use tokio::sync::watch;
+
+/// A moment in this process: later ones are greater, also while the clock stands still.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Moment(u64);
+
+/// The heartbeats that were answered.
+#[derive(Debug, Default)]
+pub(crate) struct Confirmed {
+    moments: AtomicU64,
+    /// Of each peer the newest: its term, and when it was sent.
+    answered: watch::Sender<BTreeMap<u64, (u64, Moment)>>,
+}
+
+impl Confirmed {
+    pub(crate) fn now(&self) -> Moment {
+        Moment(self.moments.fetch_add(1, Ordering::SeqCst))
+    }
+
+    /// `peer` knew of no leader after that of `term` when it got the heartbeat that was `sent` then.
+    pub(crate) fn note(&self, peer: u64, term: u64, sent: Moment) {
+        self.answered.send_modify(|answered| {
+            answered.insert(peer, (term, sent));
+        });
+    }
+
+    /// Resolves once a majority of each set of `voters` has confirmed, `since` then, that `own` leads
+    /// in `term`.
+    pub(crate) async fn by(&self, voters: &[Vec<u64>], own: u64, term: u64, since: Moment) {
+        let is_enough = |answered: &BTreeMap<u64, (u64, Moment)>| {
+            let confirms = |id: &&u64| {
+                **id == own
+                    || answered.get(id).is_some_and(|(of, sent)| *of == term && *sent > since)
+            };
+            voters.iter().all(|set| set.iter().filter(confirms).count() > set.len() / 2)
+        };
+        // The sender is ours, and outlives this.
+        drop(self.answered.subscribe().wait_for(is_enough).await);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    #[test]
+    fn only_what_was_sent_after_the_read_began_and_in_its_term_confirms_it() {
+        let confirmed = Confirmed::default();
+        let (before, read, after) = (confirmed.now(), confirmed.now(), confirmed.now());
+        let holds = |voters: &[Vec<u64>]| confirmed.by(voters, 1, 7, read).now_or_never().is_some();
+        assert!(holds(&[vec![1]]));
+        confirmed.note(2, 7, before);
+        confirmed.note(3, 9, after);
+        confirmed.note(4, 7, after);
+        assert!(!holds(&[vec![1, 2, 3]]), "too early, of another term, of a learner");
+        confirmed.note(2, 7, after);
+        assert!(holds(&[vec![1, 2, 3]]));
+        assert!(!holds(&[vec![1, 2, 3], vec![3, 4, 5]]), "while joint, both sets count");
+    }
+}
