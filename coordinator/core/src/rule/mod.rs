@@ -54,6 +54,7 @@ mod observed;
 mod once_open;
 mod one_survivor;
 mod operators_first;
+mod outside_voters;
 mod partition_not_death;
 mod pause;
 mod quorum_floor;

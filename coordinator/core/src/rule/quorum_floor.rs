@@ -8,7 +8,7 @@ use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
 
 use crate::rule::floor::{self, Takes};
-use crate::rule::{Refused, Scene};
+use crate::rule::{Refused, Scene, outside_voters};
 
 pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     let proposal = scene.proposal;
@@ -22,17 +22,23 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     if floor.takes == Takes::Nothing && !is_removal && proposal.kind != Kind::Readmit {
         return Ok(());
     }
-    let voters = if is_removal { floor.voters.saturating_sub(1) } else { floor.voters };
+    let outside = outside_voters::count(scene, &floor.target);
+    let voters = (floor.voters + outside.voters).saturating_sub(usize::from(is_removal));
+    let left = floor.left + outside.left;
     let mut kind = scene.charter().quorum_kind(&proposal.cluster);
     if mutant::is("bft-floor-is-a-majority") {
         kind = QuorumKind::Majority;
     }
     let quorum = kind.of(voters);
-    if floor.left >= quorum || mutant::is("quorum-floor-not-asked") {
+    if left >= quorum || mutant::is("quorum-floor-not-asked") {
         return Ok(());
     }
-    Err(Refused::because("target", &floor.target)
-        .and("live_after", floor.left)
+    let refused = Refused::because("target", &floor.target)
+        .and("live_after", left)
         .and("voters_after", voters)
-        .and(if kind == QuorumKind::Majority { "majority" } else { "quorum" }, quorum))
+        .and(if kind == QuorumKind::Majority { "majority" } else { "quorum" }, quorum);
+    Err(match outside.voters {
+        0 => refused,
+        count => refused.and("voters_outside_charter", count),
+    })
 }

@@ -1,0 +1,51 @@
+//! Voters that the guarded system lists and the charter does not, such as an etcd member added by hand.
+//!
+//! Agents report each as `fact voter <name> up|unreachable` (rules version 2).
+
+use std::collections::BTreeMap;
+
+use quorate_attest::id::MemberId;
+use quorate_attest::mutant;
+
+use crate::observation::Seen;
+use crate::rule::Scene;
+
+/// The voters outside the charter.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct OutsideVoters {
+    /// Their number.
+    pub(super) voters: usize,
+    /// The number that work, without the target.
+    pub(super) left: usize,
+}
+
+/// Counts them from the fresh observations of the agents that are not tombstoned.
+///
+/// One report makes a voter count towards the quorum's size, unless it comes from the target's agent,
+/// which cannot block. A voter works only if more than half of the agents say so.
+pub(super) fn count(scene: &Scene<'_>, target: &str) -> OutsideVoters {
+    let (charter, cluster) = (scene.charter(), &scene.proposal.cluster);
+    if !charter.is_v2() || mutant::is("outside-voters-not-counted") {
+        return OutsideVoters::default();
+    }
+    let dead = scene.ledger.tombstoned(cluster);
+    // For each name: whether it counts as a voter, and how many agents saw it work.
+    let mut reported: BTreeMap<MemberId, (bool, usize)> = BTreeMap::new();
+    for observe in scene.observations.fresh(cluster, scene.freshness(), scene.now) {
+        let agent = charter.agent(&observe.agent).filter(|line| !dead.contains(&line.member));
+        let Some(agent) = agent else { continue };
+        for fact in observe.fact.iter().filter(|fact| fact.key.as_str() == "voter") {
+            let Ok(name) = fact.value.as_str().parse::<MemberId>() else { continue };
+            let (is_voter, up) = reported.entry(name).or_default();
+            *is_voter |= agent.member.as_str() != target;
+            let state = fact.extra.as_ref().map(|word| word.as_str());
+            *up += usize::from(state == Some(Seen::Up.as_str()));
+        }
+    }
+    reported.retain(|name, (is_voter, _)| *is_voter && charter.member(cluster, name).is_none());
+    let agents = charter.agents(cluster).filter(|line| !dead.contains(&line.member)).count();
+    let works = |(name, (_, up)): &(&MemberId, &(bool, usize))| {
+        name.as_str() != target && up * 2 > agents && scene.outages_of(name).next().is_none()
+    };
+    OutsideVoters { voters: reported.len(), left: reported.iter().filter(works).count() }
+}
