@@ -35,7 +35,7 @@ enum Command {
     Growth(GrowthArgs),
     /// What is left of the work when ten times as much is asked for as can be done
     Overload(OverloadArgs),
-    /// Measure the recovery of a real etcd cluster that has lost two of three members
+    /// Measure recoveries of real systems, such as etcd after losing two of three members
     Recover(RecoverArgs),
     /// Compare `init`, coordinator start, `status` and memory at 20 and at 200 members
     Members(MembersArgs),
@@ -299,7 +299,8 @@ async fn recover(args: &RecoverArgs) -> Result<()> {
     let report = recover::run(&args.options, &place.binary, &place.directory).await?;
     report.print(&mut std::io::stdout().lock())?;
     write(&args.common, &report)?;
-    ensure!(report.failed == 0, "{} of {} recoveries failed", report.failed, report.runs.len());
+    let runs = report.succeeded + report.failed;
+    ensure!(report.failed == 0, "{} of {runs} recoveries failed", report.failed);
     let missed = report.missed();
     ensure!(!args.assert || missed.is_empty(), "above the limit: {}", missed.join("; "));
     Ok(())

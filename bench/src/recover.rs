@@ -7,24 +7,28 @@
 //! * `operator`: watches `status` and pastes its commands.
 //! * `scenario`: the loss, the faults and the way back; `writes`: the clients and their checker.
 //! * `report`: the figures and their limits.
+//! * `unattended`: recoveries of other systems that need no operator, one figure each.
 
 mod etcd_access;
 mod operator;
 mod report;
 mod scenario;
 mod site;
+mod unattended;
 mod writes;
 
 use std::num::NonZeroUsize;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
+use clap::builder::PossibleValuesParser;
 use clap::{Args, ValueEnum};
 use futures::StreamExt as _;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
 pub use self::report::{Figures, Report, Run};
+pub use self::unattended::Unattended;
 
 /// The evidence that the lost members no longer act.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
@@ -60,9 +64,10 @@ pub struct Options {
     /// Seed of the first run's random moments; each further run adds 1
     #[arg(long, default_value_t = 1, value_name = "N")]
     seed: u64,
-    /// Run only this scenario
-    #[arg(long, value_enum, value_name = "SCENARIO")]
-    only: Option<Evidence>,
+    /// Run only these scenarios
+    #[arg(long, value_delimiter = ',', value_parser = scenario_names(), value_name = "SCENARIO,…")]
+    #[serde(serialize_with = "joined")]
+    only: Vec<String>,
     /// How the hosts of the attested scenario are lost
     #[arg(long, value_enum, default_value = "kill", value_name = "HOW")]
     loss: Loss,
@@ -77,16 +82,37 @@ pub struct Options {
     debug_short_timers: bool,
 }
 
+impl Options {
+    fn includes(&self, scenario: &str) -> bool {
+        self.only.is_empty() || self.only.iter().any(|only| only == scenario)
+    }
+}
+
+/// The etcd scenarios by name.
+const ETCD: [(&str, Evidence); 2] =
+    [("attested", Evidence::Attested), ("stopped", Evidence::Stopped)];
+
+fn scenario_names() -> PossibleValuesParser {
+    let unattended = unattended::SCENARIOS.iter().map(|scenario| scenario.name);
+    PossibleValuesParser::new(ETCD.map(|(name, _)| name).into_iter().chain(unattended))
+}
+
+/// Serializes `--only` as it was typed, or as null.
+fn joined<S: serde::Serializer>(only: &[String], serializer: S) -> Result<S::Ok, S::Error> {
+    (!only.is_empty()).then(|| only.join(",")).serialize(serializer)
+}
+
 /// Makes every run in a directory of its own under `directory`.
 ///
 /// # Errors
 /// There is no etcd, or a signal ends the benchmark. A run that fails is part of the report.
 pub async fn run(options: &Options, binary: &Path, directory: &Path) -> Result<Report> {
-    let etcd = crate::etcd::version().context("there is no etcd on the PATH")?;
+    let chosen = ETCD.into_iter().filter(|(name, _)| options.includes(name));
+    let scenarios: Vec<Evidence> = chosen.map(|(_, evidence)| evidence).collect();
+    let etcd = crate::etcd::version().or_else(|| scenarios.is_empty().then(|| "none".to_owned()));
+    let etcd = etcd.context("there is no etcd on the PATH")?;
     let binary = binary.canonicalize().with_context(|| binary.display().to_string())?;
     let machine = crate::report::Machine::now();
-    let scenarios =
-        options.only.map_or(vec![Evidence::Attested, Evidence::Stopped], |one| vec![one]);
     let plans = (0..u64::try_from(options.runs.get())?).flat_map(|nth| {
         scenarios.iter().map(move |evidence| scenario::Plan::new(options, *evidence, nth))
     });
@@ -94,10 +120,11 @@ pub async fn run(options: &Options, binary: &Path, directory: &Path) -> Result<R
         .map(|plan| Box::pin(scenario::run(plan, &binary, directory)))
         .buffer_unordered(options.jobs.get())
         .collect();
+    let runs = async { (runs.await, unattended::run(options, &binary, directory).await) };
     // Members run in process groups of their own: only dropping the runs ends them.
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
-        runs = runs => Ok(Report::new(machine, etcd, options.clone(), runs)),
+        (runs, others) = runs => Ok(Report::new(machine, etcd, options.clone(), runs, others)),
         _ = tokio::signal::ctrl_c() => bail!("interrupted"),
         _ = terminate.recv() => bail!("terminated"),
     }

@@ -41,8 +41,6 @@ pub mod journals;
 pub mod liar;
 pub mod log;
 pub mod mutants;
-pub mod namespaces;
-pub mod ports;
 pub mod proc;
 pub mod process;
 pub mod robustness;
@@ -53,3 +51,5 @@ pub mod settings;
 pub mod sim;
 pub mod wait;
 pub mod wall_clock;
+
+pub use quorate_harness::{namespaces, ports};

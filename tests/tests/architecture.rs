@@ -10,6 +10,7 @@ use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 /// Crate, and the crates of ours it may depend on (without dev-dependencies).
 const ALLOWED: &[(&str, &[&str])] = &[
     ("quorate-attest", &[]),
+    ("quorate-harness", &[]),
     ("quorate-core", &["quorate-attest"]),
     ("quorate-store", &["quorate-attest", "quorate-core"]),
     ("quorate-proto", &["quorate-attest"]),

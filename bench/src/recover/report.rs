@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use serde::Serialize;
 
-use super::{Evidence, Options};
+use super::{Evidence, Options, Unattended};
 use crate::report::Machine;
 
 /// The measurements of one recovery. Times are seconds from the loss.
@@ -60,7 +60,10 @@ pub struct Report {
     pub full_size_seconds: Option<f64>,
     /// Acknowledged writes that were lost, in all runs together.
     pub keys_lost: Option<usize>,
-    /// Runs that reached full size with exactly one cluster taking writes.
+    /// The figures of the unattended scenarios, and their runs.
+    #[serde(flatten)]
+    pub unattended: Unattended,
+    /// Runs that succeeded. An etcd run must reach full size with exactly one cluster taking writes.
     pub succeeded: usize,
     /// The other runs.
     pub failed: usize,
@@ -70,7 +73,7 @@ pub struct Report {
     pub machine: Machine,
     /// The options of the command line.
     pub options: Options,
-    /// Every run.
+    /// Every etcd run.
     pub runs: Vec<Run>,
 }
 
@@ -80,6 +83,7 @@ impl Report {
         etcd: String,
         options: Options,
         mut runs: Vec<Run>,
+        unattended: Unattended,
     ) -> Self {
         runs.sort_by_key(|run| (run.seed, run.scenario == Evidence::Stopped));
         let all = || runs.iter().filter_map(|run| run.figures.as_ref());
@@ -90,6 +94,7 @@ impl Report {
         let first_write =
             |scenario| of(scenario).map(|one| one.first_write_seconds).reduce(f64::max);
         let failed = runs.iter().filter(|run| run.error.is_some()).count();
+        let failed = failed + unattended.failures().count();
         Self {
             counts: !options.debug_short_timers,
             attested_seconds: first_write(Evidence::Attested),
@@ -97,8 +102,9 @@ impl Report {
             stopped_seconds: first_write(Evidence::Stopped),
             full_size_seconds: all().map(|one| one.full_size_seconds).reduce(f64::max),
             keys_lost: all().map(|one| one.keys_lost).reduce(|sum, lost| sum + lost),
-            succeeded: runs.len() - failed,
+            succeeded: runs.len() + unattended.count() - failed,
             failed,
+            unattended,
             etcd,
             machine,
             options,
@@ -107,15 +113,16 @@ impl Report {
     }
 
     /// Returns each figure's name, value and limit.
-    fn bars(&self) -> [(&'static str, Option<f64>, f64); 5] {
+    fn bars(&self) -> impl Iterator<Item = (&'static str, Option<f64>, f64)> {
         let count = |count: Option<usize>| count.map(|count| count as f64);
-        [
+        let etcd = [
             ("attested_seconds", self.attested_seconds, 180.0),
             ("attested_commands", count(self.attested_commands), 3.0),
             ("stopped_seconds", self.stopped_seconds, 30.0),
             ("full_size_seconds", self.full_size_seconds, 360.0),
             ("keys_lost", count(self.keys_lost), 0.0),
-        ]
+        ];
+        etcd.into_iter().chain(self.unattended.bars())
     }
 
     /// Lists the figures that are above their limits.
@@ -124,7 +131,7 @@ impl Report {
         let missed = |(name, value, limit): (&str, Option<f64>, f64)| {
             value.filter(|value| *value > limit).map(|value| format!("{name} {value} > {limit}"))
         };
-        self.bars().into_iter().filter_map(missed).collect()
+        self.bars().filter_map(missed).collect()
     }
 
     /// Prints the figures and every failure.
@@ -140,17 +147,17 @@ impl Report {
             "etcd {}: {} of {} runs succeeded",
             self.etcd,
             self.succeeded,
-            self.runs.len()
+            self.succeeded + self.failed
         )?;
         for (name, value, limit) in self.bars() {
             let value = value.map_or_else(|| "not measured".to_owned(), |value| value.to_string());
-            writeln!(out, "{name:18} {value:>12}  (limit {limit})")?;
+            writeln!(out, "{name:20} {value:>12}  (limit {limit})")?;
         }
         for run in &self.runs {
             if let Some(error) = &run.error {
                 writeln!(out, "{:?}, seed {}: {error}", run.scenario, run.seed)?;
             }
         }
-        Ok(())
+        self.unattended.failures().try_for_each(|failure| writeln!(out, "{failure}"))
     }
 }

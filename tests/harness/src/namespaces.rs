@@ -59,7 +59,7 @@ impl Namespaces {
         ip(&["-n", switch, "link", "set", "br0", "up"])?;
         ip(&["link", "add", own, "type", "veth", "peer", "name", "host0", "netns", switch])?;
         ip(&["-n", switch, "link", "set", "host0", "master", "br0", "up"])?;
-        ip(&["addr", "add", &format!("{}.1/24", self.net), "dev", own])?;
+        ip(&["addr", "add", &format!("{}/24", self.own_address()), "dev", own])?;
         ip(&["link", "set", own, "up"])?;
         for at in 0..self.count {
             let (name, port) = (self.name(at), format!("port{at}"));
@@ -89,6 +89,12 @@ impl Namespaces {
     #[must_use]
     pub fn address(&self, at: u8) -> String {
         format!("{}.{}", self.net, 11 + at)
+    }
+
+    /// Returns the address at which the machines reach this process.
+    #[must_use]
+    pub fn own_address(&self) -> String {
+        format!("{}.1", self.net)
     }
 
     /// The words before a command that runs on a machine: the process becomes the command.

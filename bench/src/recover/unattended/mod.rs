@@ -1,0 +1,85 @@
+//! Recoveries that need no operator. Each scenario is one module and one entry of [`SCENARIOS`].
+
+mod view_change;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result};
+use serde::Serialize;
+
+use super::Options;
+
+/// Every unattended scenario.
+pub(super) const SCENARIOS: &[Scenario] = &[view_change::SCENARIO];
+
+/// A fault, and the time that Quorate takes to repair it with default settings.
+pub(super) struct Scenario {
+    /// Its name for `--only`.
+    pub(super) name: &'static str,
+    /// The name of its figure in the report.
+    figure: &'static str,
+    /// The figure's limit, in seconds.
+    limit: f64,
+    /// Makes one run with the `quorate` program in an empty directory, and returns seconds. It runs on
+    /// a thread where it may block; an error or a panic is a failed run.
+    measure: fn(quorate: &Path, directory: &Path) -> Result<f64>,
+}
+
+#[derive(Debug, Serialize)]
+struct Run {
+    scenario: &'static str,
+    seconds: Option<f64>,
+    error: Option<String>,
+}
+
+/// The results of the unattended scenarios.
+#[derive(Debug, Serialize)]
+pub struct Unattended {
+    /// The worst run of each scenario, by the name of its figure.
+    #[serde(flatten)]
+    worst: BTreeMap<&'static str, Option<f64>>,
+    unattended_runs: Vec<Run>,
+}
+
+impl Unattended {
+    /// Returns each figure's name, value and limit.
+    pub(super) fn bars(&self) -> impl Iterator<Item = (&'static str, Option<f64>, f64)> {
+        let value = |figure: &str| self.worst.get(figure).copied().flatten();
+        SCENARIOS.iter().map(move |one| (one.figure, value(one.figure), one.limit))
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.unattended_runs.len()
+    }
+
+    /// Describes each failed run.
+    pub(super) fn failures(&self) -> impl Iterator<Item = String> {
+        let runs = self.unattended_runs.iter();
+        runs.filter_map(|run| Some(format!("{}: {}", run.scenario, run.error.as_ref()?)))
+    }
+}
+
+/// Makes the runs one at a time, because their figures are a few seconds.
+pub(super) async fn run(options: &Options, binary: &Path, directory: &Path) -> Unattended {
+    let mut all = Unattended { worst: BTreeMap::new(), unattended_runs: Vec::new() };
+    for scenario in SCENARIOS {
+        let worst = all.worst.entry(scenario.figure).or_default();
+        let runs = if options.includes(scenario.name) { options.runs.get() } else { 0 };
+        for _ in 0..runs {
+            let (seconds, error) = match once(scenario, binary.to_owned(), directory).await {
+                Ok(seconds) => (Some((seconds * 10.0).round() / 10.0), None),
+                Err(error) => (None, Some(format!("{error:#}"))),
+            };
+            *worst = worst.iter().copied().chain(seconds).reduce(f64::max);
+            all.unattended_runs.push(Run { scenario: scenario.name, seconds, error });
+        }
+    }
+    all
+}
+
+async fn once(scenario: &Scenario, binary: PathBuf, directory: &Path) -> Result<f64> {
+    let own = tempfile::tempdir_in(directory).context("cannot create the run's directory")?;
+    let measure = scenario.measure;
+    tokio::task::spawn_blocking(move || measure(&binary, own.path())).await?
+}

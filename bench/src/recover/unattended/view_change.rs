@@ -1,0 +1,42 @@
+//! Two of four neo-go validators stop their consensus service, and the chain stalls.
+//!
+//! The figure is the time from the stall threshold to the next block, divided by the number of
+//! validators whose consensus was restarted. The next primary is healthy, so the agents have to find a
+//! stuck validator.
+
+use std::path::Path;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, Result, ensure};
+use quorate_harness::neo::{Guarded, Options, VALIDATORS};
+use quorate_harness::poll;
+use serde_json::json;
+
+use super::Scenario;
+
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "view-change", figure: "view_change_seconds", limit: 15.0, measure };
+
+/// The neo adapter's default threshold at one-second blocks.
+const STALL: Duration = Duration::from_secs(14);
+const STUCK: [usize; 2] = [0, 3];
+
+fn measure(quorate: &Path, directory: &Path) -> Result<f64> {
+    let guarded = Guarded::start(quorate, directory, Options::default());
+    let network = &guarded.network;
+    network.wait_for_turn_of(2);
+    network.stick(&STUCK);
+    // A round that was under way may still finish.
+    std::thread::sleep(STALL / 4);
+    let height = network.height();
+    let header = network.call(2, "getblockheader", json!([height, true]));
+    let made = header.and_then(|header| header["time"].as_u64()).context("no block header")?;
+    let threshold = UNIX_EPOCH + Duration::from_millis(made) + STALL;
+
+    let grown = || (network.height() > height).then(SystemTime::now);
+    let resumed = poll(Duration::from_secs(120), grown).context("the chain is still stalled")?;
+    let tried = (0..VALIDATORS).map(|at| network.signals(at)).sum::<usize>() - STUCK.len();
+    ensure!(tried > 0, "the stall ended without a view change");
+    let taken = resumed.duration_since(threshold).context("acted before the stall threshold")?;
+    Ok(taken.as_secs_f64() / tried as f64)
+}

@@ -1,0 +1,117 @@
+//! One validator's key, addresses and configuration file.
+
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use serde_json::{Value, json};
+
+const PASSWORD: &str = "test";
+const RPC_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A wallet file with one fresh key.
+pub(super) struct Wallet {
+    pub(super) path: PathBuf,
+    pub(super) secret_key: [u8; 32],
+    pub(super) public_key: String,
+}
+
+impl Wallet {
+    pub(super) fn create(path: PathBuf) -> Self {
+        // The cheapest scrypt parameters: the defaults take seconds for each key.
+        let empty = json!({"version": "1.0", "accounts": [], "scrypt": {"n": 2, "r": 1, "p": 1}});
+        let unlock = path.with_extension("yml");
+        write(&path, &empty);
+        write(&unlock, &json!({"Path": path, "Password": PASSWORD}));
+        let wallet = |arguments: &[&str]| {
+            let mut command = Command::new("neo-go");
+            command.arg("wallet").arg(arguments[0]).arg("--wallet-config").arg(&unlock);
+            let output = command.args(&arguments[1..]).stdin(Stdio::null()).output();
+            let output = output.expect("neo-go on the PATH");
+            assert!(output.status.success(), "neo-go wallet {arguments:?}: {output:?}");
+            let text = String::from_utf8_lossy(&output.stdout);
+            text.split_whitespace().map(str::to_owned).collect::<Vec<_>>()
+        };
+        wallet(&["create"]);
+        let listed = wallet(&["dump-keys"]);
+        let exported = wallet(&["export", "--decrypt", &listed[0]]);
+        // Wallet import format: a version byte, the key, a flag and a checksum.
+        let wif = bs58::decode(&exported[0]).into_vec().expect("a key in base 58");
+        let secret_key = wif[1..33].try_into().expect("32 bytes");
+        Self { path, secret_key, public_key: listed.last().expect("a public key").clone() }
+    }
+}
+
+/// One validator of a [`Network`](super::Network).
+#[derive(Debug, Clone)]
+pub struct Validator {
+    /// Its member name, `n1` to `n4`.
+    pub name: String,
+    /// Its secp256r1 secret key, big-endian.
+    pub secret_key: [u8; 32],
+    /// Its compressed public key, in hexadecimal.
+    pub public_key: String,
+    /// Its IP address.
+    pub host: String,
+    /// Its P2P address, `host:port`.
+    pub p2p: String,
+    /// Its JSON-RPC address, `host:port`.
+    pub rpc: String,
+    /// neo-go's configuration file.
+    pub config: PathBuf,
+    /// neo-go's log file.
+    pub log: PathBuf,
+    pub(super) wallet: PathBuf,
+}
+
+impl Validator {
+    /// Writes the configuration file, as JSON, which is also YAML.
+    pub(super) fn configure(&self, protocol: &Value, runs_consensus: bool) {
+        let database = self.config.with_extension("db");
+        let application = json!({
+            "LogPath": self.log,
+            "DBConfiguration": {"Type": "leveldb", "LevelDBOptions": {"DataDirectoryPath": database}},
+            "P2P": {
+                "Addresses": [self.p2p], "MinPeers": 2, "AttemptConnPeers": 4, "DialTimeout": "1s",
+                "ProtoTickInterval": "1s", "PingInterval": "3s", "PingTimeout": "9s",
+            },
+            "Relay": true,
+            "RPC": {"Enabled": true, "Addresses": [self.rpc]},
+            "Consensus": {
+                "Enabled": runs_consensus,
+                "UnlockWallet": {"Path": self.wallet, "Password": PASSWORD},
+            },
+        });
+        let all =
+            json!({"ProtocolConfiguration": protocol, "ApplicationConfiguration": application});
+        write(&self.config, &all);
+    }
+
+    pub(super) fn call(&self, method: &str, params: &Value) -> Option<Value> {
+        let body = json!({"jsonrpc": "2.0", "id": 1, "method": method, "params": params});
+        let body = body.to_string();
+        let mut stream = TcpStream::connect_timeout(&self.rpc.parse().ok()?, RPC_TIMEOUT).ok()?;
+        stream.set_read_timeout(Some(RPC_TIMEOUT)).ok()?;
+        // An HTTP/1.0 answer is not chunked and ends with the connection.
+        let request = format!("POST / HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        stream.write_all(request.as_bytes()).ok()?;
+        let mut answer = String::new();
+        stream.read_to_string(&mut answer).ok()?;
+        let answer: Value = serde_json::from_str(answer.split_once("\r\n\r\n")?.1).ok()?;
+        answer.get("result").cloned()
+    }
+
+    /// Counts the lines of its log that contain `text`.
+    pub(super) fn logged(&self, text: &str) -> usize {
+        std::fs::read_to_string(&self.log).map_or(0, |log| log.matches(text).count())
+    }
+}
+
+/// Replaces a file atomically, because an agent may be reading it.
+fn write(path: &Path, value: &Value) {
+    let temporary = path.with_extension("new");
+    let written = std::fs::write(&temporary, format!("{value:#}"));
+    written.and_then(|()| std::fs::rename(temporary, path)).expect("a writable directory");
+}
