@@ -45,13 +45,14 @@ fn main() -> ExitCode {
         Err(error) => return args::refused(error).into(),
     };
     let printer = cli.printer();
-    match command::run(cli, printer) {
-        Ok(exit) => exit.into(),
-        Err(failure) => {
+    let done = command::run(cli, printer);
+    let exit = done.as_ref().map_or_else(|failure| failure.exit, |exit| *exit);
+    command::service::finish(move || {
+        if let Err(failure) = done {
             printer.fail(&failure);
-            failure.exit.into()
         }
-    }
+    });
+    exit.into()
 }
 
 /// What a command returns: how to end, or why not.

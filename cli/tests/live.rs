@@ -2,6 +2,7 @@
 //! sign offline, its certificate, the export. Every command's `-o json` parses, and every exit code
 //! is exact.
 
+mod daemons;
 mod hosts;
 mod support;
 mod user_text;

@@ -1,6 +1,7 @@
 //! Commands that ask nobody: keys, charters, votes, verification. Exit codes and reasons are exact.
 
 mod init;
+mod saved;
 mod start;
 mod support;
 

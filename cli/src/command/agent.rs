@@ -35,8 +35,10 @@ pub(crate) enum Verb {
 Examples:
   quorate agent run --config prod/agent-n4/agent.toml
   quorate agent run --config /etc/quorate/agent/agent.toml --log-format json
+  quorate agent run --config prod/agent-n4/agent.toml --check
 
-QUORATE_LOG filters the log lines, for example QUORATE_LOG=debug.")]
+SIGHUP reloads log_level, the TLS certificate and the playbooks. Other settings need a restart.
+QUORATE_LOG overrides log_level, for example QUORATE_LOG=debug.")]
     Run(RunArgs),
     /// List the agents of the charter, and when each was last heard
     #[command(after_help = "\
@@ -93,6 +95,9 @@ pub(crate) struct RunArgs {
     /// How log lines are written [default: pretty on a terminal, json elsewhere]
     #[arg(long, value_enum, value_name = "FORMAT")]
     log_format: Option<service::LogFormat>,
+    /// Validate the configuration and the files it names, then exit; safe beside a running daemon
+    #[arg(long)]
+    check: bool,
 }
 
 /// Arguments of `agent list`.
@@ -106,6 +111,7 @@ pub(crate) struct ListArgs {
 /// Runs the verb.
 pub(crate) fn run(verb: Verb, env: &Env) -> Done {
     match verb {
+        Verb::Run(args) if args.check => service::check::agent(&args.config, env.printer),
         Verb::Run(args) => service::agent(&args.config, args.log_format, service::Purpose::Real),
         Verb::List(args) => block_on(list(&args, env)),
         Verb::Enrol(args) => block_on(enrol::run(args, env)),

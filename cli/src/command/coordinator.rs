@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 
-use super::service;
+use super::{Env, service};
 use crate::Done;
 use crate::files::COORDINATOR_CONFIG;
 
@@ -16,8 +16,10 @@ pub(crate) enum Verb {
 Examples:
   quorate coordinator run --config prod/coordinator-1/coordinator.toml
   quorate coordinator run --config /etc/quorate/coordinator/coordinator.toml --log-format json
+  quorate coordinator run --config prod/coordinator-1/coordinator.toml --check
 
-QUORATE_LOG filters the log lines, for example QUORATE_LOG=debug.")]
+SIGHUP reloads log_level and the TLS certificate. Other settings need a restart.
+QUORATE_LOG overrides log_level, for example QUORATE_LOG=debug.")]
     Run(RunArgs),
 }
 
@@ -30,11 +32,15 @@ pub(crate) struct RunArgs {
     /// How log lines are written [default: pretty on a terminal, json elsewhere]
     #[arg(long, value_enum, value_name = "FORMAT")]
     pub log_format: Option<service::LogFormat>,
+    /// Validate the configuration and the files it names, then exit; safe beside a running daemon
+    #[arg(long)]
+    check: bool,
 }
 
 /// Runs the verb.
-pub(crate) fn run(verb: Verb) -> Done {
+pub(crate) fn run(verb: Verb, env: &Env) -> Done {
     match verb {
+        Verb::Run(args) if args.check => service::check::coordinator(&args.config, env.printer),
         Verb::Run(args) => {
             service::coordinator(&args.config, args.log_format, service::Purpose::Real)
         }

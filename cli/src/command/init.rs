@@ -1,5 +1,6 @@
 //! `quorate init`: a charter, keys, and one directory per coordinator, agent and operator.
 
+mod input;
 mod system;
 
 use std::path::{Path, PathBuf};
@@ -94,6 +95,7 @@ impl FromStr for NamedMember {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (name, address) = text.split_once('=').unwrap_or((text, ""));
+        let (name, address) = (name.trim(), address.trim());
         let address = (!address.is_empty()).then(|| address.to_owned());
         Ok(Self { name: name.parse()?, address })
     }
@@ -158,10 +160,12 @@ impl View for InitView {
 /// Writes the directory.
 pub(crate) fn run(args: InitArgs, env: &Env) -> Done {
     let deployment = deployment(&args)?;
+    input::check(&args, &deployment)?;
     let written = write(&deployment, &args.dir)?;
     let count = deployment.coordinators.len();
     let mut warnings = warning_lines(&written.warnings);
     warnings.extend(incomplete(&args));
+    warnings.extend(input::warnings(&args));
     if System::of(args.adapter.as_str()).is_some_and(|it| args.system.lacks_scratch_vault(it)) {
         warnings
             .push("without --scratch-vault the agents cannot recover a dead cluster".to_owned());
@@ -212,7 +216,7 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
         members,
         coordinators,
         faults: args.faults.unwrap_or_else(|| faults_default(args.coordinators)),
-        operators: args.operators.clone(),
+        operators: args.operators.iter().map(|name| name.trim().to_owned()).collect(),
         policy: Policy::real(args.members.len()),
         patience: Patience::REAL,
         raft: None,
@@ -223,7 +227,9 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
 fn pinned(path: &Path) -> Result<PinnedPlaybook, Failure> {
     let (playbook, text) = super::playbook::read(path)?;
     let name = path.file_name().and_then(|name| name.to_str());
-    let file = name.ok_or_else(|| Failure::file(path, "its name is not UTF-8"))?.to_owned();
+    let name = name.ok_or_else(|| Failure::file(path, "its name is not UTF-8"))?;
+    // Agents load only files that end in `.toml`.
+    let file = format!("{}.toml", name.strip_suffix(".toml").unwrap_or(name));
     Ok(PinnedPlaybook { playbook, file, text })
 }
 

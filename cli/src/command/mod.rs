@@ -14,7 +14,6 @@ mod incident;
 mod init;
 mod key;
 mod log;
-mod log_format;
 mod overrides;
 mod permit;
 mod playbook;
@@ -124,7 +123,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Init(args) => init::run(args, &env),
         Command::Playbook(verb) => playbook::run(verb, &env),
         Command::Demo(args) => demo::run(args, &env),
-        Command::Coordinator(verb) => coordinator::run(verb),
+        Command::Coordinator(verb) => coordinator::run(verb, &env),
         Command::Agent(verb) => agent::run(verb, &env),
         Command::Gate(args) => gate::run(&args, &env),
         Command::Permit(verb) => permit::run(verb, &env),

@@ -1,61 +1,59 @@
-//! Running a server in this process: its log lines, its signals, its end.
+//! Runs a coordinator or an agent in this process, and handles its signals.
 
-use std::io::IsTerminal;
+pub(super) mod check;
+mod log_format;
+mod log_queue;
+mod logging;
+mod settings;
+
 use std::path::{Path, PathBuf};
 
-use clap::ValueEnum;
 use quorate_coordinator::Coordinator;
-use quorate_coordinator::raft::LOG_FILTER;
-use tracing_subscriber::EnvFilter;
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::log_format::{EscapedFields, EscapedJson};
+use self::logging::Log;
+pub(crate) use self::logging::{LogFormat, finish};
+use self::settings::Settings;
 use crate::Done;
 use crate::exit::Exit;
 use crate::failure::{Failure, LocalReason, chain};
 
-/// How log lines are written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
-pub(crate) enum LogFormat {
-    /// For eyes.
-    Pretty,
-    /// One JSON object a line.
-    Json,
-}
-
-/// Whether a server belongs to a demo. A demo's directory is refused by everything else: its
-/// signatures must never meet a real deployment.
+/// The kind of deployment that a daemon belongs to. Demo keys must never sign for a real one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
-    /// `coordinator run`, `agent run`.
+    /// `coordinator run` or `agent run`.
     Real,
     /// A child process of `demo`.
     Demo,
 }
 
-/// Log lines go to standard error; `QUORATE_LOG` filters them.
-pub(crate) fn log_to_stderr(format: Option<LogFormat>) {
-    let is_pretty = match format {
-        Some(format) => format == LogFormat::Pretty,
-        None => std::io::stderr().is_terminal(),
-    };
-    let filter = EnvFilter::try_from_env("QUORATE_LOG").unwrap_or_else(|_| LOG_FILTER.into());
-    let lines = tracing_subscriber::fmt().with_env_filter(filter);
-    // A second subscriber in one process is refused; the first one goes on.
-    drop(if is_pretty {
-        lines.fmt_fields(EscapedFields).with_writer(std::io::stderr).try_init()
-    } else {
-        lines.json().with_writer(|| EscapedJson).try_init()
-    });
+/// The runtime, the log and the reload signal of a daemon.
+struct Process {
+    runtime: Runtime,
+    log: Log,
+    hangup: Signal,
 }
 
-fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
-    tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::local(LocalReason::FileFailed, format!("no runtime: {error}")))
+impl Process {
+    /// Sets them up. It runs before any file is read, so that an early SIGHUP is not fatal.
+    fn start(format: Option<LogFormat>) -> Result<Self, Failure> {
+        let start = || {
+            let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+            let hangup = runtime.block_on(async {
+                // With a handler, a log file at the size limit fails the write and not the process.
+                drop(signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?);
+                signal(SignalKind::hangup())
+            })?;
+            Ok(Self { runtime, log: Log::start(format)?, hangup })
+        };
+        start().map_err(|error: std::io::Error| {
+            Failure::local(LocalReason::FileFailed, format!("cannot start the runtime: {error}"))
+        })
+    }
 }
 
-/// A demo's charter in a real server, or the reverse.
+/// Refuses a demo's charter in a real daemon, and the reverse.
 fn check_purpose(charter: &Path, purpose: Purpose) -> Result<(), Failure> {
     let text = String::from_utf8_lossy(&crate::files::read_note(charter)?).into_owned();
     let origin = text.lines().find_map(|line| line.strip_prefix("origin ")).unwrap_or_default();
@@ -113,15 +111,37 @@ pub(super) fn refused(config: &Path, error: &impl ConfigRefused) -> Failure {
     failure
 }
 
-/// A server of this process, as its failures name it.
+fn load_coordinator(path: &Path) -> Result<(quorate_coordinator::Config, Settings), Failure> {
+    use quorate_coordinator::Config;
+    let config = Config::load(path).map_err(|error| refused(path, &error))?;
+    let document = Config::document(path).map_err(|error| refused(path, &error))?;
+    Ok((config, Settings::new(path, document)?))
+}
+
+fn load_agent(path: &Path) -> Result<(quorate_node::Config, Settings), Failure> {
+    use quorate_node::Config;
+    let config = Config::load(path).map_err(|error| refused(path, &error))?;
+    let document = Config::document(path).map_err(|error| refused(path, &error))?;
+    Ok((config, Settings::new(path, document)?))
+}
+
+/// A daemon's name and data directory, for error messages.
 struct Server {
-    who: String,
+    name: String,
     data: PathBuf,
 }
 
 impl Server {
+    fn coordinator(config: &quorate_coordinator::Config) -> Self {
+        Self { name: format!("coordinator {}", config.id), data: config.data_dir.clone() }
+    }
+
+    fn agent(config: &quorate_node::Config) -> Self {
+        Self { name: format!("agent {}", config.name), data: config.data_dir.clone() }
+    }
+
     fn failed(&self, why: &str) -> Failure {
-        let message = format!("{}, data directory {}: {why}", self.who, self.data.display());
+        let message = format!("{}, data directory {}: {why}", self.name, self.data.display());
         Failure::local(LocalReason::ServerFailed, message)
     }
 
@@ -154,7 +174,6 @@ impl Server {
 
 /// Waits for SIGTERM or Ctrl-C.
 async fn stop_signal() -> std::io::Result<()> {
-    use tokio::signal::unix::{SignalKind, signal};
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
         _ = terminate.recv() => Ok(()),
@@ -162,58 +181,88 @@ async fn stop_signal() -> std::io::Result<()> {
     }
 }
 
-/// Runs a coordinator until a signal, or a fault of its own disk.
+/// Calls `reload` at each SIGHUP, and returns at SIGTERM or Ctrl-C.
+///
+/// `reload` may block: this runs on the main thread, which is not one of the runtime's workers.
+async fn reload_until_stopped(hangup: &mut Signal, reload: impl Fn()) -> std::io::Result<()> {
+    let mut stop = std::pin::pin!(stop_signal());
+    loop {
+        tokio::select! {
+            biased;
+            stopped = &mut stop => return stopped,
+            Some(()) = hangup.recv() => reload(),
+        }
+    }
+}
+
+fn not_reloaded(error: &dyn std::error::Error) -> Failure {
+    Failure::local(LocalReason::ConfigInvalid, chain(error))
+}
+
+/// Runs a coordinator until SIGTERM, Ctrl-C or a fault of its disk.
 pub(crate) fn coordinator(config: &Path, format: Option<LogFormat>, purpose: Purpose) -> Done {
-    let loaded =
-        quorate_coordinator::Config::load(config).map_err(|error| refused(config, &error))?;
+    let Process { runtime, log, mut hangup } = Process::start(format)?;
+    let (loaded, settings) = load_coordinator(config)?;
     check_purpose(&loaded.charter, purpose)?;
-    log_to_stderr(format);
-    let server =
-        Server { who: format!("coordinator {}", loaded.id), data: loaded.data_dir.clone() };
-    let id = loaded.id;
-    runtime()?.block_on(async {
+    let in_use = settings.start(log);
+    let (server, id) = (Server::coordinator(&loaded), loaded.id);
+    quorate_coordinator::telemetry::recorder();
+    quorate_coordinator::telemetry::set_dropped_log_lines(0);
+    runtime.block_on(async {
         let running = Coordinator::start(loaded).await.map_err(|error| {
             if error.is_data_lost() {
                 return server.data_lost(id, &error);
             }
             if error.is_in_use() { server.in_use() } else { server.not_started(&error) }
         })?;
+        let reload = || {
+            let result = load_coordinator(config).and_then(|(new, settings)| {
+                Ok((settings, running.renew_certificate(&new.tls).map_err(|e| not_reloaded(&e))?))
+            });
+            in_use.reloaded("tls.certificate, tls.key", result);
+        };
         tokio::select! {
-            signal = stop_signal() => {
+            signal = reload_until_stopped(&mut hangup, reload) => {
                 signal.map_err(|error| Failure::file(config, error))?;
-                tokio::select! {
-                    () = running.shutdown() => Ok(Exit::Ok),
-                    // A second signal ends the process at once.
-                    _ = stop_signal() => Ok(Exit::Terminated),
-                }
             }
             fault = running.faulted() => {
                 let message = format!("this replica stopped: {fault}");
-                Err(Failure::local(LocalReason::ServerFailed, message)
-                    .help("repair the disk, then start it again"))
+                return Err(Failure::local(LocalReason::ServerFailed, message)
+                    .help("repair the disk, then start it again"));
             }
+        }
+        tokio::select! {
+            () = running.shutdown() => Ok(Exit::Ok),
+            // A second signal ends the process at once.
+            _ = stop_signal() => Ok(Exit::Terminated),
         }
     })
 }
 
-/// Runs an agent until a signal.
+/// Runs an agent until SIGTERM, Ctrl-C or the failure of one of its tasks.
 pub(crate) fn agent(config: &Path, format: Option<LogFormat>, purpose: Purpose) -> Done {
-    let loaded =
-        quorate_node::config::Config::load(config).map_err(|error| refused(config, &error))?;
+    let Process { runtime, log, mut hangup } = Process::start(format)?;
+    let (loaded, settings) = load_agent(config)?;
     check_purpose(&loaded.charter, purpose)?;
-    log_to_stderr(format);
-    let server = Server { who: format!("agent {}", loaded.name), data: loaded.data_dir.clone() };
-    runtime()?.block_on(async {
+    let in_use = settings.start(log);
+    let server = Server::agent(&loaded);
+    runtime.block_on(async {
         let running = quorate_node::Agent::start(loaded).map_err(|error| {
             if error.is_in_use() { server.in_use() } else { server.not_started(&error) }
         })?;
-        let stopper = running.stopper();
+        let (stopper, reloader) = (running.stopper(), running.reloader());
+        let reload = || {
+            let result = load_agent(config).and_then(|(new, settings)| {
+                Ok((settings, reloader.reload(&new).map_err(|error| not_reloaded(&error))?))
+            });
+            in_use.reloaded("tls.certificate, tls.key, playbooks", result);
+        };
         let ended = running.ended();
         tokio::pin!(ended);
         let stopped = tokio::select! {
             // A part that halts by itself ends the agent: half an agent must not act.
             ended = &mut ended => ended,
-            signal = stop_signal() => {
+            signal = reload_until_stopped(&mut hangup, reload) => {
                 signal.map_err(|error| Failure::file(config, error))?;
                 stopper.cancel();
                 tokio::select! {

@@ -6,12 +6,18 @@ use std::str::FromStr;
 
 /// Parses a host name or an IP address. An IPv6 address may be in brackets, which are dropped.
 pub(crate) fn parse_host(text: &str) -> Result<String, String> {
+    let text = text.trim();
     let bracketed = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     if let Ok(ip) = bracketed.unwrap_or(text).parse::<Ipv6Addr>() {
         return Ok(ip.to_string());
     }
     let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '.' | '_');
-    if text.is_empty() || !text.chars().all(is_allowed) {
+    let name = text.strip_suffix('.').unwrap_or(text);
+    let is_label = |label: &str| (1..=63).contains(&label.len()) && !label.starts_with('-');
+    // Digits and dots alone are a mistyped IPv4 address, never a name.
+    let is_numeric = name.chars().all(|c| c.is_ascii_digit() || c == '.');
+    let is_name = !is_numeric && name.chars().all(is_allowed) && name.split('.').all(is_label);
+    if !is_name && text.parse::<Ipv4Addr>().is_err() {
         return Err(format!("{text:?} is not a host name or IP address without a port"));
     }
     Ok(text.to_owned())

@@ -17,6 +17,7 @@ mod config;
 mod peer_statements;
 mod recovery_time;
 pub(crate) mod system;
+mod verify;
 mod warnings;
 mod write;
 

@@ -20,6 +20,7 @@ use quorate_proto::identity::{Identity, Role};
 use quorate_proto::key_file;
 
 use super::charter::{Keys, first};
+use super::verify::verify;
 use super::{Deployment, RecoveryTime, config};
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files;
@@ -53,13 +54,17 @@ pub(crate) fn write(deployment: &Deployment, directory: &Path) -> Result<Written
     })?;
     name.push(format!(".{}.unfinished", std::process::id()));
     let unfinished = directory.with_file_name(name);
+    let new_parents: Vec<&Path> =
+        unfinished.ancestors().skip(1).take_while(|it| !it.exists()).collect();
     let written = Writer { deployment, root: &unfinished }.run().and_then(|written| {
+        verify(deployment, &unfinished)?;
         fs::rename(&unfinished, directory).map_err(|error| Failure::file(directory, error))?;
         Ok(written)
     });
     if written.is_err() && unfinished.exists() {
         // The reason for the failure matters more than what is left behind.
         drop(fs::remove_dir_all(&unfinished));
+        drop(new_parents.into_iter().try_for_each(fs::remove_dir));
     }
     written
 }
@@ -154,9 +159,9 @@ impl Writer<'_> {
         let mut operators = Vec::new();
         let mut keys = Keys { coordinators: Vec::new(), operators: Vec::new(), agents: Vec::new() };
         for operator in &self.deployment.operators {
+            let name = self.name(Role::Operator, operator)?;
             let folder = self.root.join("operators").join(operator);
             self.directory(&folder)?;
-            let name = self.name(Role::Operator, operator)?;
             let path = folder.join("key.pem");
             keys.operators.push(files::generate_key(&path, name.clone(), KeyType::Note)?);
             operators.push(NoteSigner::new(name, key_file::load(&path)?));

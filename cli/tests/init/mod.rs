@@ -79,12 +79,36 @@ fn an_ipv6_host_may_be_in_brackets() {
 }
 
 #[test]
+fn files_of_the_members_hosts_need_not_exist_and_doubtful_options_get_a_warning() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let files = ["--member-ca=/no/ca", "--user=root", "--password-file=/no/password"];
+    let doubtful = ["--command=etcd --name '{name}'", "--data-dir=/{member}", "--hosts=a,b,c,d"];
+    let said = init(directory.path(), "etcd", &[&files[..], &doubtful].concat()).good();
+    for warning in ["d is unused", "its quotes", "{name} is not replaced"] {
+        assert!(said.contains(warning), "{said}");
+    }
+    let folder = fs::read_dir(directory.path().join("prod/agent-n1")).expect("a directory");
+    assert!(folder.flatten().all(|entry| !entry.file_name().to_string_lossy().starts_with('.')));
+}
+
+#[test]
 fn input_that_no_agent_could_use_is_refused_with_its_cause() {
     let directory = tempfile::tempdir().expect("a directory");
     for (adapter, more, cause) in [
         ("process", &["--probe", "tcp://{adress}"][..], "the probe of n1"),
         ("process", &["--probe", "redis://{address}"], "the probe of n1"),
         ("process", &["--hosts", "a:7700"], "without a port"),
+        ("process", &["--hosts", "10.0.0.256"], "not a host name"),
+        ("process", &["--members", "n1,n2,n1"], "names n1 twice"),
+        ("process", &["--operators", "ana, ben, ana"], "names ana twice"),
+        ("process", &["--operators", "../../ana,ben,chen"], "../../ana"),
+        ("process", &["--port", "0"], "fixed port"),
+        ("process", &["--port", "9001"], "also the address"),
+        (
+            "etcd",
+            &["--member-ca=/ca", "--server-cert=/c", "--server-key=/k", "--member-server-name=a b"],
+            "agent n1 would not start",
+        ),
         ("process", &["--data-dir", "/srv"], "need --adapter etcd"),
         ("etcd", &["--members", "n1=::1:2379,n2,n3"], "in brackets"),
         ("etcd", &["--members", "n1=a:1,n2=a:1,n3"], "also the address"),

@@ -17,8 +17,8 @@ const WITHIN: Duration = Duration::from_secs(120);
 /// Three coordinators, and if asked for three members with their agents: all real processes.
 pub(crate) struct Site {
     directory: tempfile::TempDir,
-    coordinators: Vec<Child>,
-    agents: Vec<Child>,
+    pub coordinators: Vec<Child>,
+    pub agents: Vec<Child>,
     /// The members that were started first.
     pub members: Vec<Child>,
 }
@@ -54,6 +54,11 @@ fn edit(file: &Path, from: &str, to: &str) {
 
 impl Site {
     pub(crate) fn new(nth: u16) -> Self {
+        Self::with_options(nth, &[])
+    }
+
+    /// Passes more options to `init`.
+    pub(crate) fn with_options(nth: u16, options: &[&str]) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         let prod = directory.path().join("prod");
         let port = free_ports(nth);
@@ -68,7 +73,7 @@ impl Site {
         let arguments = ["init", text(&prod), "--network", "example.org/prod", "--cluster", "shop"];
         let probe = "http://{address}/health";
         let more = ["--members", &members, "--port", &port.to_string(), "--probe", probe];
-        quorate(&[&arguments[..], &more, &["--command", &member]].concat()).good();
+        quorate(&[&arguments[..], &more, &["--command", &member], options].concat()).good();
         let mut site =
             Self { directory, coordinators: Vec::new(), agents: Vec::new(), members: Vec::new() };
         for id in 1..=3 {

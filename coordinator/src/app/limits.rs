@@ -310,6 +310,11 @@ fn files() -> Section {
         file("a signing or TLS key", quorate_proto::key_file::SECRET_BYTES_MAX),
         file("a pid file", quorate_proto::file::LINE_BYTES_MAX),
         file("a vote guard, about 400,000 votes", quorate_proto::file::GUARD_BYTES_MAX),
+        row(
+            "log lines waiting for standard error",
+            bytes(crate::telemetry::LOG_QUEUE_BYTES_MAX),
+            "dropped and counted",
+        ),
     ];
     Section { title: "Files", rows }
 }

@@ -34,6 +34,9 @@ pub fn recorder() -> &'static PrometheusHandle {
     })
 }
 
+/// The most bytes of log lines that a daemon queues for a slow destination.
+pub const LOG_QUEUE_BYTES_MAX: usize = 1 << 20;
+
 /// Publishes the number of log lines that this process has dropped since it started.
 pub fn set_dropped_log_lines(total: u64) {
     metrics::counter!("quorate_log_lines_dropped_total").absolute(total);

@@ -1,4 +1,4 @@
-//! Escaping of foreign text in the daemons' logs.
+//! Escaping of untrusted text in the daemons' logs.
 
 use std::{fmt, io};
 
@@ -18,16 +18,16 @@ impl<'writer> FormatFields<'writer> for EscapedFields {
     }
 }
 
-/// Standard error for the `json` format, which writes each event with one call.
-pub(super) struct EscapedJson;
+/// A writer for the `json` format, which writes each event with one call.
+pub(super) struct EscapedJson<W>(pub(super) W);
 
-impl io::Write for EscapedJson {
+impl<W: io::Write> io::Write for EscapedJson<W> {
     fn write(&mut self, event: &[u8]) -> io::Result<usize> {
-        io::stderr().write_all(escape_json(&String::from_utf8_lossy(event)).as_bytes())?;
+        self.0.write_all(escape_json(&String::from_utf8_lossy(event)).as_bytes())?;
         Ok(event.len())
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        io::stderr().flush()
+        self.0.flush()
     }
 }
