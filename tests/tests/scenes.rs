@@ -140,7 +140,7 @@ guard of the product is taken away, and the guarantee it serves has to notice. T
 holds any of these bugs, and a test looks for their names in its bytes.
 
 ```console
-$ cargo run --release -p quorate-tests --bin sim -- --mutants
+$ cargo run -p quorate-tests --bin sim -- --mutants
 ```
 
 It says of each bug which guarantee caught it, and after how many seeds. One that is not caught ends the run
@@ -159,7 +159,7 @@ the guarantees. Without a planted bug they have nothing to object, which a test 
 
 ```console
 $ cargo run --release -p quorate-tests --bin sim -- --scene gates --reproduce 1
-$ QUORATE_MUTANT=tombstone-not-asked cargo run --release -p quorate-tests --bin sim -- --scene gates --reproduce 1
+$ QUORATE_MUTANT=tombstone-not-asked cargo run -p quorate-tests --bin sim -- --scene gates --reproduce 1
 ```
 
 | scene | what happens |

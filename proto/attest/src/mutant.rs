@@ -1,27 +1,26 @@
-//! Planted bugs: which one is switched on.
+//! Mutants: deliberate bugs that each remove one safeguard, to show that the tests notice.
 //!
-//! Each removes one guard, to show that the tests notice. They exist with the feature `mutants`
-//! alone, which no release has: without it every answer is known at compile time, and nothing is
-//! left of the question.
+//! They exist in debug builds and with the feature `mutants`. A release has neither, so [`is`] is
+//! constant there and the compiler removes every mutant. Only the simulator calls [`choose`].
 
-/// The one of this process.
-#[cfg(feature = "mutants")]
+/// Whether this build contains the mutants.
+pub const AVAILABLE: bool = cfg!(any(debug_assertions, feature = "mutants"));
+
 static CHOSEN: std::sync::OnceLock<String> = std::sync::OnceLock::new();
 
-/// Switches one on for the rest of this process. The first one stays.
-#[cfg(feature = "mutants")]
+/// Enables one mutant for the rest of this process. Later calls have no effect.
 pub fn choose(name: &str) {
     CHOSEN.get_or_init(|| name.to_owned());
 }
 
-/// Whether the bug of this name is switched on.
-#[cfg(feature = "mutants")]
+/// Returns whether the mutant with this name is enabled.
+#[cfg(any(debug_assertions, feature = "mutants"))]
 pub fn is(name: &str) -> bool {
     CHOSEN.get().is_some_and(|chosen| chosen == name)
 }
 
-/// Whether the bug of this name is switched on: never, in this build.
-#[cfg(not(feature = "mutants"))]
+/// Returns `false`: this build has no mutants.
+#[cfg(not(any(debug_assertions, feature = "mutants")))]
 pub const fn is(_: &str) -> bool {
     false
 }

@@ -173,6 +173,10 @@ fn reproduce(seed: u64, asked: &Asked) -> ExitCode {
             );
             return ExitCode::from(2);
         }
+        if !quorate_attest::mutant::AVAILABLE {
+            eprintln!("{MUTANT}: this optimised build has no mutants; add --features mutants");
+            return ExitCode::from(2);
+        }
         quorate_attest::mutant::choose(&name);
     }
     if let Some(filter) = &asked.log {

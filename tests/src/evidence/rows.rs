@@ -21,7 +21,7 @@ pub const MEASURES: &[(&str, &str)] = &[
         "simulation-long",
         "cargo run --release -p quorate-tests --bin sim -- --minutes 1 --simulated-hours 1000",
     ),
-    ("planted-bugs", "cargo run --release -p quorate-tests --bin sim -- --mutants"),
+    ("planted-bugs", "cargo run -p quorate-tests --bin sim -- --mutants"),
     ("robustness", "cargo test --workspace --test robustness -- --ignored --nocapture"),
     (
         "power-loss-store",
