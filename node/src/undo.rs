@@ -10,7 +10,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_attest::agent_statement::{Answer, Effect, Report};
+use quorate_attest::agent_statement::{Answer, Report};
 use quorate_attest::history::ClusterHistory;
 use quorate_attest::id::ClusterId;
 use quorate_attest::log_time::{LogTime, Span};
@@ -66,7 +66,7 @@ fn by_journal(journal: &Journal, undo: &ArmedUndo, now: LogTime) -> Due {
     // One that began and was refused before it touched anything did not change it.
     let did_something = |entry: &Entry| match (&entry.report, entry.phase) {
         (Some(sent), Phase::Done) => Signed::<Report>::parse(&sent.note)
-            .map_or(true, |report| report.statement.effect != Effect::None),
+            .map_or(true, |report| !report.statement.is_untouched()),
         (Some(_) | None, _) => entry.started.is_some(),
     };
     let changed_later = |entry: &Entry| {

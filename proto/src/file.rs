@@ -3,6 +3,7 @@
 //! Every file that is loaded into memory goes through this module, so that a wrong path is refused
 //! by its size. These calls block.
 
+mod replace;
 mod saved;
 
 use std::fs::{self, File, OpenOptions};
@@ -12,6 +13,7 @@ use std::path::Path;
 
 use rustix::fs::Access;
 
+pub use self::replace::{Replace, create_private, give_to_owner, replace, sync_directory};
 pub use self::saved::{tidy_note, tidy_pem};
 
 /// The largest configuration file, playbook, charter or signed statement.

@@ -273,12 +273,7 @@ fn write_new(path: &Path, bytes: &[u8], mode: Mode) -> Result<(), KeyFileError> 
     file.write_all(bytes).map_err(|source| failed(path, "write", source))?;
     file.sync_all().map_err(|source| failed(path, "fsync", source))?;
     // A crash before the next line may lose the name: the file was never there, nothing used it.
-    sync_directory(path)
-}
-
-fn sync_directory(path: &Path) -> Result<(), KeyFileError> {
-    File::open(file::parent(path))
-        .and_then(|directory| directory.sync_all())
+    file::sync_directory(file::parent(path))
         .map_err(|source| failed(path, "fsync the directory", source))
 }
 

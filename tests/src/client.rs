@@ -5,6 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_attest::agent_statement::Claim;
 use quorate_attest::charter::Charter;
+use quorate_attest::hex;
 use quorate_attest::id::{ClusterId, KeyName, Nonce, ProposalId};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::LogTime;
@@ -237,10 +238,6 @@ pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];
     getrandom::fill(&mut bytes).expect("randomness");
     bytes
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 impl std::fmt::Debug for Party {

@@ -19,6 +19,7 @@ pub(crate) use preflight::draw as draw_preflight;
 pub(crate) use proposal::next_votes;
 pub(crate) use tally::{progress, tally_lines};
 
+pub(crate) use quorate_attest::hex;
 use quorate_proto::pb::v1::ReadState;
 use quorate_proto::wkt::{Duration, Timestamp};
 
@@ -74,11 +75,6 @@ pub(crate) fn lasts<S: AsRef<str>>(names: &[S]) -> String {
 pub(crate) fn short(id: &str) -> &str {
     let hex = id.strip_prefix("sha256:").unwrap_or(id);
     hex.get(..12).unwrap_or(hex)
-}
-
-/// Lower-case hex.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// From which state a stale answer comes; says nothing of a linearizable one.

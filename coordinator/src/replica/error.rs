@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use quorate_attest::hex;
 use quorate_attest::log_time::LogTime;
 use quorate_core::{Rejection, RuleRefused};
 use quorate_proto::{
@@ -151,10 +152,6 @@ fn facts(rejection: &Rejection, problem: Problem) -> Problem {
         R::RequestIdReused { id } => with!(problem, "request_id" = hex(id)),
         R::LeafRefused { rule, why } => with!(problem, rule, "facts" = why),
     }
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 fn rule_facts(refused: &RuleRefused, problem: Problem) -> Problem {

@@ -12,7 +12,10 @@ use std::{
 };
 
 use quorate_attest::{failpoint::Failpoint, head::CosignedHead};
-use quorate_proto::{blocking, file};
+use quorate_proto::{
+    blocking,
+    file::{self, Replace},
+};
 
 /// The folder inside the data directory.
 pub(crate) const HEADS_FOLDER: &str = "heads";
@@ -65,16 +68,11 @@ impl Shelf {
             if self.written.get(&name) == Some(&bytes) {
                 continue;
             }
-            let [temporary, kept] =
-                ["new", "head"].map(|end| self.folder.join(format!("{name}.{end}")));
+            let path = self.folder.join(format!("{name}.head"));
+            let options = Replace::CACHE.failpoints(Failpoint::HeadToKeep, Failpoint::HeadKept);
             // A rename may wait for the file system's journal, and no heartbeat must wait with it.
-            let written = blocking::run(move || {
-                fs::write(&temporary, &bytes)?;
-                Failpoint::HeadToKeep.reach();
-                fs::rename(&temporary, kept)?;
-                Failpoint::HeadKept.reach();
-                io::Result::Ok(bytes)
-            });
+            let written =
+                blocking::run(move || file::replace(&path, &bytes, options).map(|()| bytes));
             let bytes = written.await??;
             self.written.insert(name, bytes);
         }

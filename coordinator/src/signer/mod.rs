@@ -9,30 +9,22 @@
 //! what stands against it), `exchange` (straight to the other coordinators).
 
 mod cancels;
-mod certified;
 mod clocks;
 mod cosign;
 mod dates;
 pub mod exchange;
 #[cfg(test)]
 mod fixture;
-mod foreign;
 mod head_cache;
 pub mod held;
-mod lie;
 mod liveness;
-mod pinned;
-mod policies;
 mod refusals;
 mod review;
 mod shown;
 mod sign;
-mod suspect;
-mod taken;
 mod task;
 pub mod tracker;
 pub mod verify;
-mod whole;
 mod window;
 
 // Released path.

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 
 use quorate_attest::{id::KeyName, refusal::Refusal, signed::Signed};
 
-use super::suspect::Suspect;
+use super::verify::Suspect;
 
 /// Refusals of leaves that were not judged here yet, kept for each peer. It repeats its refusals,
 /// so the others come again.

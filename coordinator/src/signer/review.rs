@@ -15,11 +15,9 @@ use quorate_store::{LeavesView, SignRefused};
 use tokio::time::Instant;
 
 use super::{
-    lie::{Differs, VerifyError},
     sign::own_root,
-    suspect::Suspect,
     task::{Task, head_policy},
-    verify::Verifier,
+    verify::{Differs, Suspect, Verifier, VerifyError},
     window::Windows,
 };
 use crate::replica::handle::Asked;

@@ -17,9 +17,8 @@ use tokio::time::Instant;
 
 use super::{
     cosign::{Situation, next_size},
-    suspect::Suspect,
     task::Task,
-    verify::Verifier,
+    verify::{Suspect, Verifier},
 };
 use crate::runtime::clock::SKEW_MS_MAX;
 

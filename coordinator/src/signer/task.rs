@@ -33,13 +33,11 @@ use super::{
     head_cache::Shelf,
     held::Held,
     liveness::Liveness,
-    pinned::Pinned,
     refusals::Refusals,
     shown::KeepNow,
     sign::own_root,
-    taken::{Divergence, Taken},
-    tracker::{Book, Certified},
-    verify::Verifier,
+    tracker::{Book, Certified, Divergence, Taken},
+    verify::{Pinned, Verifier},
     window::Windows,
 };
 use crate::replica::{handle::Handle, raft::skew_check::Calm};

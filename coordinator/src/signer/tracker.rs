@@ -11,21 +11,12 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use quorate_attest::{
-    head::{CosignedHead, HeadPolicy, VerifiedLine},
+    head::{CosignedHead, HeadPolicy, VerifiedHead, VerifiedLine},
     id::KeyName,
     log_time::CosignTime,
     merkle::Hash,
     note::SignatureLine,
 };
-
-use super::{
-    foreign::Foreign,
-    policies::Policies,
-    taken::{Divergence, Taken},
-    whole::Whole,
-};
-
-pub use super::certified::Certified;
 
 /// Heads remembered for each key: the newest ones.
 const HEADS_PER_KEY: usize = 32;
@@ -262,6 +253,130 @@ impl Book {
     fn lines_over(&self, size: u64, root: Hash, latest: CosignTime) -> Vec<&VerifiedLine> {
         let of_size = self.lines.values().filter_map(|lines| lines.get(&size));
         of_size.filter(|line| line.checkpoint().root == root && line.time() <= latest).collect()
+    }
+}
+
+/// A head with k cosignatures over this coordinator's own tree.
+#[derive(Debug, Clone)]
+pub struct Certified {
+    /// The note: checkpoint and lines.
+    pub head: CosignedHead,
+    /// Who signed it, and when.
+    pub verified: VerifiedHead,
+    /// Leaves in it.
+    pub size: u64,
+    /// Cosignatures it needs: k.
+    pub threshold: usize,
+}
+
+/// Two roots under one key at one size, or a root our own tree contradicts.
+#[derive(Debug, Clone)]
+pub struct Divergence {
+    /// Who signed.
+    pub key: KeyName,
+    /// At which size.
+    pub size: u64,
+    /// The root signed first, or our own.
+    pub expected: Hash,
+    /// The root signed now.
+    pub found: Hash,
+    /// The note, as evidence.
+    pub note: Vec<u8>,
+}
+
+/// What came of a line.
+#[derive(Debug)]
+pub enum Taken {
+    /// It says something new.
+    New,
+    /// It is known, older than what is known, or of nobody in the charter.
+    Nothing,
+    /// It contradicts another one: kept as evidence, never counted.
+    Divergent(Box<Divergence>),
+}
+
+/// The head policies of all charters that are known.
+#[derive(Debug)]
+struct Policies {
+    /// Of the charter that this coordinator was started with: it counts where the log has named none.
+    pinned: HeadPolicy,
+    /// By the tree size from which on each counts.
+    logged: BTreeMap<u64, HeadPolicy>,
+}
+
+impl Policies {
+    fn new(pinned: HeadPolicy) -> Self {
+        Self { pinned, logged: BTreeMap::new() }
+    }
+
+    /// From heads of `size` leaves on, another charter counts, up to the next one that is known.
+    fn insert(&mut self, size: u64, policy: HeadPolicy) {
+        self.logged.insert(size, policy);
+    }
+
+    /// The one that judges heads of `size`; the newest known where the size lies ahead.
+    fn at(&self, size: u64) -> &HeadPolicy {
+        self.logged.range(..=size).next_back().map_or(&self.pinned, |(_, policy)| policy)
+    }
+}
+
+/// Heads remembered: the largest ones.
+const HEADS_MAX: usize = 16;
+
+/// Good lines under roots that our own tree contradicts.
+///
+/// One of them is a liar's. Enough of them say that ours is the tree that nobody else has.
+#[derive(Debug, Default)]
+struct Foreign(BTreeMap<(u64, Hash), BTreeMap<KeyName, VerifiedLine>>);
+
+impl Foreign {
+    /// Keeps a line that our own tree contradicts.
+    fn note(&mut self, key: &KeyName, line: &VerifiedLine) {
+        let head = (line.checkpoint().size.get(), line.checkpoint().root);
+        self.0.entry(head).or_default().insert(key.clone(), line.clone());
+        while self.0.len() > HEADS_MAX {
+            self.0.pop_first();
+        }
+    }
+
+    /// A head under which k coordinators signed, by the charter that counts at its size.
+    fn enough<'p>(&self, policy: impl Fn(u64) -> &'p HeadPolicy) -> Option<CosignedHead> {
+        let is_enough = |((size, _), lines): &(&(u64, Hash), &BTreeMap<KeyName, VerifiedLine>)| {
+            lines.len() >= policy(*size).threshold()
+        };
+        self.0.iter().filter(is_enough).find_map(|((size, _), lines)| {
+            let lines: Vec<_> = lines.values().collect();
+            // Some of them may have been coordinators' by another charter.
+            VerifiedLine::certify(&lines, policy(*size), CosignTime::MAX).map(|(head, _)| head)
+        })
+    }
+}
+
+/// A certified head that came in one piece.
+///
+/// Of each coordinator a bounded number of lines is kept, and they go one by one as it signs more. Whoever was away
+/// may know of no other certified head within its tree.
+#[derive(Debug, Default)]
+struct Whole(Option<CosignedHead>);
+
+impl Whole {
+    /// Keeps a head that enough coordinators signed, by the charter that is known to count at its size.
+    fn offer(&mut self, head: &CosignedHead, policy: &HeadPolicy) {
+        let is_larger =
+            self.0.as_ref().is_none_or(|known| known.checkpoint.size < head.checkpoint.size);
+        if is_larger
+            && head.lines.len() >= policy.threshold()
+            && head.verify(policy, CosignTime::MAX).is_ok()
+        {
+            self.0 = Some(head.clone());
+        }
+    }
+
+    /// Gives it away once our own tree is as large, if that agrees. Another one is kept from then on.
+    fn within(&mut self, own_root: impl Fn(u64) -> Option<Hash>) -> Option<CosignedHead> {
+        let root = |head: &CosignedHead| own_root(head.checkpoint.size.get());
+        let head = self.0.take_if(|head| root(head).is_some())?;
+        (root(&head) == Some(head.checkpoint.root)).then_some(head)
     }
 }
 

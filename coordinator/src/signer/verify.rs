@@ -13,23 +13,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_attest::{
     charter::Charter,
     history::{History, LeafRefused},
-    id::{ClusterId, Digest},
+    id::{CharterId, ClusterId, Digest, Origin},
     leaf::{Assembler, Decision, Leaf, Void},
     log_time::LogTime,
-    number::DecisionNumber,
+    number::{DecisionNumber, Epoch, LeafIndex},
     proposal::Target,
     remediation::Kind,
     signed::Signatures,
 };
 use quorate_core::{Ledger, LedgerRefused};
-use quorate_store::LeavesView;
+use quorate_store::{LeavesError, LeavesView};
 
-use super::{
-    cancels::Cancel,
-    lie::{Differs, Lie, VerifyError},
-    pinned::Pinned,
-    suspect::Suspect,
-};
+use super::cancels::Cancel;
 
 /// Leaves judged in one go, so that a long log does not hold a blocking thread for long.
 const LEAVES_PER_STEP: u64 = 512;
@@ -280,6 +275,104 @@ impl Verifier {
         if at >= self.trusted {
             self.voids.insert(at, *decision);
         }
+    }
+}
+
+/// A leaf that no honest leader can have produced.
+#[derive(Debug, thiserror::Error)]
+#[error("leaf {index} breaks the rules of the log: {refused}")]
+pub struct Lie {
+    /// Where it stands.
+    pub index: u64,
+    /// The rule.
+    #[source]
+    pub refused: Box<LedgerRefused>,
+    /// The leaf, as evidence.
+    pub leaf: Vec<u8>,
+}
+
+/// A state machine that came from a snapshot and is not what the leaves make of it.
+#[derive(Debug, thiserror::Error)]
+#[error("at {size} leaves a snapshot's ledger has the hash {said}, the leaves give {found}")]
+pub struct Differs {
+    /// Leaves.
+    pub size: u64,
+    /// The state machine's ledger.
+    pub said: Digest,
+    /// The fold of the leaves.
+    pub found: Digest,
+}
+
+/// Why judging stopped.
+#[derive(Debug, thiserror::Error)]
+pub enum VerifyError {
+    /// A leaf that breaks a rule.
+    #[error(transparent)]
+    Lie(#[from] Lie),
+    /// A snapshot that lies.
+    #[error(transparent)]
+    Differs(#[from] Differs),
+    /// The leaves cannot be read.
+    #[error(transparent)]
+    Leaves(#[from] LeavesError),
+}
+
+/// The charter this coordinator was started with: the log must have it where its epoch begins.
+///
+/// Otherwise the first leader could begin the log with a charter of its own making.
+#[derive(Debug, Clone)]
+pub struct Pinned {
+    origin: Origin,
+    epoch: Epoch,
+    id: CharterId,
+}
+
+impl Pinned {
+    /// Pins a charter.
+    pub fn of(charter: &Charter) -> Self {
+        Self { origin: charter.origin.clone(), epoch: charter.epoch, id: charter.id() }
+    }
+
+    /// Refuses another charter in the pinned one's place.
+    fn check(&self, leaf: &Leaf) -> Result<(), LeafRefused> {
+        let Leaf::Charter(signed) = leaf else { return Ok(()) };
+        let Charter { origin, epoch, .. } = &signed.statement;
+        let found = signed.statement.id();
+        if *origin == self.origin && *epoch == self.epoch && found != self.id {
+            return Err(LeafRefused::OtherCharter { expected: self.id, found });
+        }
+        Ok(())
+    }
+}
+
+/// A decision that is not yet certified, as far as the cosigner cares.
+#[derive(Debug, Clone)]
+pub struct Suspect {
+    /// Where it stands.
+    pub index: u64,
+    /// What was decided.
+    pub decision: Decision,
+    /// The index of the void that names it, once there is one.
+    pub voided: Option<u64>,
+    /// The index of the operators' abandon of its action, once there is one: the way out where
+    /// neither enough cosign nor enough refuse.
+    pub abandoned: Option<u64>,
+}
+
+impl Suspect {
+    /// Whether a head of `size` holds this decision without its void or abandon.
+    pub fn is_bare_in(&self, size: u64) -> bool {
+        self.index < size && !self.is_resolved_in(size)
+    }
+
+    /// Whether a head of `size` holds what ends this decision without effect.
+    pub fn is_resolved_in(&self, size: u64) -> bool {
+        [self.voided, self.abandoned].into_iter().flatten().any(|at| at < size)
+    }
+
+    /// Its index as the log counts.
+    pub fn leaf(&self) -> Option<LeafIndex> {
+        LeafIndex::new(self.index).ok()
     }
 }
 

@@ -10,15 +10,16 @@
 //! Nobody can fill the disk: what comes in is of a decision in this log and of one of its executors,
 //! at most [`RECORDS_MAX`] of the two, each within its size; and nothing comes in above the quota.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write as _};
+use std::fs::{self, OpenOptions};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use quorate_attest::hex;
 use quorate_attest::id::{ClusterId, Digest, KeyName};
 use quorate_attest::number::FencingToken;
-use quorate_proto::file;
+use quorate_proto::file::{self, Replace, sync_directory};
 use quorate_proto::{blocking, record::RECORD_BYTES_MAX};
 use thiserror::Error;
 use tokio::sync::Mutex;
@@ -86,7 +87,10 @@ impl Records {
         record: Vec<u8>,
     ) -> Result<(), KeepError> {
         let shared = Digest::of(format!("{cluster}\n{token}\n{agent}\n").as_bytes());
-        let of = self.folder.join("of").join(hex(&shared).chars().take(32).collect::<String>());
+        let of = self
+            .folder
+            .join("of")
+            .join(hex(shared.as_bytes()).chars().take(32).collect::<String>());
         let one_by_one = Arc::clone(&self.writing).lock_owned().await;
         let (folder, bytes) = (Arc::clone(&self.folder), Arc::clone(&self.bytes));
         let kept = blocking::run(move || {
@@ -109,12 +113,8 @@ impl Records {
     }
 }
 
-fn hex(digest: &Digest) -> String {
-    digest.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn path(folder: &Path, digest: &Digest) -> PathBuf {
-    folder.join(format!("{}.json", hex(digest)))
+    folder.join(format!("{}.json", hex(digest.as_bytes())))
 }
 
 /// Writes the mark, then the record: a crash between them leaves a mark that counts, and the agent,
@@ -128,7 +128,7 @@ fn keep(folder: &Path, of: &Path, record: &[u8]) -> Result<u64, KeepError> {
     for made in [folder, &folder.join("of"), of] {
         make_directory(made)?;
     }
-    let mark = hex(&digest);
+    let mark = hex(digest.as_bytes());
     let mut others = 0;
     for entry in fs::read_dir(of)? {
         others += usize::from(entry?.file_name() != *mark);
@@ -139,12 +139,7 @@ fn keep(folder: &Path, of: &Path, record: &[u8]) -> Result<u64, KeepError> {
     OpenOptions::new().create(true).append(true).open(of.join(mark))?.sync_all()?;
     sync_directory(of)?;
     let replaced = fs::metadata(&path).map_or(0, |damaged| damaged.len());
-    let new = path.with_extension("new");
-    let mut file = File::create(&new)?;
-    file.write_all(record)?;
-    file.sync_all()?;
-    fs::rename(&new, &path)?;
-    sync_directory(folder)?;
+    file::replace(&path, record, Replace::DURABLE)?;
     Ok((record.len() as u64).saturating_sub(replaced))
 }
 
@@ -166,10 +161,6 @@ fn make_directory(path: &Path) -> io::Result<()> {
         Err(there) if there.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         Err(error) => Err(error),
     }
-}
-
-fn sync_directory(path: &Path) -> io::Result<()> {
-    File::open(path)?.sync_all()
 }
 
 #[cfg(test)]

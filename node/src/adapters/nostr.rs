@@ -21,6 +21,7 @@ use tokio_tungstenite::{WebSocketStream, client_async};
 use super::ban::Shown;
 use super::registry::{AdapterConfigError, Site, Table};
 use crate::transport::{Access, HttpAddress, Stream, secret};
+pub(super) use quorate_attest::hex;
 
 /// NIP-98: a signed HTTP request.
 const KIND_HTTP_AUTH: u16 = 27_235;
@@ -41,10 +42,6 @@ pub(super) fn pubkey_of(target: &str) -> Result<String, String> {
             Err("this relay bans publisher keys, `pubkey:<64 hex>`, not nodes".into())
         }
     }
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 pub(super) fn unhex(text: &str) -> Option<Vec<u8>> {

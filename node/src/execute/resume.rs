@@ -194,7 +194,7 @@ impl Executor {
                     self.records.read(&self.cluster, begun.token.number, order.action.kind);
                 self.settle(order, Outcome::again(&report, record)).await
             }
-            (Goes::Back, Some(report)) if report.effect == Effect::None => {
+            (Goes::Back, Some(report)) if report.is_untouched() => {
                 let why = "nothing of it was started here";
                 self.decline(order, Answer::RefusedPrecondition, &Witness::default(), why).await
             }

@@ -58,7 +58,7 @@ pub(crate) fn write(data_dir: &Path, hold: &Hold) -> io::Result<()> {
 /// The disk fails.
 pub(crate) fn remove(data_dir: &Path) -> io::Result<()> {
     match fs::remove_file(path(data_dir)) {
-        Ok(()) => File::open(data_dir)?.sync_all(),
+        Ok(()) => quorate_proto::file::sync_directory(data_dir),
         Err(missing) if missing.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(failure) => Err(failure),
     }
@@ -71,7 +71,7 @@ pub(crate) fn lock_path(data_dir: &Path) -> PathBuf {
 
 fn lock_file(data_dir: &Path) -> io::Result<File> {
     let path = lock_path(data_dir);
-    match durable::create_new(&path) {
+    match quorate_proto::file::create_private(&path) {
         Err(there) if there.kind() == io::ErrorKind::AlreadyExists => {
             fs::OpenOptions::new().write(true).open(path)
         }

@@ -125,6 +125,6 @@ impl JoinFile {
     /// Removes the file durably.
     pub(crate) fn remove(&self) -> io::Result<()> {
         std::fs::remove_file(&self.0)?;
-        self.0.parent().map_or(Ok(()), |directory| std::fs::File::open(directory)?.sync_all())
+        self.0.parent().map_or(Ok(()), quorate_proto::file::sync_directory)
     }
 }

@@ -130,7 +130,7 @@ impl File {
         }
         let database = builder().create(path).map_err(|source| disk(path, source))?;
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            let synced = std::fs::File::open(parent).and_then(|directory| directory.sync_all());
+            let synced = quorate_proto::file::sync_directory(parent);
             synced.map_err(|source| disk(path, redb::Error::Io(source)))?;
         }
         Ok(Self { database, path: path.to_owned(), commits: 0 })

@@ -5,7 +5,7 @@
 //! submits every used permit and deletes it once the coordinators have logged it. No file starts
 //! anything without the nonce in a waiting gate's memory.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -78,7 +78,7 @@ impl PermitFiles {
     /// Durably marks the permit for `nonce` as used, so that it will be logged.
     pub(crate) fn mark_used(&self, nonce: Nonce) -> io::Result<()> {
         fs::rename(self.path(nonce, "offered"), self.path(nonce, "used"))?;
-        File::open(&self.data_dir)?.sync_all()
+        quorate_proto::file::sync_directory(&self.data_dir)
     }
 
     fn used(&self) -> io::Result<Vec<PathBuf>> {

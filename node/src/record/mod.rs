@@ -145,7 +145,7 @@ fn sent(path: &Path) -> PathBuf {
 /// Moves an earlier record aside, with the mark that it was sent: that one is not the next one's.
 fn put_aside(path: &Path, aside: &Path, directory: &Path) -> io::Result<()> {
     match std::fs::rename(sent(path), sent(aside)) {
-        Ok(()) => std::fs::File::open(directory)?.sync_all()?,
+        Ok(()) => quorate_proto::file::sync_directory(directory)?,
         Err(unsent) if unsent.kind() == io::ErrorKind::NotFound => {}
         Err(failure) => return Err(failure),
     }
@@ -156,7 +156,7 @@ fn put_aside(path: &Path, aside: &Path, directory: &Path) -> io::Result<()> {
 fn make_directory(path: &Path) -> io::Result<()> {
     match std::fs::create_dir(path) {
         Ok(()) => match path.parent() {
-            Some(parent) => std::fs::File::open(parent)?.sync_all(),
+            Some(parent) => quorate_proto::file::sync_directory(parent),
             None => Ok(()),
         },
         Err(there) if there.kind() == io::ErrorKind::AlreadyExists => Ok(()),

@@ -9,16 +9,14 @@
 //! a truncated file from a torn end. It has a fixed width and is rewritten in place. Older programs
 //! take it for an ordinary question, and their own files lack it.
 
-use std::fmt::Write as _;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, ErrorKind, Write as _};
 use std::os::unix::fs::{FileExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+pub(super) use quorate_attest::hex;
 use quorate_attest::id::Digest;
 use quorate_proto::file::{self, GUARD_BYTES_MAX};
-
-use crate::gate::durable;
 
 /// The line that closes a torn end.
 const TORN: &str = "torn";
@@ -199,7 +197,7 @@ fn create(path: &Path, like: &Path) -> io::Result<()> {
         let key = fs::metadata(like).ok().filter(fs::Metadata::is_file);
         let mode = 0o600 | key.map_or(0, |key| key.mode() & 0o040);
         let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
-        durable::give_to_owner(&file, like);
+        quorate_proto::file::give_to_owner(&file, like);
         let line = length_line(length_line(0).len() as u64);
         file.write_all(line.as_bytes()).and_then(|()| file.sync_all())
     };
@@ -215,13 +213,6 @@ fn create(path: &Path, like: &Path) -> io::Result<()> {
         Err(there) if there.kind() == ErrorKind::AlreadyExists => Ok(()),
         created => created,
     }
-}
-
-pub(super) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut text, byte| {
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
 }
 
 fn unhex(text: &str) -> Option<Vec<u8>> {

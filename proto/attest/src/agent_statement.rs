@@ -243,6 +243,14 @@ pub struct Report {
 }
 
 impl Report {
+    /// Returns whether the executor left the target untouched under this report's number.
+    ///
+    /// For a re-issue this says nothing about earlier numbers, under which the action may have started.
+    #[must_use]
+    pub fn is_untouched(&self) -> bool {
+        self.effect == Effect::None
+    }
+
     /// R10. `rollback_to_come`: whether the plan names a rollback that was not ordered yet.
     pub fn finality(&self, rollback: Rollback) -> Finality {
         match (self.answer, self.effect) {

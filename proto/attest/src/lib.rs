@@ -74,3 +74,5 @@ pub mod terms;
 pub mod text;
 pub mod tiles;
 pub mod vote;
+
+pub use encoding::hex;

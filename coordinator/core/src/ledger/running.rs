@@ -62,8 +62,7 @@ impl Running {
 
     /// Notes a report that became a leaf: one bad effect makes the whole attempt a bad one.
     pub(super) fn note(&mut self, report: &Report) {
-        self.without_effect =
-            self.without_effect.saturating_add((report.effect == Effect::None).into());
+        self.without_effect = self.without_effect.saturating_add(report.is_untouched().into());
         match report.effect {
             Effect::Effective => {}
             Effect::Ineffective | Effect::Harmful | Effect::Inconclusive | Effect::None => {

@@ -14,6 +14,7 @@ use openraft::raft::{
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use openraft::vote::{RaftLeaderId, RaftVote};
 use quorate_attest::checkpoint::Checkpoint;
+use quorate_attest::hex;
 use quorate_attest::log_time::CosignTime;
 use quorate_attest::merkle::{Frontier, Hash, leaf_hash, node_hash};
 use quorate_attest::number::{DecisionNumber, Epoch, LeafIndex, TreeSize};
@@ -27,10 +28,6 @@ use quorate_store::{
     SnapshotMeta, StoredMembership, TypeConfig, Vote,
 };
 use redb::{Database, TableDefinition};
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
 
 fn unhex(text: &str) -> Vec<u8> {
     let text: String = text.split_whitespace().collect();

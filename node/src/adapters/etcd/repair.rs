@@ -164,5 +164,5 @@ fn exchange(old: &Path, new: &Path) -> io::Result<()> {
         }
     }
     renameat_with(CWD, old, CWD, new, RenameFlags::EXCHANGE)?;
-    fs::File::open(old.parent().unwrap_or(old))?.sync_all()
+    quorate_proto::file::sync_directory(old.parent().unwrap_or(old))
 }

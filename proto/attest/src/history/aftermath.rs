@@ -273,8 +273,7 @@ impl Aftermath {
         let refuses =
             matches!(report.answer, Answer::RefusedPrecondition | Answer::RefusedStaleFence);
         // A refusal of a re-issue does not prove that nothing started under an earlier number.
-        action.started |=
-            !refuses || report.effect != Effect::None || outcome.number != action.first;
+        action.started |= !refuses || !report.is_untouched() || outcome.number != action.first;
         if report.effect == Effect::Effective && slot.orders == Orders::Action {
             action.effective = true;
             if let Some(readmission) = &mut action.readmission {

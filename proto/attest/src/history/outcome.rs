@@ -69,7 +69,7 @@ impl History {
             Finality::Terminal => {}
             Finality::RollbackDue => drop(slot.harmful.insert(agent)),
         }
-        if report.effect != Effect::None {
+        if !report.is_untouched() {
             history.untouched = None;
         }
         let mut changed = None;

@@ -135,6 +135,6 @@ impl Declare {
         let mut file = File::create_new(self.copies.data_dir.join("node_id"))?;
         file.write_all(id.to_string().as_bytes())?;
         file.sync_all()?;
-        File::open(&self.copies.data_dir)?.sync_all()
+        quorate_proto::file::sync_directory(&self.copies.data_dir)
     }
 }
