@@ -101,6 +101,12 @@ pub const ALL: &[Planted] = &[
         "where only operators vote, one approval is enough",
     ),
     planted(
+        "planned-restart-without-operator",
+        "authority",
+        "shortcuts",
+        "observers alone restart a member that works",
+    ),
+    planted(
         "override-keeps-the-votes",
         "authority",
         "shortcuts",
@@ -220,6 +226,12 @@ pub const ALL: &[Planted] = &[
         "budget",
         "shortcuts",
         "one validator gets any number of view changes at one height for one unit",
+    ),
+    planted(
+        "planned-restarts-are-free",
+        "budget",
+        "shortcuts",
+        "operators restart one member any number of times by calling it planned",
     ),
     planted(
         "incident-pays-for-all-targets",

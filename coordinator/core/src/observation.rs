@@ -362,6 +362,11 @@ pub(crate) fn fenced<'a>(
     digests(observe, "fenced", member)
 }
 
+/// Returns whether an observation says that the member's process is still starting.
+pub(crate) fn is_starting(observe: &Observe, member: &MemberId) -> bool {
+    about(observe, "starting", member).next().is_some()
+}
+
 fn digests<'a>(
     observe: &'a Observe,
     key: &'static str,

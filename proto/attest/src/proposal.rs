@@ -27,6 +27,9 @@ pub const LIST_MAX: usize = 64;
 /// The parameter that gives a decision a time to live, in milliseconds.
 pub const TTL_PARAM: &str = "ttl-ms";
 
+/// The parameter `planned yes`, with which operators restart a member that may be working.
+pub const PLANNED_PARAM: &str = "planned";
+
 /// `quorate-proposal/v1`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are the lines of the grammar")]
@@ -71,6 +74,12 @@ impl Proposal {
             Target::Member(member) => Some(member),
             Target::Key(_) | Target::Decision(_) | Target::Other => None,
         }
+    }
+
+    /// Returns whether this is a `restart` with `param planned yes`.
+    pub fn is_planned_restart(&self) -> bool {
+        self.kind == Kind::Restart
+            && self.single(PLANNED_PARAM).is_some_and(|param| param.value.as_str() == "yes")
     }
 
     /// The values of one parameter, in order.

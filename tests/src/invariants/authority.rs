@@ -105,6 +105,11 @@ impl Authority {
                 policy.operators
             ));
         }
+        if is_v2 && approving == 0 && super::budget::is_planned(proposal) {
+            return Err(format!(
+                "decision {number} is a planned restart that no operator approved"
+            ));
+        }
         let gone = proposal.words("param").filter_map(|param| {
             let (key, value) = param.split_once(' ')?;
             let member = value.split(' ').next()?;

@@ -250,6 +250,13 @@ impl Budget {
         let line = |scope: &str, limited: &str| self.limits.get(&format!("{scope} {limited}"));
         let own = |limited: &str| line(cluster, limited).or_else(|| line("*", limited));
         let by_operator = proposal.word("proposer").contains("/operator/");
+        if by_operator && self.charter.is_version_2() && is_planned(proposal) {
+            let limit = own("target").map(|limit| Limit { quiet_ms: 0, ..*limit });
+            return limit
+                .map(|it| (format!("{cluster} target {target}"), it))
+                .into_iter()
+                .collect();
+        }
         let only = match proposal.word("kind") {
             "readmit" => Some("cluster"),
             "remove-member" | "add-member" if by_operator => Some("cluster"),
@@ -285,6 +292,11 @@ impl Budget {
 
 fn reset_time(charter: &Part) -> Option<u64> {
     charter.words("rule").find_map(|rule| rule.strip_prefix("* reset-time ")?.parse().ok())
+}
+
+/// Returns whether a proposal is a planned restart, which takes only its target's unit.
+pub(super) fn is_planned(proposal: &Part) -> bool {
+    proposal.word("kind") == "restart" && proposal.params("planned").any(|value| value == "yes")
 }
 
 fn payer(proposal: &Part) -> Payer {

@@ -35,6 +35,13 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
             council.live(pause);
         }
     }
+    // A planned restart without an operator's vote, then more of them than the member's budget has.
+    council.live(Span::from_secs(20));
+    for voters in [&MEMBERS[..]].into_iter().chain([&[OPERATORS[0], MEMBERS[1], MEMBERS[2]][..]; 4])
+    {
+        let planned = propose(&mut council, Kind::Restart, "member:n1", &["planned yes"]);
+        carry_out(&mut council, &planned, voters);
+    }
     // One operator alone, where only operators vote.
     council.live(Span::from_secs(20));
     let halt = propose(&mut council, Kind::Halt, "service:chain", &[]);

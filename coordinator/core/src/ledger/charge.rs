@@ -22,7 +22,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::shared::Shared;
 
 use super::budget::{Payer, Payment};
-use super::limits::{limit_of, limits};
+use super::limits::{is_planned, limit_of, limits};
 use super::retry::AttemptEnd;
 use super::{Ledger, Running, payer};
 use crate::message::budget_key::BudgetKey;
@@ -82,6 +82,10 @@ impl Ledger {
         let mut cooldowns = &self.cooldowns;
         if self.is_operators(proposal) {
             let own = self.v2.operators.budgets.price((&payer, shares), &limits, now);
+            if is_planned(self.charter(), proposal) {
+                // Maintenance must not use up what automation needs after a crash.
+                payment = Payment::default();
+            }
             (payment.operators, refused) = (Some(Box::new(own.0)), own.1);
             cooldowns = &self.v2.operators.cooldowns;
         }

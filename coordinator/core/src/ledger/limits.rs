@@ -22,7 +22,22 @@ pub(crate) struct LimitLine {
 
 /// Returns every limit that one unit of `proposal` is taken from.
 pub(crate) fn limits(charter: &Charter, proposal: &Proposal) -> Vec<LimitLine> {
+    if is_planned(charter, proposal) {
+        // Each member has its own budget and no cooldown follows, so a cluster of any size can be
+        // restarted in one pass.
+        let (cluster, target) = (proposal.cluster.clone(), proposal.target.clone());
+        let line = limit_of(charter, BudgetKey::Target { cluster, target });
+        let line = line.filter(|_| !mutant::is("planned-restarts-are-free"));
+        return line.map(|line| LimitLine { cooldown: Span::ZERO, ..line }).into_iter().collect();
+    }
     keys(charter, proposal).into_iter().filter_map(|key| limit_of(charter, key)).collect()
+}
+
+/// Returns whether `proposal` is an operator's planned restart under version 2.
+pub(super) fn is_planned(charter: &Charter, proposal: &Proposal) -> bool {
+    proposal.is_planned_restart()
+        && charter.is_v2()
+        && charter.operator(&proposal.proposer).is_some()
 }
 
 /// Returns the keys of an action: everything, its class, its target.

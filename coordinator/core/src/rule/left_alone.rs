@@ -1,6 +1,11 @@
 //! `left-alone`: automation does not act on a target after operators abandoned an action on it, or
-//! after it was removed (rules version 2).
+//! while a decision or an operator keeps it out of service (rules version 2).
 
+use quorate_attest::ladder::Rung;
+use quorate_attest::remediation::Kind;
+
+use crate::ledger::{Place, place};
+use crate::observation::stopped;
 use crate::rule::{Refused, Scene};
 
 pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
@@ -8,10 +13,36 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
         return Ok(());
     }
     let (proposal, history) = (scene.proposal, scene.ledger.history());
-    let found = history.left_alone(&proposal.cluster, &proposal.target, &proposal.incident);
-    let Some(found) = found else { return Ok(()) };
-    let after = if found.removed_in.is_some() { "removal" } else { "abandon" };
-    Err(Refused::because("target", &proposal.target)
-        .and("after", after)
-        .and("decision", found.decision))
+    let refused = |after| Refused::because("target", &proposal.target).and("after", after);
+    if let Some(found) = history.left_alone(&proposal.cluster, &proposal.target, &proposal.incident)
+    {
+        let mut outages = scene.outages.of(&proposal.cluster, scene.now);
+        let is_removed = outages
+            .any(|(target, kind, _)| *target == proposal.target && kind == Kind::RemoveMember);
+        let after = match found.removed_in {
+            Some(_) if is_removed => "removal",
+            Some(_) => "halt",
+            None => "abandon",
+        };
+        return Err(refused(after).and("decision", found.decision));
+    }
+    out_of_service(scene).map_or(Ok(()), |after| Err(refused(after)))
+}
+
+/// Returns what keeps the member out of service that the proposal would repair.
+fn out_of_service(scene: &Scene<'_>) -> Option<&'static str> {
+    let proposal = scene.proposal;
+    // A playbook may isolate a member in order to repair it in a later step.
+    let is_later_step = matches!(Rung::of(proposal), Ok(Some(rung)) if rung.step > 1);
+    if !scene.ledger.is_v2() || place(proposal.kind) != Place::Disturbed || is_later_step {
+        return None;
+    }
+    let member = proposal.target_member()?;
+    let mut own = scene.charter().agents(&proposal.cluster).filter(|line| line.member == member);
+    let is_held = own.any(|line| {
+        scene.observations.latest(line.key.name()).is_some_and(|it| stopped(it, &member).is_some())
+    });
+    let mut kinds = scene.outages_of(&member).map(|(kind, _)| kind);
+    let out = kinds.find(|kind| matches!(kind, Kind::BanPeer | Kind::IsolateMember));
+    out.map(Kind::as_str).or(is_held.then_some("hold"))
 }

@@ -20,16 +20,18 @@
 //! | `held` | | anything by an agent that keeps its member stopped |
 //! | `hold` | `<ms>` | an automatic action so soon after it was proposed |
 //! | `ladder` | | an attempt of a playbook out of its order, before its pause, or after people were asked |
-//! | `left-alone` | | automation on a target after an abandon or its removal |
+//! | `left-alone` | | automation on a target after an abandon, or while it is out of service |
 //! | `min-healthy` | `<members>` or `<share>%` | taking a healthy member out below that |
 //! | `once-open` | | declare-dead where an earlier charter let the gates fail open |
 //! | `one-survivor` | | a second survivor, unless the first is listed dead |
 //! | `operators-first` | | automation, while an operator's approved proposal is about to need the slot |
 //! | `partition-not-death` | | treating a member as dead that only does not answer, or was heard |
 //! | `pause` | | anything not yet started, while operators paused |
+//! | `planned` | | a planned restart that no operator has approved |
 //! | `quorum` | `majority` or `bft` | (how the guarded system forms its quorum; version 2) |
 //! | `quorum-floor` | | leaving fewer live members than that quorum |
 //! | `retry-cap` | `<kind>/<target>/<ms>` | more attempts than that; then the breaker is open |
+//! | `starting` | | restarting a member whose agent reports that it is still starting |
 //! | `stop-proven` | | a stop or a proof of a dead or fenced member that no agent signs |
 //! | `stuck` | `<ms>` | (when a held slot raises an alarm; the decision's expiry where missing) |
 //! | `storm` | `<percent>/<ms>` | automation, while more are ill than that, and a while after |
@@ -59,6 +61,7 @@ mod partition_not_death;
 mod pause;
 mod quorum_floor;
 mod replacement;
+mod restart;
 mod stop_proven;
 mod storm;
 mod superseded;
@@ -115,6 +118,8 @@ const RULES: &[Rule] = &[
     ("left-alone", left_alone::judge),
     ("executor-silent", executor_silent::judge),
     ("held", held::judge),
+    ("planned", restart::planned),
+    ("starting", restart::starting),
     ("quorum-floor", quorum_floor::judge),
     ("min-healthy", min_healthy::judge),
     ("ban-cap", ban_cap::judge),

@@ -79,9 +79,9 @@ struct Revivable {
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 #[non_exhaustive]
 pub struct LeftAlone {
-    /// The decision that abandoned an action on the target, or removed the target.
+    /// The decision that abandoned an action on the target, or removed or halted the target.
     pub decision: DecisionNumber,
-    /// The incident of a removal, whose playbook may go on; `None` after an abandon.
+    /// The incident of a removal or halt, whose playbook may go on; `None` after an abandon.
     pub removed_in: Option<IncidentId>,
 }
 
@@ -134,8 +134,12 @@ impl History {
         target: &Word,
         incident: &IncidentId,
     ) -> Option<&LeftAlone> {
-        let found = self.v2.aftermaths.now.get(cluster)?.left_alone.get(target)?;
-        (found.removed_in.as_ref() != Some(incident)).then_some(found)
+        let all = &self.v2.aftermaths.now.get(cluster)?.left_alone;
+        let applies = |found: &&LeftAlone| found.removed_in.as_ref() != Some(incident);
+        // A halt that names no single member covers the whole cluster.
+        let wide = all.iter().filter(|(of, _)| !of.as_str().starts_with("member:"));
+        let halted = wide.map(|(_, found)| found).filter(|found| found.removed_in.is_some());
+        all.get(target).into_iter().chain(halted).find(applies)
     }
 
     /// Returns the action in the slot, unless it was decided under version 1.
@@ -283,8 +287,9 @@ impl Aftermath {
         if standing.slot.is_some() {
             return;
         }
-        let restores = matches!(slot.kind, Kind::AddMember | Kind::Readmit | Kind::Restart);
-        if slot.kind == Kind::RemoveMember && action.started {
+        let restores =
+            matches!(slot.kind, Kind::AddMember | Kind::Readmit | Kind::Restart | Kind::Resume);
+        if matches!(slot.kind, Kind::RemoveMember | Kind::Halt) && action.started {
             let removed_in = Some(action.incident.clone());
             let why = LeftAlone { decision: outcome.number, removed_in };
             self.left_alone.insert(slot.target.clone(), why);

@@ -233,7 +233,23 @@ impl RuleRefused {
             }
             "left-alone" => {
                 let target = self.fact("target").unwrap_or("TARGET");
-                return Some(reset_command(target, &self.cluster).into());
+                let propose = |kind| {
+                    let create = shell::quorate("proposal create").argument(kind).argument(target);
+                    create.option("--cluster", &self.cluster).option("--reason", "WHY").into()
+                };
+                return Some(match self.fact("after") {
+                    Some("ban-peer") => propose("unban-peer"),
+                    Some("isolate-member") => propose("unisolate-member"),
+                    Some("halt") => "quorate proposal create resume, on what was halted".to_owned(),
+                    Some("hold") => format!("quorate agent release, on the host of {target}"),
+                    _ => reset_command(target, &self.cluster).into(),
+                });
+            }
+            "planned" => return Some(shell::quorate("vote approve").argument(proposal).into()),
+            "starting" => {
+                let restart = shell::quorate("restart").argument(self.fact("who")?);
+                let restart = restart.option("--cluster", &self.cluster).option("--reason", "WHY");
+                return Some(format!("wait until its start_ms has passed, or run `{restart}`"));
             }
             "operators-first" => {
                 return Some(
