@@ -11,7 +11,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement;
 use quorate_node::detect::Agreement;
 use quorate_node::executors::Roster;
-use quorate_node::plan::{ROLLBACK_PARAM, plan};
+use quorate_node::plan::plan;
 use quorate_proto::error_code::ErrorCode;
 
 use crate::clock;
@@ -48,11 +48,7 @@ pub(crate) fn open_draft(
         charter.cluster(&draft.cluster).ok_or_else(|| unknown(charter, &draft.cluster))?;
     let plan = plan(&cluster.adapter, draft.kind, &draft.target, &draft.params);
     let mut params = draft.params.clone();
-    if let Some(rollback) = &plan.rollback {
-        let word = |text: &str| text.parse().map_err(|_| Failure::usage("the rollback's digest"));
-        let key = ROLLBACK_PARAM.parse().map_err(|_| Failure::usage("the rollback's key"))?;
-        params.push(Param::new(key, word(&rollback.to_string())?));
-    }
+    params.extend(plan.rollback_param());
     let executor = executors(&draft, charter)?;
     let incident = match draft.incident {
         Some(incident) => incident,

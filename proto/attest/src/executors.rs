@@ -1,0 +1,106 @@
+//! The default executors of an action.
+//!
+//! The CLI, agents and coordinators choose executors with [`default_executors`], and observers check
+//! the choice with [`can_perform`].
+
+use crate::charter::{AgentLine, Charter};
+use crate::id::{ClusterId, KeyName, MemberId, Word};
+use crate::proposal::{Param, Proposal, Target};
+use crate::remediation::Kind;
+
+/// The agents that can perform an action.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Placement {
+    /// The agents of these members, and no others.
+    Beside(Vec<MemberId>),
+    /// The member's own agents, or one other agent if they are silent.
+    PreferBeside(MemberId),
+    /// One agent, but not that member's.
+    One { except: Option<MemberId> },
+    /// Every agent but that member's, each on its own member.
+    Each { except: Option<MemberId> },
+    /// The kind has no default for this target.
+    Unknown,
+}
+
+impl Placement {
+    fn of(kind: Kind, target: &Word, params: &[Param]) -> Self {
+        let param = |key: &str| {
+            params.iter().find(|param| param.key.as_str() == key).map(|param| param.value.as_str())
+        };
+        let member = match Target::of(target) {
+            Target::Member(member) => Some(member),
+            Target::Key(_) | Target::Decision(_) | Target::Other => None,
+        };
+        match (kind, member) {
+            (Kind::DeclareDead | Kind::RestoreBackup, _) if param("survivor").is_some() => {
+                // A `reseat` has a second executor, beside the seat that it readmits.
+                let seat = param("member").filter(|_| param("method") == Some("reseat"));
+                let members = [param("survivor"), seat].into_iter().flatten();
+                Self::Beside(members.filter_map(|member| member.parse().ok()).collect())
+            }
+            (Kind::BanPeer | Kind::UnbanPeer, except) => Self::Each { except },
+            // The target is leaving or has not joined yet, so its agent cannot reach the cluster.
+            (Kind::RemoveMember | Kind::AddMember | Kind::Failover, except) => Self::One { except },
+            (
+                Kind::IsolateMember
+                | Kind::UnisolateMember
+                | Kind::AdvanceEpoch
+                | Kind::Redistribute,
+                Some(member),
+            ) => Self::PreferBeside(member),
+            (Kind::AdvanceEpoch | Kind::Redistribute, None) => Self::One { except: None },
+            (_, Some(member)) => Self::Beside(vec![member]),
+            (_, None) => Self::Unknown,
+        }
+    }
+}
+
+/// Chooses the default executors of an action; `None` if the kind has no default for the target.
+///
+/// `rank` returns `None` for an agent that is not running. Where one agent is enough, the one with the
+/// lowest rank is chosen.
+///
+/// An action that only certain agents can perform gets those, running or not. Any other action gets
+/// agents that are running; the list is empty if there is none. A ban of a member gets every running
+/// agent except that member's.
+pub fn default_executors<R: Ord>(
+    (charter, cluster): (&Charter, &ClusterId),
+    (kind, target, params): (Kind, &Word, &[Param]),
+    rank: impl Fn(&AgentLine) -> Option<R>,
+) -> Option<Vec<KeyName>> {
+    let running = |except: Option<MemberId>| {
+        let others = charter.agents(cluster).filter(move |it| Some(&it.member) != except.as_ref());
+        others.filter(|line| rank(line).is_some())
+    };
+    let one = |except| running(except).min_by_key(|line| rank(line)).into_iter().collect();
+    let chosen: Vec<&AgentLine> = match Placement::of(kind, target, params) {
+        Placement::Beside(members) => {
+            charter.agents(cluster).filter(|line| members.contains(&line.member)).collect()
+        }
+        Placement::PreferBeside(member) => {
+            let own: Vec<_> = running(None).filter(|line| line.member == member).collect();
+            if own.is_empty() { one(Some(member)) } else { own }
+        }
+        Placement::One { except } => one(except),
+        Placement::Each { except } => running(except).collect(),
+        Placement::Unknown => return None,
+    };
+    Some(chosen.iter().map(|line| line.key.name().clone()).collect())
+}
+
+/// Returns whether the executors of `proposal` can perform its action.
+pub fn can_perform(charter: &Charter, proposal: &Proposal) -> bool {
+    let mut members = proposal.executor.iter().map(|name| Some(&charter.agent(name)?.member));
+    match Placement::of(proposal.kind, &proposal.target, &proposal.param) {
+        Placement::Beside(own) => members.all(|it| it.is_some_and(|it| own.contains(it))),
+        // A member cannot be trusted to ban itself.
+        Placement::Each { except: Some(target) } if proposal.kind == Kind::BanPeer => {
+            members.any(|it| it.is_some_and(|it| *it != target))
+        }
+        Placement::PreferBeside(_)
+        | Placement::One { .. }
+        | Placement::Each { .. }
+        | Placement::Unknown => true,
+    }
+}
