@@ -7,11 +7,12 @@ use std::{env, fs};
 use prost::Message;
 
 /// One file for each service, and what they share.
-const FILES: [&str; 11] = [
+const FILES: [&str; 12] = [
     "quorate/raft/v1/raft.proto",
     "quorate/v1/agent.proto",
     "quorate/v1/automation.proto",
     "quorate/v1/charter.proto",
+    "quorate/v1/evidence.proto",
     "quorate/v1/executor.proto",
     "quorate/v1/log.proto",
     "quorate/v1/proposal.proto",

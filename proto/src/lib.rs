@@ -27,6 +27,7 @@ pub mod blocking;
 pub mod client;
 pub mod convert;
 pub mod error_code;
+pub mod evidence;
 pub mod exit_code;
 pub mod file;
 pub mod foreign;

@@ -38,6 +38,7 @@ fn there_is_one_service_for_each_noun() {
         "Agents",
         "Automation",
         "Charters",
+        "Evidence",
         "Executors",
         "Log",
         "Proposals",
@@ -90,7 +91,7 @@ fn a_list_that_can_be_long_has_pages() {
 fn every_read_says_how_current_it_must_be_and_how_current_it_was() {
     let reads = |name: &str| name.starts_with("Get") || name.starts_with("List");
     // What is asked for by its digest is never stale.
-    let reads = |name: &str| reads(name) && name != "GetRecord";
+    let reads = |name: &str| reads(name) && !["GetEvidence", "GetRecord"].contains(&name);
     for method in methods().iter().filter(|method| reads(method.name())) {
         assert!(has(&message(method.input_type()), "consistency"), "{}", method.name());
         assert!(has(&message(method.output_type()), "read"), "{}", method.name());

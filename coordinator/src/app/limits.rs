@@ -175,6 +175,11 @@ fn messages() -> Section {
             "`MALFORMED`",
         ),
         row("the same under version 1", format!("{} bytes", Sentence::BYTES_MAX), "`MALFORMED`"),
+        row(
+            "evidence for a ban",
+            bytes(quorate_proto::evidence::EVIDENCE_BYTES_MAX),
+            "`MALFORMED`",
+        ),
         row("a signed text", bytes(grpc::verify::NOTE_BYTES_MAX), "`MALFORMED`"),
         row("a signed charter", bytes(grpc::charters::NOTE_BYTES_MAX), "`MALFORMED`"),
         row("a command of the Raft log", bytes(codec::COMMAND_BYTES_MAX), "`MALFORMED`"),

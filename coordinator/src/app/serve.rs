@@ -7,8 +7,9 @@ use metrics::{gauge, histogram};
 use quorate_proto::{
     identity::{Identity, Role},
     pb::raft::v1::{
-        amendments_server::AmendmentsServer, exchange_server::ExchangeServer as ExchangeService,
-        raft_server, reachability_server::ReachabilityServer,
+        amendments_server::AmendmentsServer, evidence_copies_server::EvidenceCopiesServer,
+        exchange_server::ExchangeServer as ExchangeService, raft_server,
+        reachability_server::ReachabilityServer,
     },
     tls::{ClientAuth, TlsMaterial},
 };
@@ -188,6 +189,8 @@ impl Plan<'_> {
             self.context.verifiers.clone(),
         ))
         .max_decoding_message_size(exchange::MESSAGE_BYTES_MAX);
+        let evidence = EvidenceCopiesServer::new(self.context.clone())
+            .max_decoding_message_size(grpc::REQUEST_BYTES_MAX);
         let amendments = AmendmentsServer::new(self.context.clone())
             .max_decoding_message_size(grpc::amendments::MESSAGE_BYTES_MAX);
         let prober = Prober::new(
@@ -201,6 +204,7 @@ impl Plan<'_> {
         let routes = Routes::new(raft)
             .add_service(exchange)
             .add_service(amendments)
+            .add_service(evidence)
             .add_service(reachability);
         Ok(Server::builder()
             .max_concurrent_streams(PEER_STREAMS_MAX)

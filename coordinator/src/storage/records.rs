@@ -4,6 +4,7 @@
 //!
 //! ```text
 //! records/<64 hex>.json                          the record, named by its SHA-256
+//! records/<64 hex>.evidence                      evidence for a ban, named by its SHA-256
 //! records/of/<32 hex>/<64 hex>                   empty: which records there are of one decision and agent
 //! ```
 //!
@@ -29,6 +30,9 @@ pub const RECORDS_MAX: usize = 4;
 
 /// The folder inside the data directory.
 pub(crate) const FOLDER: &str = "records";
+
+/// The extension of evidence files.
+const EVIDENCE_EXTENSION: &str = "evidence";
 
 /// Why a record was not kept.
 #[derive(Debug, Error)]
@@ -111,6 +115,29 @@ impl Records {
         let path = path(&self.folder, &digest);
         blocking::run(move || read(&path, &digest)).await.map_err(io::Error::other)?
     }
+
+    /// Stores evidence durably. Storing the same bytes again changes nothing.
+    pub(crate) async fn keep_evidence(&self, evidence: Vec<u8>) -> io::Result<()> {
+        let one_by_one = Arc::clone(&self.writing).lock_owned().await;
+        let (folder, bytes) = (Arc::clone(&self.folder), Arc::clone(&self.bytes));
+        let kept = blocking::run(move || -> io::Result<()> {
+            let _until_written = one_by_one;
+            let digest = Digest::of(&evidence);
+            let path = path(&folder, &digest).with_extension(EVIDENCE_EXTENSION);
+            if read(&path, &digest)?.is_none() {
+                make_directory(&folder)?;
+                bytes.fetch_add(write(&path, &evidence)?, Ordering::Relaxed);
+            }
+            Ok(())
+        });
+        kept.await.map_err(io::Error::other)?
+    }
+
+    /// Returns the evidence with `digest`; `None` if it is missing or damaged.
+    pub(crate) async fn evidence(&self, digest: Digest) -> io::Result<Option<Vec<u8>>> {
+        let path = path(&self.folder, &digest).with_extension(EVIDENCE_EXTENSION);
+        blocking::run(move || read(&path, &digest)).await.map_err(io::Error::other)?
+    }
 }
 
 fn path(folder: &Path, digest: &Digest) -> PathBuf {
@@ -138,8 +165,13 @@ fn keep(folder: &Path, of: &Path, record: &[u8]) -> Result<u64, KeepError> {
     }
     OpenOptions::new().create(true).append(true).open(of.join(mark))?.sync_all()?;
     sync_directory(of)?;
-    let replaced = fs::metadata(&path).map_or(0, |damaged| damaged.len());
-    file::replace(&path, record, Replace::DURABLE)?;
+    Ok(write(&path, record)?)
+}
+
+/// Writes a file atomically and durably. Returns the bytes that were added.
+fn write(path: &Path, record: &[u8]) -> io::Result<u64> {
+    let replaced = fs::metadata(path).map_or(0, |damaged| damaged.len());
+    file::replace(path, record, Replace::DURABLE)?;
     Ok((record.len() as u64).saturating_sub(replaced))
 }
 

@@ -19,8 +19,9 @@ use metrics::counter;
 use quorate_proto::{
     client::{Dial, Dialing, Io, REMEMBER_GIVEN_UP},
     pb::raft::v1::{
-        amendments_client::AmendmentsClient, exchange_client::ExchangeClient,
-        raft_client::RaftClient, reachability_client::ReachabilityClient,
+        amendments_client::AmendmentsClient, evidence_copies_client::EvidenceCopiesClient,
+        exchange_client::ExchangeClient, raft_client::RaftClient,
+        reachability_client::ReachabilityClient,
     },
     resolve,
 };
@@ -154,6 +155,11 @@ impl Peers {
     /// Returns a client that presents charters to `peer`.
     pub(crate) fn amendments(&self, peer: u64) -> Result<AmendmentsClient<Channel>, UnknownPeer> {
         Ok(AmendmentsClient::new(self.channel(peer, Lane::Exchange)?))
+    }
+
+    /// Returns a client that stores and fetches evidence at `peer`.
+    pub(crate) fn evidence(&self, peer: u64) -> Result<EvidenceCopiesClient<Channel>, UnknownPeer> {
+        Ok(EvidenceCopiesClient::new(self.channel(peer, Lane::Call)?))
     }
 
     /// Returns a client of the reachability service of `peer`.

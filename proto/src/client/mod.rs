@@ -8,6 +8,7 @@
 mod channel;
 mod deadline;
 mod error;
+mod evidence;
 mod exclude;
 mod executors;
 mod methods;

@@ -103,6 +103,16 @@ pub(crate) fn record(Speaker { agent, open, .. }: &Speaker<'_>) -> Vec<u8> {
     pb::PutRecordRequest { record: record.to_bytes().expect("a record") }.encode_to_vec()
 }
 
+pub(crate) fn evidence(Speaker { open, .. }: &Speaker<'_>) -> Vec<u8> {
+    let request = pb::SubmitEvidenceRequest {
+        cluster: open.cluster.to_string(),
+        target: "peer:192.0.2.9".to_owned(),
+        evidence: b"an accusation".to_vec(),
+        ..Default::default()
+    };
+    request.encode_to_vec()
+}
+
 pub(crate) fn check_in(Speaker { agent, open, .. }: &Speaker<'_>) -> Vec<u8> {
     let position = Position {
         origin: open.origin.clone(),

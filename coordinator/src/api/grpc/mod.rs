@@ -10,6 +10,8 @@ mod automation;
 pub(crate) mod charters;
 mod clock_alarms;
 mod decisions;
+mod evidence;
+mod evidence_copies;
 mod executors;
 mod explain;
 mod facts;
@@ -115,7 +117,8 @@ pub(crate) fn routes(
 ) -> Result<Routes, tonic_reflection::server::Error> {
     use pb::v1::{
         agents_server::AgentsServer, automation_server::AutomationServer,
-        charters_server::ChartersServer, executors_server::ExecutorsServer, log_server::LogServer,
+        charters_server::ChartersServer, evidence_server::EvidenceServer,
+        executors_server::ExecutorsServer, log_server::LogServer,
         proposals_server::ProposalsServer, quorum_server::QuorumServer,
         status_server::StatusServer, votes_server::VotesServer,
     };
@@ -132,6 +135,7 @@ pub(crate) fn routes(
         .add_service(limited!(AgentsServer, AGENT_BYTES_MAX))
         .add_service(limited!(AutomationServer, SMALL_BYTES_MAX))
         .add_service(limited!(ChartersServer, REQUEST_BYTES_MAX))
+        .add_service(limited!(EvidenceServer, REQUEST_BYTES_MAX))
         .add_service(limited!(ExecutorsServer, SMALL_BYTES_MAX))
         .add_service(limited!(LogServer, REQUEST_BYTES_MAX))
         .add_service(limited!(ProposalsServer, REQUEST_BYTES_MAX))
@@ -147,6 +151,7 @@ pub(crate) fn routes(
         AgentsServer::<Context>::NAME,
         AutomationServer::<Context>::NAME,
         ChartersServer::<Context>::NAME,
+        EvidenceServer::<Context>::NAME,
         ExecutorsServer::<Context>::NAME,
         LogServer::<Context>::NAME,
         ProposalsServer::<Context>::NAME,

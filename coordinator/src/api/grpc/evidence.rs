@@ -1,0 +1,226 @@
+//! The `Evidence` service: stores evidence and opens the proposal to ban its target.
+//!
+//! A coordinator does not interpret evidence. The proposal has no authority until the observers have
+//! verified the evidence and voted.
+
+use std::time::Duration;
+
+use quorate_attest::{
+    charter::Charter,
+    executors::default_executors,
+    id::{ClusterId, Digest, KeyName, Nonce, Sentence, Word},
+    log_time::{LogTime, Span},
+    plan::plan,
+    proposal::{Param, Proposal, TTL_PARAM},
+    remediation::Kind,
+    text::Statement as _,
+};
+use quorate_core::{Body, Outcome};
+use quorate_proto::{
+    error_code::ErrorCode,
+    evidence::DEFAULT_BAN_TTL,
+    pb::v1::{
+        AgentState, GetEvidenceRequest, GetEvidenceResponse, OpenProposalRequest,
+        SubmitEvidenceRequest, SubmitEvidenceResponse, evidence_server::Evidence,
+        proposals_server::Proposals as _,
+    },
+    problem::Problem,
+};
+use tokio::time::{sleep, timeout};
+use tonic::{Request, Response, Status};
+
+use super::{Context, caller, evidence_copies::check_size, parse};
+use crate::replica::{
+    authority,
+    error::{malformed, read_status},
+    verify,
+};
+
+/// How long the proposal collects votes.
+const OPEN_FOR: Span = Span::from_secs(600);
+/// How long to wait for the agents' next check-in. They check in once a second.
+const CHECK_IN_WITHIN: Duration = Duration::from_millis(2_500);
+/// The interval between two looks at the check-ins.
+const LOOK_EVERY: Duration = Duration::from_millis(25);
+/// The reason of a proposal whose submitter gives none.
+const DEFAULT_REASON: &str = "evidence of misbehaviour was submitted";
+
+/// A validated [`SubmitEvidenceRequest`].
+struct Ban {
+    cluster: ClusterId,
+    target: Word,
+    digest: Digest,
+    ttl: Span,
+    reason: Sentence,
+}
+
+#[tonic::async_trait]
+impl Evidence for Context {
+    async fn submit_evidence(
+        &self,
+        request: Request<SubmitEvidenceRequest>,
+    ) -> Result<Response<SubmitEvidenceResponse>, Status> {
+        let proposer = caller(&request)?.key_name();
+        let (metadata, extensions, request) = request.into_parts();
+        let ban = Ban::read(&request)?;
+        authority::check_caller(&self.handle, &proposer, Some(&ban.cluster)).map_err(|no| *no)?;
+        self.handle.current().await.map_err(|error| read_status(&error))?;
+        let in_force = verify::in_force(&self.handle)?;
+        let executors = self.ban_executors(&in_force.charter, &ban).await?;
+        let proposal = ban.proposal(&in_force.charter, proposer, executors, self.now())?;
+        let open = self.open_ban(&ban)?;
+        // Only evidence that a proposal names is stored. An agent's proposal may be merged into an
+        // open one with other evidence.
+        let is_named = open.is_some()
+            || matches!(
+                self.consider(Body::Open(proposal.clone())).await?,
+                Outcome::Opened { proposal: id, .. } if id == proposal.id()
+            );
+        if is_named {
+            self.replicate_evidence(&request.evidence).await?;
+        }
+        let digest = ban.digest.to_string();
+        if let Some(open) = open {
+            let proposal = self.proposal(&open.id(), true).await?;
+            let existed =
+                SubmitEvidenceResponse { digest, proposal, assessment: None, existed: true };
+            return Ok(Response::new(existed));
+        }
+        let open = OpenProposalRequest { text: proposal.text().into_bytes(), ..Default::default() };
+        let opened = self.open_proposal(Request::from_parts(metadata, extensions, open)).await?;
+        let opened = opened.into_inner();
+        Ok(Response::new(SubmitEvidenceResponse {
+            digest,
+            proposal: opened.proposal,
+            assessment: opened.assessment,
+            existed: opened.existed,
+        }))
+    }
+
+    async fn get_evidence(
+        &self,
+        request: Request<GetEvidenceRequest>,
+    ) -> Result<Response<GetEvidenceResponse>, Status> {
+        let digest: Digest = parse("digest", &request.get_ref().digest)?;
+        let evidence = self.find_evidence(digest).await?.ok_or_else(|| {
+            let what = format!(
+                "no reachable coordinator has the evidence {digest}; only evidence that was \
+                 submitted with `quorate evidence submit` is stored"
+            );
+            Problem::new(ErrorCode::UnknownRecord, what).with("digest", digest)
+        })?;
+        Ok(Response::new(GetEvidenceResponse { evidence }))
+    }
+}
+
+impl Context {
+    /// Returns the open proposal that bans the same target for the same time on the same evidence.
+    ///
+    /// One that the target's own agent opened does not count, because observers never approve it.
+    fn open_ban(&self, ban: &Ban) -> Result<Option<Proposal>, Status> {
+        self.machine(|machine| {
+            let charter = machine.state().ledger()?.charter();
+            let mut open = machine.state().open().values().map(|open| open.proposal());
+            open.find(|it| {
+                let proposer = charter.agent(&it.proposer).map(|line| line.member.clone());
+                it.kind == Kind::BanPeer
+                    && (&it.cluster, &it.target) == (&ban.cluster, &ban.target)
+                    && it.ttl() == Some(ban.ttl)
+                    && it.evidence.contains(&ban.digest)
+                    && (proposer.is_none() || proposer != it.target_member())
+            })
+            .cloned()
+        })
+    }
+
+    /// Chooses the agents that check in from now on. A host that was lost a moment ago still counts as
+    /// live, and a ban that named its agent would wait for it.
+    async fn ban_executors(&self, charter: &Charter, ban: &Ban) -> Result<Vec<KeyName>, Status> {
+        let tombstoned = self.machine(|machine| {
+            machine.state().ledger().map(|ledger| ledger.history().tombstoned(&ban.cluster))
+        })?;
+        let tombstoned = tombstoned.unwrap_or_default();
+        let choose = |since: LogTime| {
+            let action = (Kind::BanPeer, &ban.target, &[][..]);
+            let chosen = default_executors((charter, &ban.cluster), action, |line| {
+                let (state, heard) = self.presence.liveness(line.key.name(), charter.is_v2());
+                let runs = state != AgentState::Silent && heard.is_none_or(|at| at >= since);
+                (runs && !tombstoned.contains(&line.member)).then_some(())
+            });
+            chosen.unwrap_or_default()
+        };
+        let asked = self.now();
+        let all_checked_in = async {
+            while choose(asked) != choose(LogTime::MIN) {
+                sleep(LOOK_EVERY).await;
+            }
+        };
+        let _late = timeout(CHECK_IN_WITHIN, all_checked_in).await;
+        Ok(choose(asked))
+    }
+}
+
+impl Ban {
+    fn read(request: &SubmitEvidenceRequest) -> Result<Self, Status> {
+        check_size(&request.evidence)?;
+        let ttl = request.ttl.map(Span::try_from).transpose();
+        let ttl = ttl.map_err(|why| malformed("ttl", why))?.unwrap_or(DEFAULT_BAN_TTL);
+        if ttl == Span::ZERO {
+            return Err(malformed("ttl", "a ban lasts at least 1 ms"));
+        }
+        let reason =
+            if request.reason.is_empty() { DEFAULT_REASON } else { request.reason.as_str() };
+        Ok(Self {
+            cluster: parse("cluster", &request.cluster)?,
+            target: parse("target", &request.target)?,
+            digest: Digest::of(&request.evidence),
+            ttl,
+            reason: Sentence::from_text(reason).map_err(|why| malformed("reason", why))?,
+        })
+    }
+
+    fn proposal(
+        &self,
+        charter: &Charter,
+        proposer: KeyName,
+        executor: Vec<KeyName>,
+        now: LogTime,
+    ) -> Result<Proposal, Status> {
+        let Self { cluster, target, digest, ttl, reason } = self;
+        let Some(line) = charter.cluster(cluster) else {
+            let what = format!("the charter has no cluster {cluster}");
+            return Err(Problem::new(ErrorCode::UnknownTarget, what).with("name", cluster).into());
+        };
+        if executor.is_empty() {
+            let what = format!(
+                "no running agent of {cluster} could enforce a ban of {target}; start the agents \
+                 with `quorate agent run`, then submit the evidence again"
+            );
+            return Err(Problem::new(ErrorCode::RuleRefused, what)
+                .with("rule", "executor-silent")
+                .into());
+        }
+        let mut param: Vec<Param> = vec![parse("ttl", &format!("{TTL_PARAM} {}", ttl.get()))?];
+        let plan = plan(&line.adapter, Kind::BanPeer, target, &param);
+        param.extend(plan.rollback_param());
+        let proposal = Proposal {
+            origin: charter.origin.clone(),
+            epoch: charter.epoch,
+            charter: charter.id(),
+            cluster: cluster.clone(),
+            incident: parse("incident", &format!("{}-{}", Kind::BanPeer, now.get() / 1_000))?,
+            kind: Kind::BanPeer,
+            target: target.clone(),
+            proposer,
+            executor,
+            param,
+            plan: plan.digest,
+            reason: reason.clone(),
+            evidence: vec![*digest],
+            expires: now.saturating_add(OPEN_FOR).saturating_add(charter.decision_wait(cluster)),
+            nonce: Nonce::from_bytes(uuid::Uuid::new_v4().into_bytes()),
+        };
+        // The canonical text sorts repeated lines.
+        super::proposals::read_text(proposal.text().as_bytes())
+    }
+}
