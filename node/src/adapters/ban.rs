@@ -39,6 +39,8 @@ pub(super) const PARAMETERS: Parameters = Parameters::none(&[Kind::BanPeer, Kind
 const FORGED: &str = "forged-event";
 /// How often one order writes again what another writer has undone.
 const WRITES_MAX: u32 = 5;
+/// The longest that the baseline publication delays a change.
+const BASELINE: Duration = Duration::from_secs(1);
 
 /// Where an entry is to be.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -56,6 +58,15 @@ pub(super) enum WriteFailed {
     Refused(String),
     /// Nobody can tell whether it was written.
     Unknown(String),
+}
+
+impl WriteFailed {
+    /// Returns the message, for a call that changes nothing.
+    pub(super) fn into_cause(self) -> String {
+        match self {
+            Self::Refused(why) | Self::Unknown(why) => why,
+        }
+    }
 }
 
 /// A list of banned peers that a server keeps.
@@ -106,6 +117,14 @@ pub(super) trait BanList: Send + Sync + fmt::Debug {
     async fn signals(&self) -> BTreeMap<String, Measure> {
         BTreeMap::new()
     }
+
+    /// Checks that a ban of `entry` could be lifted again.
+    async fn check_liftable(&self, _entry: &str, _now: &Lists) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Publishes once before a change, so that [`Self::show`] blames it only for new refusals.
+    async fn take_baseline(&self) {}
 
     /// Whether it works, by a publication.
     async fn show(&self, _entry: &str, _wanted: Wanted) -> Shown {
@@ -172,6 +191,8 @@ impl<L: BanList> BanAdapter<L> {
         if now.holds(entry, wanted, &before) {
             return Execution::new(Answer::AlreadyApplied, "the list is as wanted");
         }
+        // Without a baseline, fewer refusals count as harm.
+        let _late = tokio::time::timeout(BASELINE, self.list.take_baseline()).await;
         for write in 1..=WRITES_MAX {
             *begun = true;
             match self.list.write(entry, wanted, &now, &before).await {
@@ -312,6 +333,11 @@ impl<L: BanList> Adapter for BanAdapter<L> {
             vec![Precondition { name: "list-readable".into(), held: Held::Yes, fact }];
         if action.kind == Kind::BanPeer {
             preconditions.push(not_banned(&entry, &lists));
+            let liftable = self.list.check_liftable(&entry, &lists);
+            let liftable = quorate_proto::resolve::timeout(deadline, liftable).await;
+            if let Err(fact) = liftable.unwrap_or_else(|_| Err("no answer in time".into())) {
+                preconditions.push(Precondition { name: "liftable".into(), held: Held::No, fact });
+            }
         }
         let (action, plan) = (action.clone(), plan.clone());
         Ok(Prepared { action, plan, witness: lists.witness(), preconditions })

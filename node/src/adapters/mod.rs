@@ -10,6 +10,7 @@
 //!   by probe, never by memory.
 //! * Preconditions are evaluated again inside `execute`.
 
+mod address_ban;
 mod ban;
 mod ban_list;
 mod carriers;
@@ -22,6 +23,7 @@ mod forgery;
 mod http;
 mod inferadb_ledger;
 mod neo;
+mod nftables;
 mod nip86;
 mod nostr;
 mod nostream;
@@ -33,6 +35,7 @@ mod qfs;
 mod registry;
 mod restart;
 mod service;
+mod setban;
 mod supervisor;
 mod systemd;
 mod systemd_bus;

@@ -1,7 +1,8 @@
 //! `nip86`: `ban-peer` and `unban-peer` through a relay's management API (NIP-86), with NIP-98 headers.
 //!
 //! `banpubkey` also takes the key off the relay's allow list and `unbanpubkey` does not put it back;
-//! so the witness holds both lists, and a way back restores both. `allowpubkey` is not "unban".
+//! so the witness holds both lists, and a way back restores both. Relays that predate `unbanpubkey`
+//! lift a ban with `allowpubkey`, which may grant more than the key had.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -35,6 +36,9 @@ struct Nip86Config {
     /// Milliseconds until a change shows.
     #[serde(default = "patience_ms")]
     patience_ms: u64,
+    /// Whether a relay without `unbanpubkey` may lift a ban by adding the key to its allow list.
+    #[serde(default)]
+    lift_by_allowing: bool,
     /// The control publication.
     control: Option<ControlConfig>,
     /// Where the events are that proposals name as evidence.
@@ -67,6 +71,7 @@ pub(super) fn build(
         url: config.public_url.unwrap_or(config.url),
         key_file: file,
         patience: Duration::from_millis(config.patience_ms),
+        lift_by_allowing: config.lift_by_allowing,
         control: control.transpose()?,
         evidence: config.evidence.map(|evidence| Evidence::new(context, evidence)).transpose()?,
     })))
@@ -78,6 +83,7 @@ struct Nip86 {
     url: String,
     key_file: PathBuf,
     patience: Duration,
+    lift_by_allowing: bool,
     control: Option<Control>,
     evidence: Option<Evidence>,
 }
@@ -107,16 +113,37 @@ impl Nip86 {
     }
 
     async fn keys(&self, method: &str) -> Result<BTreeSet<String>, String> {
-        let found = self.call(method, &[]).await.map_err(text)?;
+        let found = self.call(method, &[]).await.map_err(WriteFailed::into_cause)?;
+        // Relays written in Go encode an empty list as null.
+        if found.is_null() {
+            return Ok(BTreeSet::new());
+        }
         let keys = found.as_array().ok_or_else(|| format!("{method} answers no list"))?;
         let key = |entry: &Value| entry["pubkey"].as_str().map(str::to_owned);
         keys.iter().map(key).collect::<Option<_>>().ok_or_else(|| format!("{method}: no pubkey"))
     }
-}
 
-fn text(failed: WriteFailed) -> String {
-    match failed {
-        WriteFailed::Refused(why) | WriteFailed::Unknown(why) => why,
+    async fn methods(&self) -> Result<BTreeSet<String>, String> {
+        let methods = self.call("supportedmethods", &[]).await.map_err(WriteFailed::into_cause)?;
+        let names = methods.as_array().into_iter().flatten().filter_map(Value::as_str);
+        Ok(names.map(str::to_owned).collect())
+    }
+
+    /// Returns the method that lifts a ban of `entry`, given the lists from before that ban.
+    async fn lifting_method(&self, entry: &str, before: &Lists) -> Result<&'static str, String> {
+        let methods = self.methods().await?;
+        if methods.contains("unbanpubkey") {
+            return Ok("unbanpubkey");
+        }
+        if !methods.contains("allowpubkey") {
+            return Err("the relay has neither unbanpubkey nor allowpubkey; upgrade it".into());
+        }
+        if self.lift_by_allowing || before.allowed.as_ref().is_none_or(|it| it.contains(entry)) {
+            return Ok("allowpubkey");
+        }
+        Err("the relay has no unbanpubkey, and allowpubkey would add the key to its allow list; \
+             upgrade the relay, or set lift_by_allowing = true"
+            .into())
     }
 }
 
@@ -152,17 +179,14 @@ impl BanList for Nip86 {
     }
 
     async fn read(&self) -> Result<Lists, String> {
-        let methods = self.call("supportedmethods", &[]).await.map_err(text)?;
-        let supports = |method: &str| {
-            methods.as_array().is_some_and(|methods| methods.iter().any(|one| one == method))
-        };
-        for needed in ["banpubkey", "unbanpubkey", "listbannedpubkeys"] {
-            if !supports(needed) {
+        let methods = self.methods().await?;
+        for needed in ["banpubkey", "listbannedpubkeys"] {
+            if !methods.contains(needed) {
                 return Err(format!("the relay does not support {needed}"));
             }
         }
         let banned = self.keys("listbannedpubkeys").await?;
-        let allowed = match supports("listallowedpubkeys") {
+        let allowed = match methods.contains("listallowedpubkeys") {
             true => Some(self.keys("listallowedpubkeys").await?),
             false => None,
         };
@@ -177,11 +201,12 @@ impl BanList for Nip86 {
         before: &Lists,
     ) -> Result<(), WriteFailed> {
         let allowed = |lists: &Lists| lists.allowed.as_ref().is_some_and(|l| l.contains(entry));
-        match wanted {
-            Wanted::Banned => self.call("banpubkey", &[entry, "quorate"]).await?,
-            Wanted::Free => self.call("unbanpubkey", &[entry]).await?,
-        };
-        if wanted == Wanted::Free && allowed(before) && !allowed(now) {
+        if wanted == Wanted::Banned {
+            return self.call("banpubkey", &[entry, "quorate"]).await.map(drop);
+        }
+        let method = self.lifting_method(entry, before).await.map_err(WriteFailed::Refused)?;
+        self.call(method, &[entry]).await?;
+        if method != "allowpubkey" && allowed(before) && !allowed(now) {
             self.call("allowpubkey", &[entry]).await?;
         }
         Ok(())
@@ -202,6 +227,16 @@ impl BanList for Nip86 {
         match &self.evidence {
             Some(evidence) => evidence.against(entry, named, deadline).await,
             None => (Held::Unknown, "no evidence is configured".into()),
+        }
+    }
+
+    async fn check_liftable(&self, entry: &str, now: &Lists) -> Result<(), String> {
+        self.lifting_method(entry, now).await.map(drop)
+    }
+
+    async fn take_baseline(&self) {
+        if let Some(control) = &self.control {
+            control.take_baseline().await;
         }
     }
 

@@ -6,6 +6,7 @@
 
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use base64ct::{Base64, Encoding as _};
@@ -14,6 +15,7 @@ use k256::schnorr::SigningKey;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
+use tokio::sync::Mutex;
 use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::client::IntoClientRequest as _;
 use tokio_tungstenite::{WebSocketStream, client_async};
@@ -126,6 +128,11 @@ pub(super) struct Control {
     relay: HttpAddress,
     key_file: PathBuf,
     connections: u8,
+    /// The start of the `d` tags. Of events with the same tag and second a relay keeps only one, so
+    /// each agent and connection has its own.
+    tag: String,
+    /// Whether the relay stored a publication right before the last change, if that is known.
+    baseline: Arc<Mutex<Option<bool>>>,
 }
 
 type Socket = WebSocketStream<Stream>;
@@ -147,7 +154,9 @@ impl Control {
             .map_err(|why| table.refuse("control.key_file", key_file.to_string_lossy(), why))?;
         let relay = relay(site, &config.relay, (config.tls, config.auth), outer)
             .map_err(|why| table.refuse("control.relay", &config.relay, why))?;
-        Ok(Self { relay, key_file, connections: config.connections.max(1) })
+        let tag = format!("quorate-control/{}/{}", site.cluster, site.member);
+        let connections = config.connections.max(1);
+        Ok(Self { relay, key_file, connections, tag, baseline: Arc::default() })
     }
 
     /// Returns whether it publishes with `pubkey`.
@@ -155,34 +164,57 @@ impl Control {
         Ok(NostrKey::current(&self.key_file)?.public() == pubkey)
     }
 
-    /// Whether others still get through, on several fresh connections.
+    /// Records whether the relay stores a publication now.
+    pub(super) async fn take_baseline(&self) {
+        *self.baseline.lock().await = None;
+        let stored = match self.publish("baseline").await {
+            Ok(Said::Stored) => Some(true),
+            Ok(Said::Refused(why)) if !is_transient(&why) => Some(false),
+            Ok(Said::Refused(_)) | Err(_) => None,
+        };
+        *self.baseline.lock().await = stored;
+    }
+
+    /// Checks on several fresh connections that other publishers still get through.
     pub(super) async fn show(&self) -> Shown {
         for connection in 0..self.connections {
-            match self.publish(connection).await {
+            match self.publish(&connection.to_string()).await {
                 Ok(Said::Stored) => {}
-                Ok(Said::Refused(why)) => {
-                    return Shown::ShutsOut(format!("the control publication was refused: {why}"));
-                }
+                Ok(Said::Refused(why)) => return self.explain(&why).await,
                 Err(why) => return Shown::Unseen(why),
             }
         }
         Shown::Works(format!("a control publication came back {} times", self.connections))
     }
 
-    async fn publish(&self, connection: u8) -> Result<Said, String> {
-        let content = format!("quorate control {connection}");
-        let event = NostrKey::current(&self.key_file)?.event(
-            KIND_CONTROL,
-            &[["d", "quorate-control"]],
-            &content,
-        )?;
+    /// Decides whether the last change caused a refusal.
+    async fn explain(&self, why: &str) -> Shown {
+        let is_caused = match *self.baseline.lock().await {
+            Some(was_stored) => was_stored && !is_transient(why),
+            None => why.starts_with("blocked:"),
+        };
+        if is_caused {
+            return Shown::ShutsOut(format!("the control publication was refused: {why:?}"));
+        }
+        Shown::Unrelated(format!(
+            "the control publication was refused for another reason, so only the list was \
+             checked: {why:?}"
+        ))
+    }
+
+    async fn publish(&self, name: &str) -> Result<Said, String> {
+        // With constant content, a repetition within one second is the same event, not a rival.
+        let tag = format!("{}/{name}", self.tag);
+        let key = NostrKey::current(&self.key_file)?;
+        let event = key.event(KIND_CONTROL, &[["d", &tag]], "quorate control")?;
         let mut socket = connect(&self.relay).await?;
         send(&mut socket, &json!(["EVENT", event])).await?;
         loop {
             let said = receive(&mut socket).await?;
             if said[0] == "OK" && said[1] == event["id"] {
-                if said[2] != true {
-                    return Ok(Said::Refused(said[3].to_string()));
+                let why = said[3].as_str().unwrap_or_default();
+                if said[2] != true && !why.starts_with("duplicate:") {
+                    return Ok(Said::Refused(why.to_owned()));
                 }
                 break;
             }
@@ -193,6 +225,11 @@ impl Control {
             None => Err("the control publication did not come back".into()),
         }
     }
+}
+
+/// Returns whether a refusal has a NIP-01 prefix for load or failure, which no ban causes.
+fn is_transient(why: &str) -> bool {
+    ["rate-limited:", "pow:", "error:"].iter().any(|prefix| why.starts_with(prefix))
 }
 
 /// The event `id` as a relay has it stored, if it has. What it sends is material, not yet believed.

@@ -149,7 +149,7 @@ impl Nostream {
 fn blacklist(answer: &Value) -> Result<BTreeSet<String>, String> {
     let settings = answer.get("settings").ok_or("the answer has no settings")?;
     let found = BLACKLIST.split('.').try_fold(settings, |value, name| value.get(name));
-    let Some(list) = found else { return Ok(BTreeSet::new()) };
+    let Some(list) = found.filter(|list| !list.is_null()) else { return Ok(BTreeSet::new()) };
     let entries = list.as_array().ok_or_else(|| format!("{BLACKLIST} is no list"))?;
     let entry = |entry: &Value| entry.as_str().map(str::to_owned);
     entries
@@ -261,6 +261,12 @@ impl BanList for Nostream {
         match &self.evidence {
             Some(evidence) => evidence.against(entry, named, deadline).await,
             None => (Held::Unknown, "no evidence is configured".into()),
+        }
+    }
+
+    async fn take_baseline(&self) {
+        if let Some(control) = &self.control {
+            control.take_baseline().await;
         }
     }
 

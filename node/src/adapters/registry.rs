@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use super::{
     Adapter, Adapters, Carrier, Parameters, ProcessConfig, ban, ban_list, etcd, exec, http,
-    inferadb_ledger, neo, nip86, nostream, qfs, systemd,
+    inferadb_ledger, neo, nftables, nip86, nostream, qfs, setban, systemd,
 };
 use crate::config::ProbeConfig;
 use crate::gate::{GateConfig, Permits};
@@ -34,9 +34,11 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("inferadb-ledger", inferadb_ledger::build, inferadb_ledger::PARAMETERS),
     ("jsonrpc", http::build_rpc, Parameters::UNTOLD),
     ("neo", neo::build, neo::PARAMETERS),
+    ("nftables", nftables::build, ban::PARAMETERS),
     ("nip86", nip86::build, ban::PARAMETERS),
     ("nostream", nostream::build, ban::PARAMETERS),
     ("qfs", qfs::build, qfs::PARAMETERS),
+    ("setban", setban::build, ban::PARAMETERS),
     ("systemd", systemd::build, systemd::PARAMETERS),
 ];
 

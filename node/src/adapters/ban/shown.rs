@@ -16,6 +16,8 @@ pub(in crate::adapters) enum Shown {
     Works(String),
     /// Others do not get through any more.
     ShutsOut(String),
+    /// The publication was refused for a reason that the change did not cause.
+    Unrelated(String),
     /// It could not be seen.
     Unseen(String),
 }
@@ -26,7 +28,7 @@ pub(super) fn by_publication(shown: Shown, after: Witness, listed: String) -> Ve
         Shown::NotAsked => {
             return Verdict { effect: Effect::Effective, after, difference: listed };
         }
-        Shown::Works(seen) => (Effect::Effective, seen),
+        Shown::Works(seen) | Shown::Unrelated(seen) => (Effect::Effective, seen),
         Shown::ShutsOut(seen) => (Effect::Harmful, seen),
         Shown::Unseen(seen) => (Effect::Inconclusive, seen),
     };
