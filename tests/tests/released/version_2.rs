@@ -10,7 +10,7 @@ use crate::copy::{WorkingCopy, fixture, ledger_hash};
 use crate::files::{assert_agent_files_open, machine_of};
 
 /// A time after the fixture was written, in milliseconds.
-const FROZEN: &str = "1798252200000";
+const FROZEN: &str = "1798261500000";
 
 fn copy() -> WorkingCopy {
     WorkingCopy::of(&fixture("../version-2"))
