@@ -99,20 +99,34 @@ fn nothing_depends_on_the_tests_or_the_benchmarks() {
     }
 }
 
-/// Everything that `package` links when it is built alone: its own features, not those that the rest of
-/// the workspace asks for, and without what only runs at build time.
-fn reachable(package: &str) -> BTreeSet<String> {
+/// Returns the linked crates of a selection of packages, each as `name version features`.
+fn linked(selection: &[&str]) -> BTreeSet<String> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let output = Command::new(cargo)
-        .args(["tree", "--locked", "--package", package, "--edges", "normal,no-proc-macro"])
-        .args(["--prefix", "none", "--format", "{p}"])
+        .args(["tree", "--locked", "--edges", "normal,no-proc-macro"])
+        .args(["--prefix", "none", "--format", "{p} {f}"])
+        .args(selection)
         .current_dir(root())
         .output()
         .expect("cargo tree");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let text = String::from_utf8(output.stdout).expect("names");
+    text.lines().map(|line| line.trim_end_matches("(*)").trim().to_owned()).collect()
+}
+
+#[test]
+fn the_demo_and_the_tests_share_their_dependency_builds() {
+    let (demo, tests) = (linked(&[]), linked(&["--workspace", "--edges", "dev"]));
+    assert!(demo.iter().any(|line| line.starts_with("tokio ")), "{demo:?}");
+    let rebuilt: Vec<_> = demo.difference(&tests).collect();
+    assert!(rebuilt.is_empty(), "add the tests' features to tests/features: {rebuilt:#?}");
+}
+
+/// Returns the crates that `package` links when it is built alone, with only its own features.
+fn reachable(package: &str) -> BTreeSet<String> {
+    let linked = linked(&["--package", package]);
     let names: BTreeSet<String> =
-        text.lines().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect();
+        linked.iter().filter_map(|line| line.split(' ').next()).map(str::to_owned).collect();
     assert!(names.contains(package), "cargo tree lists the package itself");
     names
 }
