@@ -32,6 +32,7 @@
 mod caller;
 mod changes;
 mod document;
+mod start_alone;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -92,11 +93,14 @@ struct ExecTable {
     /// Whether the program answers the call `position`.
     #[serde(default)]
     position: bool,
+    /// Lets the agent execute `declare-dead` through the gate.
+    start_alone: Option<start_alone::StartAloneTable>,
 }
 
 /// The adapter of a table.
 pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
-    let ExecTable { command, kinds, finds, directory, position } = table.clone().read()?;
+    let ExecTable { command, kinds, finds, directory, position, start_alone } =
+        table.clone().read()?;
     let config = ExecConfig { command, kinds, finds, directory };
     if config.command.is_empty() {
         return Err(table.refuse("command", "[]", "it names no program"));
@@ -105,7 +109,11 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
     let adapter = ExecAdapter::new(ExecConfig { directory, ..config });
     let adapter =
         adapter.map_err(|refused| table.refuse("kinds", &refused.word, refused.to_string()))?;
-    Ok(Arc::new(ExecAdapter { has_position: position, ..adapter }))
+    let adapter = ExecAdapter { has_position: position, ..adapter };
+    match start_alone {
+        Some(config) => start_alone::build(site, &table, &config, adapter),
+        None => Ok(Arc::new(adapter)),
+    }
 }
 
 /// Carries kinds out by a program, or a server, that speaks JSON.

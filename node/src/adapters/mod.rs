@@ -37,6 +37,7 @@ mod restart;
 mod service;
 mod setban;
 mod supervisor;
+mod survivor;
 mod systemd;
 mod systemd_bus;
 mod systemd_unit;
@@ -134,6 +135,14 @@ pub struct Precondition {
     pub held: Held,
     /// What was measured, for people.
     pub fact: String,
+}
+
+impl Precondition {
+    /// Returns a condition that holds if `result` is `Ok`; either side is its fact.
+    pub(crate) fn of(name: &str, result: Result<String, String>) -> Self {
+        let held = if result.is_ok() { Held::Yes } else { Held::No };
+        Self { name: name.to_owned(), held, fact: result.unwrap_or_else(|why| why) }
+    }
 }
 
 /// Whether a condition held. *Unreachable is not dead*, so there is a third answer.

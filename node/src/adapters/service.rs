@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use super::registry::{Site, Table};
 use super::supervisor::Supervisor;
+use super::systemd::member_unit;
 use super::systemd_unit::MemberUnit;
 use crate::launch::Launch;
 
@@ -16,6 +18,13 @@ pub(super) enum Service {
 }
 
 impl Service {
+    /// Returns the manager that the configuration around `table` names, if any.
+    pub(super) fn of(site: &Site<'_>, table: &Table) -> Option<Self> {
+        let Some(process) = site.process else { return member_unit(table).map(Self::Unit) };
+        let member = format!("{}/{}", site.cluster, site.member);
+        Some(Self::Process(Box::new(Supervisor::new(process.clone(), &member))))
+    }
+
     /// Returns the id of the member's process, if one runs.
     pub(super) async fn running(&self) -> Result<Option<u32>, String> {
         match self {

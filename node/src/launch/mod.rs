@@ -106,6 +106,13 @@ impl Launch {
         Some(behind)
     }
 
+    /// Returns whether the gate in front of the command has an `--alone-argument`.
+    pub(crate) fn has_alone_argument(&self) -> bool {
+        let gate = self.command.iter().skip_while(|word| *word != "gate");
+        let mut options = gate.take_while(|word| *word != "--");
+        options.any(|word| word.to_string_lossy().starts_with("--alone-argument"))
+    }
+
     /// Returns the same start with further arguments.
     #[must_use]
     pub fn with_arguments(mut self, arguments: impl IntoIterator<Item = OsString>) -> Self {

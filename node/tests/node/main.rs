@@ -10,6 +10,7 @@ mod crash;
 mod doubt;
 mod etcd;
 mod exec;
+mod exec_start_alone;
 mod execute;
 mod executors;
 mod former_age;

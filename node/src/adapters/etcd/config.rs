@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 
+use super::super::Adapter;
 use super::super::registry::{AdapterConfigError, Site, Table};
 use super::super::service::Service;
-use super::super::{Adapter, Supervisor, systemd};
 use super::EtcdAdapter;
 
 /// One etcd member and the addresses of its peers.
@@ -58,13 +58,7 @@ pub(in crate::adapters) fn build(
     let uses_tls = peers.values().chain([&url]).any(|url| url.starts_with("https://"));
     access.check_tls_used(uses_tls).map_err(|it| table.refuse_access(it))?;
     let (data_dir, forensic_dir) = (site.path(&data_dir), site.path(&forensic_dir));
-    let service = match site.process {
-        Some(process) => {
-            let member = format!("{}/{}", site.cluster, site.member);
-            Some(Service::Process(Box::new(Supervisor::new(process.clone(), &member))))
-        }
-        None => systemd::member_unit(&table).map(Service::Unit),
-    };
+    let service = Service::of(site, &table);
     let config = EtcdConfig { url, data_dir, forensic_dir, peers };
     let permits = site.permits.clone();
     let adapter = EtcdAdapter::with(site.member.as_str(), config, &access, service, permits)

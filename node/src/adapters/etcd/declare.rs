@@ -12,11 +12,11 @@
 use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::id::ProposalId;
 use tokio::time::Instant;
 use tonic::Code;
 
 use super::super::service::Service;
+use super::super::survivor::Survivor;
 use super::super::{Execution, Held, Order, Prepared, Verdict};
 use super::act::Declared;
 use super::client::CallFailed;
@@ -47,8 +47,11 @@ impl EtcdAdapter {
             Ok(service) => service,
             Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
         };
+        let survivor = Survivor { service, copies: &self.copies, permits: &self.permits };
         let recover = async {
-            match self.start_alone(service, declared, order).await {
+            let silent = self.silent(declared.ended().collect(), ASK);
+            let start = |end| self.start_and_lead(service, end);
+            match survivor.start_alone(order, STOP_GRACE, silent, start).await {
                 Ok((alone, done)) => {
                     match self.repair(service, declared, prepared, &alone, end).await {
                         Ok(more) => Execution::new(Answer::Applied, format!("{done}{more}")),
@@ -59,10 +62,7 @@ impl EtcdAdapter {
             }
         };
         tokio::select! {
-            () = order.stop.cancelled() => {
-                give_up(service).await;
-                Execution::new(Answer::Unknown, "abandoned; the member was killed")
-            }
+            () = order.stop.cancelled() => survivor.abandon().await,
             done = Box::pin(recover) => done,
         }
     }
@@ -99,55 +99,6 @@ impl EtcdAdapter {
             ));
         }
         self.service.as_ref().ok_or_else(|| "this agent cannot start etcd".to_owned())
-    }
-
-    /// Stops, copies and starts the member, and returns its state once it leads alone.
-    async fn start_alone(
-        &self,
-        service: &Service,
-        declared: &Declared,
-        order: &Order,
-    ) -> Result<(Measured, String), Execution> {
-        let stopped = service.stop_within(STOP_GRACE).await;
-        stopped.map_err(|why| Execution::new(Answer::Unknown, why))?;
-        let kept = match self.copies.keep(&order.proposal, order.copy).await {
-            Ok(kept) => kept,
-            Err(why) => return Err(self.start_normally(service, order, &why.to_string()).await),
-        };
-        let end = Instant::now() + order.deadline;
-        // The stop and the copy took time, in which a member may have come back.
-        let silent = self.silent(declared.ended().collect(), ASK).await;
-        if let Some(back) = silent.iter().find(|condition| condition.held != Held::Yes) {
-            let why = format!("{}: {}", back.name, back.fact);
-            return Err(self.start_normally(service, order, &why).await);
-        }
-        let within = end.saturating_duration_since(Instant::now());
-        let permission = match self.permits.offer(order.token, within) {
-            Ok(permission) => permission,
-            Err(why) => return Err(self.start_normally(service, order, &why.to_string()).await),
-        };
-        // From here on it may start alone, exactly once, whatever becomes of this process.
-        let answered = self.start_and_lead(service, end).await;
-        match (permission.withdraw(), answered) {
-            (true, Ok(alone)) => Ok((alone, format!("started alone; forensic copy {kept}"))),
-            (true, Err(why)) => Err(Execution::new(Answer::Unknown, format!("{why}; copy {kept}"))),
-            (false, answered) => {
-                give_up(service).await;
-                let why = answered.err().unwrap_or_else(|| "its gate was not asked".to_owned());
-                Err(Execution::new(Answer::Failed, format!("it did not start alone: {why}")))
-            }
-        }
-    }
-
-    /// Gives the permission up and starts the member as a part of its old cluster.
-    async fn start_normally(&self, service: &Service, order: &Order, why: &str) -> Execution {
-        // A permission that is not armed keeps no gate closed either.
-        let _not_armed = self.permits.forgo(order.token).err();
-        let started = match service.start().await {
-            Ok(()) => "started normally".to_owned(),
-            Err(failure) => format!("the member is stopped: {failure}"),
-        };
-        Execution::new(Answer::Failed, format!("not started alone: {why}; {started}"))
     }
 
     /// Starts the member and waits until it is the only voter and leads.
@@ -310,49 +261,5 @@ impl EtcdAdapter {
     async fn write(&self, prepared: &Prepared) -> Result<bool, CallFailed> {
         let digest = prepared.plan.digest.to_string();
         self.own.write_and_read(&format!("quorate/verify/{digest}"), &digest, WRITE).await
-    }
-
-    /// Stops the member and restores the forensic copy. It stays stopped: with the copy it is one
-    /// member of a cluster without a quorum, and operators decide whether it starts.
-    pub(super) async fn put_back(&self, order: &Order) -> Execution {
-        let Some(service) = &self.service else {
-            let why = "neither [member_process] nor [adapter.systemd] unit can stop it";
-            return Execution::new(Answer::RefusedPrecondition, why);
-        };
-        if let Err(why) = service.stop().await {
-            return Execution::new(Answer::Unknown, why);
-        }
-        match self.copies.put_back(&order.proposal, order.copy).await {
-            Ok(digest) => Execution::new(Answer::Applied, format!("copy {digest} is back")),
-            Err(failure) => Execution::new(Answer::Failed, failure.to_string()),
-        }
-    }
-
-    /// Verifies that the survivor is stopped and that its directory equals the forensic copy.
-    pub(super) async fn verify_put_back(&self, proposal: &ProposalId) -> Verdict {
-        let verdict = |effect, difference: String| {
-            let after = Witness::default().with("member", Measure::Unreachable);
-            Verdict { effect, after, difference }
-        };
-        if let Some(service) = &self.service {
-            match service.running().await {
-                Ok(None) => {}
-                Ok(Some(_)) => {
-                    return verdict(Effect::Harmful, "the survivor still runs".to_owned());
-                }
-                Err(why) => return verdict(Effect::Inconclusive, why),
-            }
-        }
-        match self.copies.is_back(proposal).await {
-            Ok(true) => verdict(Effect::Effective, "stopped; the copy is back".to_owned()),
-            Ok(false) => verdict(Effect::Ineffective, "the copy is not back".to_owned()),
-            Err(failure) => verdict(Effect::Inconclusive, failure.to_string()),
-        }
-    }
-}
-
-async fn give_up(service: &Service) {
-    if let Err(why) = service.kill().await {
-        tracing::error!(why, "the member cannot be stopped");
     }
 }

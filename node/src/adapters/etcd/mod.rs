@@ -45,6 +45,7 @@ use self::measure::{Held, Measured};
 use self::store::Store;
 use super::copies::Copies;
 use super::service::Service;
+use super::survivor::{put_back, verify_put_back};
 use super::{
     Action, Adapter, Description, Execution, Observation, Order, Parameter, Parameters, Preflight,
     PrepareRefused, Prepared, RestartJudge, Supervisor, Verdict,
@@ -346,7 +347,7 @@ impl Adapter for EtcdAdapter {
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
         match Act::of(&prepared.action) {
-            Ok(Act::Declare(_)) => self.put_back(order).await,
+            Ok(Act::Declare(_)) => put_back(self.service.as_ref(), &self.copies, order).await,
             Ok(Act::Add { .. } | Act::Remove { .. } | Act::Lead { .. }) => {
                 Execution::new(Answer::RefusedPrecondition, "the way back is another decision")
             }
@@ -361,7 +362,9 @@ impl Adapter for EtcdAdapter {
         deadline: Duration,
     ) -> Verdict {
         match Act::of(&prepared.action) {
-            Ok(Act::Declare(_)) => self.verify_put_back(proposal).await,
+            Ok(Act::Declare(_)) => {
+                verify_put_back(self.service.as_ref(), &self.copies, proposal).await
+            }
             Ok(_) | Err(_) => self.verify(prepared, deadline).await,
         }
     }

@@ -48,11 +48,6 @@ pub(super) fn copy_time(bytes: u64) -> Duration {
     Duration::from_secs(bytes.div_ceil(COPY_BYTES_PER_SECOND))
 }
 
-fn check(name: &str, result: Result<String, String>) -> Precondition {
-    let held = if result.is_ok() { Held::Yes } else { Held::No };
-    Precondition { name: name.to_owned(), held, fact: result.unwrap_or_else(|why| why) }
-}
-
 impl EtcdAdapter {
     /// Takes the witness and checks every precondition. The members in `silent` must not answer.
     pub(super) async fn examine(
@@ -82,7 +77,7 @@ impl EtcdAdapter {
         let Some(service) = &self.service else {
             let why = "this agent cannot start etcd; configure [member_process] or \
                        [adapter.systemd] unit, and restart the agent";
-            preflight.preconditions.push(check("startable", Err(why.to_owned())));
+            preflight.preconditions.push(Precondition::of("startable", Err(why.to_owned())));
             return Ok(Examined { witness: measured.witness(), preflight });
         };
         let launch = service.launch().await.unwrap_or_default();
@@ -93,12 +88,12 @@ impl EtcdAdapter {
         let room = self.room(&mut preflight, &measured);
         let headroom = self.headroom(declared, &own, scan.as_deref(), &launch, &mut preflight);
         preflight.preconditions.extend([
-            check("roster", roster(declared, &measured)),
-            check("startable", startable),
-            check("verifiable", verifiable),
-            check("store", usable),
-            check("copy-space", room),
-            check("data-space", headroom),
+            Precondition::of("roster", roster(declared, &measured)),
+            Precondition::of("startable", startable),
+            Precondition::of("verifiable", verifiable),
+            Precondition::of("store", usable),
+            Precondition::of("copy-space", room),
+            Precondition::of("data-space", headroom),
         ]);
         let wal_dir = settings.as_ref().and_then(|settings| settings.path("wal-dir"));
         let wal_dir = wal_dir.filter(|it| !it.starts_with(self.copies.data_dir.join("member")));
@@ -118,7 +113,7 @@ impl EtcdAdapter {
                 }
                 None => self.restorer(&launch).await.map(|it| it.display().to_string()),
             };
-            preflight.preconditions.push(check("bump-revision", can));
+            preflight.preconditions.push(Precondition::of("bump-revision", can));
         }
         Ok(Examined { witness: measured.witness(), preflight })
     }
@@ -207,7 +202,7 @@ impl EtcdAdapter {
                 return Precondition { name: "longest".to_owned(), held: Held::Unknown, fact };
             }
         };
-        check("longest", if holds { Ok(fact) } else { Err(fact) })
+        Precondition::of("longest", if holds { Ok(fact) } else { Err(fact) })
     }
 
     /// Checks that this agent can stop the member, and that its gate can start it alone.
@@ -443,5 +438,5 @@ fn no_leader(own: &Own) -> Precondition {
         }
         (Err(CallFailed::Silent { .. }), _) => Ok("it serves no clients".to_owned()),
     };
-    check("no-leader", result)
+    Precondition::of("no-leader", result)
 }
