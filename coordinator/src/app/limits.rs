@@ -180,7 +180,7 @@ fn messages() -> Section {
             bytes(quorate_proto::evidence::EVIDENCE_BYTES_MAX),
             "`MALFORMED`",
         ),
-        row("a signed text", bytes(grpc::verify::NOTE_BYTES_MAX), "`MALFORMED`"),
+        row("a signed text", bytes(crate::replica::verify::NOTE_BYTES_MAX), "`MALFORMED`"),
         row("a signed charter", bytes(grpc::charters::NOTE_BYTES_MAX), "`MALFORMED`"),
         row("a command of the Raft log", bytes(codec::COMMAND_BYTES_MAX), "`MALFORMED`"),
         row("a message between coordinators", bytes(codec::MESSAGE_BYTES_MAX), "`OUT_OF_RANGE`"),

@@ -17,7 +17,7 @@ use quorate_store::{CommitObserver, codec::MESSAGE_BYTES_MAX};
 use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{
-    grpc::Routes,
+    service::Routes,
     transport::{Server, server::Router},
 };
 use tower::layer::util::Stack;
