@@ -297,7 +297,7 @@ async fn an_export_with_one_false_vote_under_genuine_cosignatures_names_its_entr
     log.leaves[1] = leaf.replacen(vote, &flipped(vote), 1).into_bytes();
     let refused = exported.verify(&certified(&log));
     assert_eq!(code_of(refused.status), 3, "{}", said(&refused));
-    for told in ["entry 1:", "is false"] {
+    for told in ["entry 1:", "is invalid"] {
         assert!(said(&refused).contains(told), "{told:?}: {}", said(&refused));
     }
 }

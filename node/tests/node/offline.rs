@@ -500,7 +500,7 @@ fn a_permit_needs_two_operators_and_starts_its_own_gate_once() {
     site.offer(&request, &TWO[..1]);
     assert_missing(gate.decide(Means::Ordinary), "1 of 2 operators");
     site.offer(&request, &[TWO[0], ("agent", "n1")]);
-    assert_missing(gate.decide(Means::Ordinary), "no key that may sign");
+    assert_missing(gate.decide(Means::Ordinary), "not a key that may sign");
     // Operators who are told that the gate knows more than it does sign nothing that it accepts.
     site.offer(&StartRequest { time: site.later(), ..request.clone() }, &TWO);
     assert_missing(gate.decide(Means::Ordinary), "signed for another start");

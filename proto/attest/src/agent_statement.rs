@@ -1,4 +1,4 @@
-//! What agents sign: facts they saw, claims before they start, reports when they are done.
+//! Statements that agents sign: observations, claims and reports.
 
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
@@ -16,7 +16,7 @@ use crate::text::{
     words, zero_or,
 };
 
-/// `quorate-observe/v1`: facts one agent saw at one time. Never a leaf.
+/// `quorate-observe/v1`: the facts that one agent observed at one time. Never a leaf.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are the lines of the grammar")]
 pub struct Observe {
@@ -24,14 +24,14 @@ pub struct Observe {
     pub epoch: Epoch,
     pub cluster: ClusterId,
     pub agent: KeyName,
-    /// Rises with every observation of this agent, so that an old one cannot follow a new one.
+    /// Increases with each observation of this agent, so that an old one cannot be replayed.
     pub sequence: Sequence,
     pub observed: LogTime,
     /// At least one.
     pub fact: Vec<Fact>,
 }
 
-/// The key of the fact `omitted <count>`: so many facts did not fit in the observation.
+/// The key of the fact `omitted <count>`, the number of facts that did not fit.
 pub const OMITTED_FACT: &str = "omitted";
 /// The number of facts at which agents that report no `version` cut their observations without notice.
 pub const UNVERSIONED_FACTS_MAX: usize = 16;
@@ -116,9 +116,9 @@ impl FromStr for Fact {
     }
 }
 
-/// `quorate-claim/v1`: the agent's right to start one decision, recorded before it does.
+/// `quorate-claim/v1`: an agent's claim to execute a decision, recorded before it starts.
 ///
-/// Signed, so that no coordinator can claim in an agent's place. Never a leaf.
+/// It is signed, so no coordinator can claim for an agent. Never a leaf.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are the lines of the grammar")]
 pub struct Claim {
@@ -127,12 +127,12 @@ pub struct Claim {
     pub cluster: ClusterId,
     pub number: DecisionNumber,
     pub agent: KeyName,
-    /// The life of the agent's journal: a clone or a re-made disk has another one.
+    /// The id of the agent's journal. A journal that is created anew has another one.
     pub instance: JournalInstance,
-    /// The journal's newest entry: a restored disk has a lower one.
+    /// The journal's newest entry. A restored disk has a lower one.
     pub sequence: Sequence,
-    /// Drawn at random once per agent process: tells a repeated question from a second process on
-    /// a copy of the disk, whose instance and sequence are equal (*no-double-execution*).
+    /// Random per agent process. Distinguishes a retry from a second process on a copy of the disk,
+    /// whose instance and sequence are equal (*no-double-execution*).
     pub nonce: Nonce,
 }
 
@@ -167,7 +167,7 @@ impl Statement for Claim {
 
 borsh_as_text!(Claim);
 
-/// What came back from executing. An adapter never trusts it: see [`Effect`].
+/// The result that execution returned. Adapters do not rely on it: see [`Effect`].
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
@@ -190,7 +190,7 @@ words!(Answer {
     Unknown => "unknown",
 });
 
-/// What the agent measured afterwards, against the witness taken before.
+/// The effect that the agent measured, compared with the witness taken before the action.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
@@ -211,18 +211,18 @@ words!(Effect {
     None => "none",
 });
 
-/// Whether anything is still to come from the executor after a report (R10).
+/// The finality of a report: whether its executor has more to do (R10).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Finality {
     /// The executor is done.
     Terminal,
     /// The effect is harmful and the plan's rollback is still to be ordered.
     RollbackDue,
-    /// The slot stays taken and no leaf is made.
+    /// The slot stays taken and no leaf is appended.
     Open,
 }
 
-/// `quorate-report/v1`: what one executor did and what came of it.
+/// `quorate-report/v1`: one executor's result of executing a decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are the lines of the grammar")]
 pub struct Report {
@@ -251,7 +251,7 @@ impl Report {
         self.effect == Effect::None
     }
 
-    /// R10. `rollback_to_come`: whether the plan names a rollback that was not ordered yet.
+    /// Returns whether the report is final (R10).
     pub fn finality(&self, rollback: Rollback) -> Finality {
         match (self.answer, self.effect) {
             (Answer::Unknown, _) | (_, Effect::Inconclusive) => Finality::Open,
@@ -263,9 +263,8 @@ impl Report {
         }
     }
 
-    /// The same, naming also the agent's record of what it did. The lines are a set in bytewise
-    /// order, so that none of them says by its place which it is: the record is the one whose
-    /// document has that digest.
+    /// Adds the digest of the agent's execution record. Digests are sorted bytewise, so the record
+    /// is identified by its digest and not by its position.
     #[must_use]
     pub fn naming(mut self, record: Digest) -> Self {
         self.evidence.push(record);
@@ -274,14 +273,15 @@ impl Report {
         self
     }
 
-    /// Whether it names a record: beside the measurement after, which every effect but `none` has.
+    /// Returns whether the report names an execution record, besides the measurement that every
+    /// effect except `none` has.
     pub fn names_record(&self) -> bool {
         let measured = usize::from(self.effect != Effect::None);
         self.evidence.len() > measured
     }
 }
 
-/// Whether a rollback can still be ordered for a decision.
+/// The availability of a rollback for a decision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Rollback {
     /// The plan names one, and this decision did not order it.

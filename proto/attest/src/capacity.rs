@@ -1,4 +1,4 @@
-//! How large a cluster and its texts may be under each version of the rules.
+//! Size limits of clusters and statements for each rules version.
 
 use crate::note::{MAX_LINES, MAX_VOTE_LINES};
 

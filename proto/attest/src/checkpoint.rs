@@ -1,11 +1,11 @@
-//! The checkpoint: origin, size and root of the decision log, as signed (C2SP `tlog-checkpoint`).
+//! The checkpoint: the signed origin, size and root of the log (C2SP `tlog-checkpoint`).
 //!
 //! ```text
 //! origin "\n" decimal size "\n" base64(root) "\n"
 //! ```
 //!
-//! Extension lines are legal by the standard and **refused here**: implementations disagree whether
-//! a cosignature covers them.
+//! The standard allows extension lines. **They are rejected here**, because implementations
+//! disagree on whether a cosignature covers them.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,21 +17,19 @@ use crate::merkle::{Hash, HashLength, Head, empty_root};
 use crate::note::{NoteError, check_characters};
 use crate::number::{NumberError, TreeSize};
 
-/// Why a checkpoint body was refused.
+/// A failure to parse a checkpoint body.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum CheckpointError {
     /// A control character.
-    #[error("the checkpoint has characters that no text may have")]
+    #[error("the checkpoint contains invalid characters")]
     Characters(#[source] NoteError),
-    /// The last line is not ended.
-    #[error("the last line of the checkpoint is not ended")]
+    /// The final line feed is missing.
+    #[error("the checkpoint does not end in a line feed")]
     NoFinalNewline,
     /// Fewer than origin, size and root.
     #[error("a checkpoint has three lines, this one has {lines}")]
-    TooFewLines {
-        /// Lines given.
-        lines: usize,
-    },
+    TooFewLines { lines: usize },
     /// An empty line after the root.
     #[error("the checkpoint has an empty line")]
     EmptyLine,
@@ -44,27 +42,24 @@ pub enum CheckpointError {
         /// The line, cut at 64 characters.
         line: String,
     },
-    /// The first line is no origin of ours.
-    #[error("the first line of the checkpoint is no origin")]
+    /// The first line is not a Quorate origin.
+    #[error("the first line of the checkpoint is not a valid origin")]
     Origin(#[source] IdError),
-    /// The second line is no size.
-    #[error("the second line of the checkpoint is no size")]
+    /// The second line is not a size.
+    #[error("the second line of the checkpoint is not a valid size")]
     Size(#[source] NumberError),
-    /// The third line is no hash.
-    #[error("the third line of the checkpoint is no root")]
+    /// The third line is not a hash.
+    #[error("the third line of the checkpoint is not a valid root hash")]
     Root(#[source] HashLength),
-    /// Size 0 with another root than that of the empty log.
-    #[error("a log without leaves has another root than {root}")]
-    EmptyRoot {
-        /// The root given.
-        root: Hash,
-    },
+    /// Size 0 with a root other than that of the empty log.
+    #[error("{root} is not the root of an empty log")]
+    EmptyRoot { root: Hash },
 }
 
-/// A head with the name of its log. A value says nothing about who signed it.
+/// A head with its log's origin, without signatures.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Checkpoint {
-    /// The log, and which life of it.
+    /// The log and its incarnation.
     pub origin: Origin,
     /// Number of leaves.
     pub size: TreeSize,
@@ -73,28 +68,28 @@ pub struct Checkpoint {
 }
 
 impl Checkpoint {
-    /// The checkpoint of a head.
+    /// Builds the checkpoint of a head.
     #[must_use]
     pub fn new(origin: Origin, head: Head) -> Self {
         Self { origin, size: head.size, root: head.root }
     }
 
-    /// Size and root.
+    /// Returns the size and root.
     #[must_use]
     pub const fn head(&self) -> Head {
         Head { size: self.size, root: self.root }
     }
 
-    /// The text that is signed: three lines.
+    /// Returns the text that is signed: three lines.
     #[must_use]
     pub fn body(&self) -> String {
         format!("{}\n{}\n{}\n", self.origin, self.size, self.root)
     }
 
-    /// Reads a body.
+    /// Parses a body.
     ///
     /// # Errors
-    /// Anything but the one spelling of exactly three lines.
+    /// The body is not exactly three canonical lines.
     pub fn parse(body: &str) -> Result<Self, CheckpointError> {
         check_characters(body.as_bytes()).map_err(CheckpointError::Characters)?;
         let lines = body.strip_suffix('\n').ok_or(CheckpointError::NoFinalNewline)?;
@@ -121,7 +116,7 @@ impl Checkpoint {
 }
 
 impl fmt::Display for Checkpoint {
-    /// One line for people: origin, size and root.
+    /// Writes origin, size and root on one line.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} {}", self.origin, self.size, self.root)
     }

@@ -1,14 +1,15 @@
-//! Cosignatures: the coordinators' lines under a checkpoint (C2SP `cosignature/v1`, type 0x04).
+//! Coordinators' signatures on a checkpoint (C2SP `cosignature/v1`, type 0x04).
 //!
 //! ```text
 //! signed  = "cosignature/v1\n" "time " decimal "\n" || the whole body
 //! payload = time, u64 big-endian, POSIX seconds || ed25519[64]           72 bytes after the key id
 //! ```
 //!
-//! By the standard: as of that time, the largest consistent tree of that origin the cosigner has
-//! seen has this root. **Our additional statement**: *my own state machine applied every leaf below
-//! this size and re-verified its votes.* Guarantee *sign-once*: one root per size and key, which the
-//! coordinator's sign-once store keeps; this module only makes and checks the lines.
+//! By the standard, a cosignature states that at that time the largest consistent tree of that
+//! origin known to the cosigner had this root. In Quorate it also states that **the cosigner's
+//! state machine applied every leaf below this size and verified its votes again**. The
+//! coordinator's sign-once store enforces one root per size and key (*sign-once*); this module only
+//! creates and verifies the signatures.
 
 use thiserror::Error;
 
@@ -17,68 +18,43 @@ use crate::key::{CosignSigner, KeyId, KeyType, LogSigner, VerifierKey};
 use crate::log_time::CosignTime;
 use crate::note::SignatureLine;
 use crate::number::NumberError;
-use crate::refusal::Refusal;
-use crate::text::Statement;
 
 /// Bytes of a payload: eight of time and 64 of signature.
 const PAYLOAD_BYTES: usize = 72;
 
-/// Why a cosignature line was refused.
+/// A failure to verify a cosignature.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum CosignatureError {
     /// The line names another key.
     #[error("the line is by {name}+{key_id}, not by {expected}")]
-    UnknownKey {
-        /// Name in the line.
-        name: String,
-        /// Key id in the line.
-        key_id: KeyId,
-        /// Name of the key it was checked against.
-        expected: String,
-    },
-    /// The key signs no cosignatures.
-    #[error("{name} is a {found:?} key, it does not cosign")]
-    WrongKeyType {
-        /// Name of the key.
-        name: String,
-        /// What it signs.
-        found: KeyType,
-    },
+    UnknownKey { name: String, key_id: KeyId, expected: String },
+    /// The key is not a cosigning key.
+    #[error("{name} is a {found:?} key and cannot cosign")]
+    WrongKeyType { name: String, found: KeyType },
     /// Not eight bytes of time and 64 of signature.
     #[error("the cosignature of {name} has {len} bytes, {PAYLOAD_BYTES} are needed")]
-    BadLength {
-        /// Name in the line.
-        name: String,
-        /// Bytes after the key id.
-        len: usize,
-    },
+    BadLength { name: String, len: usize },
     /// A time above 2^63 - 1.
     #[error("the time of the cosignature of {name} is out of range")]
     BadTime {
-        /// Name in the line.
         name: String,
-        /// The bound it breaks.
         #[source]
         source: NumberError,
     },
     /// The signature does not verify.
-    #[error("the cosignature of {name}+{key_id} is false")]
-    BadSignature {
-        /// Name in the line.
-        name: String,
-        /// Key id in the line.
-        key_id: KeyId,
-    },
+    #[error("the cosignature of {name}+{key_id} is invalid")]
+    BadSignature { name: String, key_id: KeyId },
 }
 
-/// A cosignature of the right shape; whether it is good depends on key and checkpoint.
+/// A well-formed cosignature, not yet verified.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Cosignature {
     /// Name of the cosigner's key.
     pub name: String,
     /// Id of the cosigner's key.
     pub key_id: KeyId,
-    /// When it was made.
+    /// The time of signing.
     pub time: CosignTime,
     /// Ed25519 over time and body.
     pub signature: [u8; 64],
@@ -99,7 +75,7 @@ impl Cosignature {
         Ok(Self { name: name(), key_id: line.key_id, time, signature })
     }
 
-    /// The line it came from.
+    /// Converts it to a signature line.
     #[must_use]
     pub fn to_line(&self) -> SignatureLine {
         let mut payload = Vec::with_capacity(PAYLOAD_BYTES);
@@ -108,10 +84,10 @@ impl Cosignature {
         SignatureLine { name: self.name.clone(), key_id: self.key_id, payload }
     }
 
-    /// Verifies that `key` cosigned `checkpoint` with this.
+    /// Verifies that `key` cosigned `checkpoint`.
     ///
     /// # Errors
-    /// Another key, a key that does not cosign, or a false signature.
+    /// Another key, a key of the wrong type, or an invalid signature.
     pub fn verify(
         &self,
         key: &VerifierKey,
@@ -120,8 +96,8 @@ impl Cosignature {
         self.verify_text(key, &checkpoint.body())
     }
 
-    /// Verifies a timestamped signature over any text of ours: checkpoints and refusals. Their first
-    /// lines differ, so one is never taken for the other.
+    /// Verifies a timestamped signature on a checkpoint or a refusal. Their first lines differ, so
+    /// neither can pass for the other.
     pub(crate) fn verify_text(
         &self,
         key: &VerifierKey,
@@ -144,25 +120,18 @@ impl Cosignature {
     }
 }
 
-/// The bytes a cosigner signs for a checkpoint body: for tools that check one by hand.
+/// Returns the bytes a cosigner signs for a checkpoint body: for tools that check one by hand.
 #[must_use]
 pub fn message(time: CosignTime, text: &str) -> String {
     format!("cosignature/v1\ntime {time}\n{text}")
 }
 
 impl CosignSigner {
-    /// Cosigns a checkpoint. **Only the sign-once store may call this**, and it releases the result
-    /// after it is durable.
+    /// Cosigns a checkpoint. **Only the sign-once store may call this**, and it must release the
+    /// result only once it is durable.
     #[must_use]
     pub fn cosign(&self, checkpoint: &Checkpoint, time: CosignTime) -> Cosignature {
         self.sign_text(&checkpoint.body(), time)
-    }
-
-    /// Signs that this coordinator does not cosign a decision. It must not cosign a head that holds
-    /// the decision alone afterwards.
-    #[must_use]
-    pub fn refuse(&self, refusal: &Refusal, time: CosignTime) -> SignatureLine {
-        self.sign_text(&refusal.text(), time).to_line()
     }
 
     /// Signs a text that the caller formatted itself, with a time.
@@ -177,7 +146,7 @@ impl CosignSigner {
 }
 
 impl LogSigner {
-    /// Signs a checkpoint as the log itself; the same sign-once rule holds.
+    /// Signs a checkpoint with the log's key. The sign-once rule applies.
     #[must_use]
     pub fn sign(&self, checkpoint: &Checkpoint) -> SignatureLine {
         self.notes().sign_text(&checkpoint.body())

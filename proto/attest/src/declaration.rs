@@ -1,7 +1,7 @@
-//! Declarations of death and re-admissions, as the proposals' parameters say them (R12).
+//! Declarations of death and readmissions, parsed from a proposal's parameters (R12).
 //!
-//! A declaration names three disjoint sets that cover the cluster's roster: one survivor, the dead,
-//! and the fenced. It is all part of the voted text (*dead-stays-dead*, *one-survivor*).
+//! A declaration partitions the cluster's roster into one survivor, the dead and the fenced. All
+//! three sets are part of the voted text (*dead-stays-dead*, *one-survivor*).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,14 +13,14 @@ use crate::id::{Digest, KeyName, MemberId, Word};
 use crate::proposal::{Param, Proposal};
 use crate::remediation::Kind;
 
-/// How it is known that a member acts no longer.
+/// The evidence that a member has stopped.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum How {
-    /// `stop:<digest>`, as its own agent's signed `fact stopped <member> <digest>` says.
+    /// `stop:<digest>`: its own agent signed `fact stopped <member> <digest>`.
     Stop(Digest),
-    /// `proof:<digest>`, as an agent's signed `fact fenced <member> <digest>` says.
+    /// `proof:<digest>`: an agent signed `fact fenced <member> <digest>`.
     Proof(Digest),
-    /// `attest:<how>`, which two operators' approvals vouch for.
+    /// `attest:<how>`: two operators attest it by approving.
     Attest(String),
 }
 
@@ -39,101 +39,97 @@ impl How {
 /// A member that is declared dead, or fenced.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Ended {
-    /// How it was stopped.
+    /// The evidence that it has stopped.
     pub how: How,
-    /// What its data directory says of itself; none if it says nothing.
+    /// The identity of its data directory, if it has one.
     pub identity: Option<Digest>,
 }
 
-/// What a declaration says.
+/// The content of a declaration of death.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Declaration {
-    /// The one member that may start alone.
+    /// The only member that may start as a single-node cluster.
     pub survivor: MemberId,
-    /// Silent for the grace; any sign of life aborts.
+    /// Members silent for the grace period. Any sign of life aborts the declaration.
     pub dead: BTreeMap<MemberId, Ended>,
-    /// Known alive and not chosen.
+    /// Members known to be alive but not chosen.
     pub fenced: BTreeMap<MemberId, Ended>,
-    /// The dead id that a `reseat` re-admits on an empty directory.
+    /// The dead member that a `reseat` readmits on an empty directory.
     pub readmits: Option<Readmission>,
 }
 
-/// What a re-admission says: that id, on that host, in that empty directory, and nothing else.
+/// A readmission of one member, valid only on one host and in one empty directory.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Readmission {
     /// The member whose tombstone is cleared.
     pub member: MemberId,
-    /// Where it may start.
+    /// The host on which it may start.
     pub host: Word,
-    /// Which empty directory it may start on.
+    /// The empty directory in which it may start.
     pub directory: Word,
 }
 
-/// Why a proposal is no declaration or re-admission.
+/// The reason why a proposal is not a valid declaration or readmission.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum DeclarationRefused {
     /// Not exactly one survivor.
-    #[error("a declaration names exactly one survivor, this one {found}")]
-    Survivors {
-        /// How many.
-        found: usize,
-    },
+    #[error("a declaration must name exactly one survivor, this one names {found}")]
+    Survivors { found: usize },
     /// A parameter that cannot be read.
-    #[error("`param {param}` cannot be read")]
-    BadParam {
-        /// The line.
-        param: String,
-    },
+    #[error("cannot parse `param {param}`")]
+    BadParam { param: String },
     /// One member in two sets, or twice in one.
     #[error("{member} is named twice")]
     Twice {
         /// The member.
         member: MemberId,
     },
-    /// A dead or fenced member without an identity line, or an identity of another member.
-    #[error("each dead or fenced member has one `identity`, which {member} has not, or is none")]
+    /// A dead or fenced member without an `identity`, or an `identity` of any other member.
+    #[error(
+        "wrong `identity` for {member}: each dead or fenced member needs exactly one, and no \
+         other member may have one"
+    )]
     Identity {
         /// The member.
         member: MemberId,
     },
-    /// The three sets are not the roster.
-    #[error("the three sets are not the cluster's roster: {member} is missing or unknown")]
-    NotRoster {
-        /// A member in one and not the other.
-        member: MemberId,
-    },
-    /// Nobody is dead and nobody is fenced.
-    #[error("a declaration that ends nobody is none")]
-    NobodyDead,
-    /// The cluster's gates fail open: nothing would keep the dead from starting.
-    #[error("the gates of this cluster fail open, so nobody in it can be declared dead")]
-    GateOpen,
-    /// Somebody else than the survivor's own agent would start it.
+    /// The three sets do not match the roster.
     #[error(
-        "a declaration is carried out by the agent beside its survivor {survivor}{}, not by {}",
+        "the survivor, dead and fenced members must match the cluster's roster: {member} is \
+         missing or unknown"
+    )]
+    NotRoster { member: MemberId },
+    /// No member is dead or fenced.
+    #[error("a declaration must name at least one dead or fenced member")]
+    NobodyDead,
+    /// The cluster's gates fail open, so dead members could still start.
+    #[error("the gates of this cluster fail open, so no member can be declared dead")]
+    GateOpen,
+    /// An executor other than the survivor's agent.
+    #[error(
+        "a declaration must be executed by the agent of its survivor {survivor}{}, not by {}",
         beside(readmits.as_ref()), executor.as_ref().map_or("nobody", KeyName::as_str)
     )]
     Executor {
-        /// The survivor.
         survivor: MemberId,
-        /// The member that a `reseat` re-admits.
         readmits: Option<MemberId>,
-        /// The first executor that is not theirs; none if the survivor's is missing or not alone.
+        /// The first wrong executor; `None` if the survivor's agent is missing or not unique.
         executor: Option<KeyName>,
     },
-    /// A re-admission needs `directory`, `host` and `member`, each once.
-    #[error("a re-admission needs `{param}` exactly once")]
+    /// A readmission needs `directory`, `host` and `member`, once each.
+    #[error("a readmission needs `{param}` exactly once")]
     Readmission {
         /// The parameter.
         param: &'static str,
     },
-    /// A re-admission of somebody else than the target, or not in the roster.
-    #[error("the re-admission of {member} does not fit the proposal")]
+    /// The readmitted member is not the target, or not in the roster.
+    #[error("the readmitted member {member} must be in the roster and match the proposal's target")]
     ReadmitsOther {
         /// The member.
         member: MemberId,
     },
-    /// A re-admission that the member's own agent does not carry out (rules version 2).
+    /// A readmission that the member's own agent does not execute (rules version 2).
     #[error(
         "{member} is readmitted by its own agent: leave out --executor, or name that agent too"
     )]
@@ -144,14 +140,14 @@ pub enum DeclarationRefused {
 }
 
 impl Declaration {
-    /// Whether a proposal is one: `declare-dead`, or a restore that names a survivor.
+    /// Returns whether a proposal is a `declare-dead`, or a restore that names a survivor.
     pub fn declares(proposal: &Proposal) -> bool {
         proposal.kind == Kind::DeclareDead
             || (proposal.kind == Kind::RestoreBackup
                 && proposal.params("survivor").next().is_some())
     }
 
-    /// Reads and checks what the text alone can show; none if the proposal is no declaration.
+    /// Parses and checks a declaration without the log; `None` for other proposals.
     ///
     /// # Errors
     /// The first part of R12 that does not hold.
@@ -218,8 +214,8 @@ impl Declaration {
         }
     }
 
-    /// Exactly one agent beside the survivor acts, and with it at most those of the seat that a
-    /// `reseat` re-admits: nobody else's gate would permit the start (*one-survivor*).
+    /// Requires exactly one agent of the survivor, and allows only the agents of a member that a
+    /// `reseat` readmits besides. No other gate would permit the start (*one-survivor*).
     fn check_executors(
         &self,
         charter: &Charter,
@@ -242,25 +238,24 @@ impl Declaration {
         if of_survivor == 1 { Ok(()) } else { Err(refused(None)) }
     }
 
-    /// How a proposal says of each dead or fenced member that it acts no longer, whatever charter is
-    /// in force by now.
+    /// Lists the evidence that each dead or fenced member has stopped. Needs no charter.
     pub fn hows(proposal: &Proposal) -> impl Iterator<Item = (MemberId, How)> {
         ["dead", "fenced"].into_iter().flat_map(|set| proposal.params(set)).filter_map(|param| {
             Some((param.value.as_str().parse().ok()?, How::read(param.extra.as_ref()?)?))
         })
     }
 
-    /// The dead and the fenced.
+    /// Returns the dead and the fenced.
     pub fn ended(&self) -> impl Iterator<Item = &MemberId> {
         self.dead.keys().chain(self.fenced.keys())
     }
 
-    /// Every identity that is dead from now on.
+    /// Returns the identities that the declaration tombstones.
     pub fn identities(&self) -> impl Iterator<Item = Digest> {
         self.dead.values().chain(self.fenced.values()).filter_map(|ended| ended.identity)
     }
 
-    /// Whether two operators must vouch for how a member was stopped.
+    /// Returns whether two operators must vouch for how a member was stopped.
     pub fn needs_attestation(&self) -> bool {
         let ended = self.dead.values().chain(self.fenced.values());
         ended.into_iter().any(|ended| matches!(ended.how, How::Attest(_)))
@@ -268,7 +263,7 @@ impl Declaration {
 }
 
 impl Readmission {
-    /// Reads a `readmit`; none for other kinds.
+    /// Reads a `readmit`; `None` for other kinds.
     ///
     /// # Errors
     /// A parameter is missing, or the member is not the target's or not in the roster.
@@ -312,7 +307,7 @@ impl Readmission {
 }
 
 fn beside(readmits: Option<&MemberId>) -> String {
-    readmits.map_or_else(String::new, |seat| format!(" and that of the re-admitted {seat}"))
+    readmits.map_or_else(String::new, |seat| format!(" and that of the readmitted {seat}"))
 }
 
 fn bad(param: &Param) -> DeclarationRefused {

@@ -1,8 +1,8 @@
-//! Hex and base64, in exactly one form each.
+//! Canonical hex and base64.
 //!
-//! Every text of ours must re-encode to the bytes it was read from, so both decoders accept one
-//! spelling only: lower-case hex, and RFC 4648 base64 with padding and with unused bits zero. Nothing
-//! secret passes through here: they take no constant time.
+//! Every statement must re-encode to the bytes it was read from, so the decoders accept only
+//! lower-case hex, and RFC 4648 base64 with padding and zero unused bits. They are not
+//! constant-time and must not handle secrets.
 
 use std::fmt;
 

@@ -1,8 +1,7 @@
-//! Evidence: two signatures of one key that cannot both be honest (*sign-once*).
+//! Evidence of equivocation: two conflicting signatures by one key (R11, *sign-once*).
 //!
-//! Order-free, so that one equivocation makes one leaf: note A is the one whose text sorts first. A
-//! proof that is merely missing is no evidence; every case needs two signatures that conflict by
-//! their own words (R11).
+//! Note A is the one whose text sorts first, so each equivocation has exactly one leaf. A missing
+//! proof is not evidence: the two signed texts must contradict each other.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use thiserror::Error;
@@ -12,15 +11,14 @@ use crate::checkpoint::{Checkpoint, CheckpointError};
 use crate::cosignature::{Cosignature, CosignatureError};
 use crate::id::{Digest, Origin, ProposalId};
 use crate::key::VerifierKey;
-use crate::leaf::LeafError;
 use crate::log_time::LogTime;
-use crate::merkle::{ConsistencyError, Hash, Head, MAX_PROOF, verify_consistency};
+use crate::merkle::{ConsistencyError, Hash, Head, verify_consistency};
 use crate::note::Note;
 use crate::number::Epoch;
-use crate::text::{Statement, TextError, TextReader, TextWriter, words};
+use crate::text::{Statement, TextError, words};
 use crate::vote::Vote;
 
-/// What was signed twice.
+/// The kind of statement that was signed twice.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
@@ -29,7 +27,7 @@ pub enum EvidenceKind {
     Vote,
     /// Two terminal reports of one agent on one decision.
     Report,
-    /// Two heads of one coordinator that are no two sizes of one log.
+    /// Two inconsistent heads of one coordinator.
     Head,
 }
 
@@ -46,60 +44,54 @@ pub struct Evidence {
     pub key: VerifierKey,
     /// For heads of unequal size: the root that head B's log has at the size of head A.
     pub prefix: Option<Hash>,
-    /// That `prefix` at the size of A is consistent with head B.
+    /// The proof that `prefix`, at the size of A, is consistent with head B.
     pub proof: Vec<Hash>,
     pub a: Note,
     pub b: Note,
 }
 
-/// Why two notes are no evidence.
+/// The reason why two notes are not evidence.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum EvidenceRefused {
-    /// A statement of evidence cannot be read.
+    /// A statement cannot be parsed.
     #[error(transparent)]
     Text(#[from] TextError),
-    /// A head of evidence cannot be read.
+    /// A head cannot be parsed.
     #[error(transparent)]
     Checkpoint(#[from] CheckpointError),
-    /// A head's line is not the key's.
+    /// A head's cosignature is invalid.
     #[error(transparent)]
     Cosignature(#[from] CosignatureError),
     /// Not exactly one line, by the key named.
-    #[error("a note of evidence must have exactly one line, by {key}")]
-    Lines {
-        /// The key named.
-        key: String,
-    },
-    /// A statement's line is not the key's.
-    #[error("the line of {key} is false")]
-    BadSignature {
-        /// The key named.
-        key: String,
-    },
-    /// Note A does not sort before note B: equal texts are no evidence either.
+    #[error("a note of evidence must have exactly one signature, by {key}")]
+    Lines { key: String },
+    /// A statement's signature is invalid.
+    #[error("the signature of {key} is invalid")]
+    BadSignature { key: String },
+    /// Note A does not sort strictly before note B.
     #[error("the notes of evidence are equal or out of order")]
     Order,
     /// The two statements are about different things.
-    #[error("the two notes answer different questions: {what}")]
-    OtherQuestion {
-        /// Which line differs.
-        what: &'static str,
-    },
+    #[error("the two notes have different subjects: {what}")]
+    OtherQuestion { what: &'static str },
     /// A report that is not terminal may be followed by another one.
     #[error("only two terminal reports conflict")]
     NotTerminal,
-    /// Prefix and proof belong to heads of unequal size only.
-    #[error("`prefix` and `proof` belong to heads of unequal size, and only to them")]
+    /// `prefix` and `proof` are missing for heads of unequal size, or present otherwise.
+    #[error(
+        "`prefix` and `proof` are required for heads of unequal size, and not allowed otherwise"
+    )]
     Proof,
     /// The heads do not conflict.
-    #[error("the two heads can be of one log")]
+    #[error("the two heads do not conflict")]
     Consistent,
     /// The proof does not show that B's log has `prefix` there.
     #[error(transparent)]
     BadProof(#[from] ConsistencyError),
 }
 
-/// What is known once evidence holds.
+/// A proven equivocation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Equivocation {
     /// That key's vote on that proposal does not count.
@@ -114,10 +106,10 @@ impl Evidence {
     /// The first line.
     pub const FIRST_LINE: &'static str = "quorate-evidence/v1";
 
-    /// Checks R11: one key, one question, two texts, and both signatures.
+    /// Checks R11: two different texts on one subject, both validly signed by one key.
     ///
     /// # Errors
-    /// The first thing that makes it no evidence.
+    /// The first condition that does not hold.
     pub fn check(&self) -> Result<Equivocation, EvidenceRefused> {
         if self.a.text >= self.b.text && self.kind != EvidenceKind::Head {
             return Err(EvidenceRefused::Order);
@@ -129,7 +121,7 @@ impl Evidence {
         }
     }
 
-    /// What tells this equivocation from another: one leaf per key and question.
+    /// Returns the digest of key and subject. The log holds one evidence leaf for each.
     pub fn question(&self) -> Digest {
         let subject = match self.kind {
             EvidenceKind::Vote => {
@@ -138,7 +130,7 @@ impl Evidence {
             EvidenceKind::Report => Report::parse(&self.a.text)
                 .map(|report| format!("{} {}", report.cluster, report.number))
                 .unwrap_or_default(),
-            // One proof that a coordinator lied about an origin is enough.
+            // One proof of a coordinator's equivocation per origin is enough.
             EvidenceKind::Head => self.origin.to_string(),
         };
         Digest::of(format!("{} {} {subject}", self.kind, self.key).as_bytes())
@@ -223,45 +215,6 @@ impl Evidence {
         let checkpoint = Checkpoint::parse(&note.text)?;
         Cosignature::from_line(line)?.verify(&self.key, &checkpoint)?;
         Ok(checkpoint)
-    }
-
-    pub(crate) fn parse(text: &str) -> Result<Self, LeafError> {
-        let mut blocks = crate::leaf::Blocks::split(text)?;
-        let header = blocks.next("the header")?;
-        let a = blocks.note("note A")?;
-        let b = blocks.note("note B")?;
-        blocks.finish()?;
-        let mut reader = TextReader::start(header, Self::FIRST_LINE)?;
-        let evidence = Self {
-            origin: reader.value("origin")?,
-            epoch: reader.value("epoch")?,
-            time: reader.value("time")?,
-            kind: reader.value("kind")?,
-            key: reader.value("key")?,
-            prefix: reader.optional_with("prefix", |hash| hash.parse().ok())?,
-            proof: reader.ordered("proof", MAX_PROOF)?,
-            a,
-            b,
-        };
-        reader.finish()?;
-        Ok(evidence)
-    }
-
-    pub(crate) fn to_text(&self) -> String {
-        let mut writer = TextWriter::start(Self::FIRST_LINE);
-        writer
-            .line("origin", &self.origin)
-            .line("epoch", self.epoch)
-            .line("time", self.time)
-            .line("kind", self.kind)
-            .line("key", &self.key);
-        if let Some(prefix) = self.prefix {
-            writer.line("prefix", prefix);
-        }
-        for hash in &self.proof {
-            writer.line("proof", hash);
-        }
-        format!("{}\n{}\n{}", writer.finish(), self.a, self.b)
     }
 }
 

@@ -1,4 +1,4 @@
-//! A whole log as one text file, and its verification as it streams by.
+//! The export of a whole log as one text file, and its streaming verification.
 //!
 //! ```text
 //! quorate-log/v1
@@ -7,9 +7,8 @@
 //! <the cosigned head note, verbatim>
 //! ```
 //!
-//! The head proves the whole; the leaf hash on each line only makes a damaged entry nameable, since
-//! a root says that something is wrong and not where. Nothing is kept but what the log determines,
-//! so a log of any length is verified in bounded memory.
+//! The head proves the whole file. The leaf hash on each line only serves to locate a damaged
+//! entry. The verifier keeps only the [`History`], so its memory does not grow with the log.
 
 use memchr::memchr;
 use thiserror::Error;
@@ -37,97 +36,66 @@ pub fn export_leaf(index: LeafIndex, leaf: &[u8]) -> String {
     format!("leaf {index} {} {}\n", leaf_hash(leaf), base64(leaf))
 }
 
-/// What an export is checked against.
+/// The trust root for verifying an export.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Root {
     /// The charter the verifier pinned: the log must begin with it.
     Pinned(CharterId),
-    /// None: the log proves only that it is consistent with its own first charter.
+    /// None. This proves only that the log is consistent with its own first charter.
     OwnCharter,
 }
 
-/// Why an export is refused.
+/// A failure to verify an export.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ExportRefused {
     /// The first line.
-    #[error("an export begins with {HEADER:?}, not with {}", crate::redact::first_line(found))]
+    #[error("an export must begin with {HEADER:?}, not with {}", crate::redact::first_line(found))]
     Header {
         /// The line found, cut to 64 characters.
         found: String,
     },
     /// A line that is too long, not a `leaf` line, or of another index.
-    #[error("entry {index}: its line cannot be read")]
-    Line {
-        /// The entry that belongs there.
-        index: LeafIndex,
-    },
-    /// The leaf is not the one that the line's hash names.
+    #[error("entry {index}: cannot parse its line")]
+    Line { index: LeafIndex },
+    /// The leaf does not match the hash on its line.
     #[error("entry {index}: the leaf has the hash {computed}, its line says {written}")]
-    Hash {
-        /// Which entry.
-        index: LeafIndex,
-        /// The hash of its bytes.
-        computed: Hash,
-        /// The hash on its line.
-        written: Hash,
-    },
+    Hash { index: LeafIndex, computed: Hash, written: Hash },
     /// The leaf breaks a rule of the log.
     #[error("entry {index}: {source}")]
     Leaf {
-        /// Which entry.
         index: LeafIndex,
-        /// The rule.
         #[source]
         source: Box<LeafRefused>,
     },
-    /// The log begins with another charter than the pinned one.
-    #[error("entry 0: the log begins with the charter {found}, pinned is {pinned}")]
-    OtherCharter {
-        /// The pinned one.
-        pinned: CharterId,
-        /// The one found.
-        found: CharterId,
-    },
+    /// The log does not begin with the pinned charter.
+    #[error("entry 0: the log begins with the charter {found}, but {pinned} is pinned")]
+    OtherCharter { pinned: CharterId, found: CharterId },
     /// No leaf at all.
     #[error("the export has no entry")]
     Empty,
     /// The file ends within a line, or without a head.
     #[error("the export ends too early, after {size} entries")]
-    CutOff {
-        /// Entries read.
-        size: TreeSize,
-    },
+    CutOff { size: TreeSize },
     /// The head.
     #[error("the head: {0}")]
     Head(#[from] HeadRefused),
-    /// The last charter cannot judge a head.
+    /// The last charter gives no valid head policy.
     #[error("the head: {0}")]
     Policy(#[from] HeadPolicyError),
-    /// A line under the head is of no key of the charter. A note that travels alone may carry such
-    /// lines; an export has one spelling, so that no byte of it can be changed unnoticed.
-    #[error("the head carries a line of {name}, which is no key of the charter")]
-    ForeignLine {
-        /// The name on the line.
-        name: String,
-    },
-    /// The head is of another log, or of another size of it.
+    /// The head has a signature by a key outside the charter. A standalone note may have such
+    /// lines, but an export may not, so that no byte of it can change unnoticed.
+    #[error("the head has a signature by {name}, which is not a key of the charter")]
+    ForeignLine { name: String },
+    /// The head is from another log, or of another size.
     #[error(
         "the head says {size} entries and root {root}, the entries give {own_size} and {own_root}"
     )]
-    OtherHead {
-        /// Its size.
-        size: TreeSize,
-        /// Its root.
-        root: Hash,
-        /// How many entries there are.
-        own_size: TreeSize,
-        /// Their root.
-        own_root: Hash,
-    },
+    OtherHead { size: TreeSize, root: Hash, own_size: TreeSize, own_root: Hash },
 }
 
 impl ExportRefused {
-    /// The first bad entry; none if every entry is good and the head is not.
+    /// Returns the first invalid entry; `None` if only the head is invalid.
     pub fn entry(&self) -> Option<LeafIndex> {
         match self {
             Self::Line { index } | Self::Hash { index, .. } | Self::Leaf { index, .. } => {
@@ -148,37 +116,37 @@ impl ExportRefused {
 /// A log that verified.
 #[derive(Debug, Clone)]
 pub struct VerifiedExport {
-    /// What its leaves determine.
+    /// The state that its leaves determine.
     pub history: History,
     /// Its head, with the coordinators' times.
     pub head: VerifiedHead,
 }
 
-/// Signatures of some entries that are still to be checked: by any thread, in any order.
+/// Signatures of entries that are not verified yet. Any thread may verify them, in any order.
 #[derive(Debug, Default)]
 #[must_use]
 pub struct EntrySignatures(Vec<(LeafIndex, DeferredLine)>);
 
 impl EntrySignatures {
-    /// Checks them.
+    /// Verifies the signatures.
     ///
     /// # Errors
-    /// The first entry with a false one.
+    /// The first entry with an invalid signature.
     pub fn verify(&self) -> Result<(), ExportRefused> {
         self.0.iter().try_for_each(|(index, line)| {
             line.verify().map_err(|source| {
-                let source = LeafRefused::Lines { what: "what it carries", source };
+                let source = LeafRefused::Lines { what: "its signed content", source };
                 ExportRefused::Leaf { index: *index, source: Box::new(source) }
             })
         })
     }
 }
 
-/// Verifies an export as its bytes come in, in chunks of any size.
+/// A streaming verifier of an export, which accepts chunks of any size.
 #[derive(Debug)]
 pub struct ExportVerifier {
     root: Root,
-    /// Signatures that nobody has taken yet, if they are checked elsewhere.
+    /// Deferred signatures that the caller has not taken yet.
     deferred: Option<EntrySignatures>,
     history: Option<History>,
     assembler: Assembler,
@@ -190,7 +158,7 @@ pub struct ExportVerifier {
 }
 
 impl ExportVerifier {
-    /// Begins.
+    /// Creates a verifier.
     pub fn new(root: Root) -> Self {
         Self {
             root,
@@ -203,21 +171,21 @@ impl ExportVerifier {
         }
     }
 
-    /// Begins, and leaves the signatures of the entries to [`ExportVerifier::take_signatures`]. Whoever takes
-    /// them answers for them: no entry may be believed before they are verified.
+    /// Creates a verifier that leaves the entries' signatures to
+    /// [`ExportVerifier::take_signatures`]. The caller must verify them before trusting any entry.
     pub fn deferring_signatures(root: Root) -> Self {
         Self { deferred: Some(EntrySignatures::default()), ..Self::new(root) }
     }
 
-    /// What was deferred since the last time.
+    /// Returns the signatures deferred since the last call.
     pub fn take_signatures(&mut self) -> EntrySignatures {
         self.deferred.as_mut().map(std::mem::take).unwrap_or_default()
     }
 
-    /// Reads the next bytes. `on_leaf` sees each leaf after it was judged.
+    /// Reads the next bytes, and calls `on_leaf` for each validated leaf.
     ///
     /// # Errors
-    /// The first thing that is wrong. Nothing after it may be believed.
+    /// The first invalid line. Nothing after it may be trusted.
     pub fn push(
         &mut self,
         mut bytes: &[u8],
@@ -247,10 +215,10 @@ impl ExportVerifier {
         Ok(())
     }
 
-    /// Checks the head. `latest`: the latest cosignature time that is not in the future.
+    /// Verifies the head. `latest` is the latest acceptable cosignature time.
     ///
     /// # Errors
-    /// The file is cut off, or its head is not the entries' head, or is not cosigned.
+    /// The file is truncated, or its head does not match the entries or is not cosigned.
     pub fn finish(mut self, latest: CosignTime) -> Result<VerifiedExport, ExportRefused> {
         self.take_signatures().verify()?;
         let Some(history) = self.history else {
@@ -286,7 +254,7 @@ impl ExportVerifier {
         Ok(VerifiedExport { history, head })
     }
 
-    /// The index of the entry that comes next.
+    /// Returns the index of the entry that comes next.
     pub fn next_index(&self) -> LeafIndex {
         let judged = self.history.as_ref().map_or(0, |history| history.size().get());
         LeafIndex::new(judged + self.assembler.pending()).unwrap_or(LeafIndex::MAX)
@@ -314,7 +282,7 @@ impl ExportVerifier {
             return Ok(());
         }
         let index = self.next_index();
-        // The head begins with its origin, which a key of ours and no `leaf` line is.
+        // The head begins with its origin, which never looks like a `leaf` line.
         let is_head = !line.starts_with(b"leaf ")
             && self
                 .history
@@ -378,7 +346,7 @@ impl ExportVerifier {
     }
 }
 
-/// The hash and the leaf, if [`export_leaf`] could have written the line for this index.
+/// Returns the hash and the leaf, if [`export_leaf`] could have written the line for this index.
 fn parse_line(index: LeafIndex, line: &[u8]) -> Option<(Hash, Vec<u8>)> {
     let mut words =
         line.strip_prefix(b"leaf ")?.strip_suffix(b"\n")?.splitn(3, |byte| *byte == b' ');

@@ -1,15 +1,13 @@
-//! Named places at which a test may stop or kill the process: before and after what must be durable
-//! leaves it.
+//! Named points around durable writes at which a test may stop or kill the process.
 //!
-//! They are there in debug builds alone. Without debug assertions [`Failpoint::reach`] is empty, and
-//! neither the names nor the question are in the program.
+//! They exist only in debug builds. In other builds [`Failpoint::reach`] is empty.
 
 #[cfg(debug_assertions)]
 use std::sync::OnceLock;
 
 macro_rules! failpoints {
     ($($(#[doc = $doc:literal])+ $name:ident,)+) => {
-        /// A place in the program.
+        /// A point in the program.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub enum Failpoint {
             $($(#[doc = $doc])+ $name,)+
@@ -24,13 +22,13 @@ macro_rules! failpoints {
 
 failpoints! {
     // The store.
-    /// Raft asks for its vote to be kept.
+    /// Raft requests that its vote be persisted.
     VoteAsked,
-    /// The vote is durable; nobody has got it yet.
+    /// The vote is durable and not yet sent.
     VoteDurable,
     /// Entries or a vote are in a transaction of `raft.redb` that is not durable yet.
     EntriesWritten,
-    /// That transaction is durable; Raft was not told.
+    /// That transaction is durable; Raft was not notified.
     EntriesDurable,
     /// Leaves are in a transaction of `leaves.redb`.
     LeavesWritten,
@@ -48,21 +46,21 @@ failpoints! {
     EntriesArrived,
 
     // The state machine and its snapshots.
-    /// Committed entries come to the machine.
+    /// Committed entries reach the state machine.
     EntriesToApply,
     /// They are applied and their leaves written; their callers were not answered.
     EntriesApplied,
-    /// The machine is frozen for a snapshot; nothing of it is on the disk.
+    /// The state is frozen for a snapshot; nothing is written yet.
     SnapshotBegun,
     /// The snapshot is durable; the log it covers is still there.
     SnapshotWritten,
-    /// A snapshot of another coordinator has arrived and is whole.
+    /// Another coordinator's snapshot was received completely.
     SnapshotReceived,
     /// Its leaves are durable, its state is not.
     SnapshotLeavesKept,
-    /// All of it is durable; the machine is still the old one.
+    /// All of it is durable; the state machine is still the old one.
     SnapshotKept,
-    /// The machine is the one of the snapshot.
+    /// The state machine was replaced by the snapshot's.
     SnapshotInstalled,
 
     // The signer.
@@ -76,9 +74,9 @@ failpoints! {
     HeadOffered,
     /// Enough coordinators have signed a head.
     HeadCertified,
-    /// A head to keep is in a temporary file.
+    /// A head is written to a temporary file.
     HeadToKeep,
-    /// That file has its name.
+    /// That file was renamed.
     HeadKept,
 
     // The services.
@@ -92,13 +90,13 @@ failpoints! {
     CommandAnswered,
 
     // The agent.
-    /// A vote is to be signed; the guard has not written it down.
+    /// A vote is about to be signed; the guard has not recorded it.
     VoteToRecord,
     /// The guard has it durably; the vote was not released.
     VoteRecorded,
     /// An order is in the journal as accepted.
     OrderAccepted,
-    /// The sequence to claim with is in the journal; nobody was asked.
+    /// The claim's sequence is in the journal; the claim was not sent.
     ClaimAsked,
     /// The coordinators have answered the claim; the journal does not say so.
     ClaimAnswered,
@@ -106,9 +104,9 @@ failpoints! {
     ActionStarted,
     /// The target was acted on and measured; nothing is written of it.
     ActionDone,
-    /// A file is written beside the one that it replaces.
+    /// A replacement file is written.
     FileToRename,
-    /// It has taken that one's place; the directory is not durable.
+    /// It was renamed; the directory is not synced.
     FileRenamed,
     /// The record of an action is durable; no report names it.
     RecordKept,
@@ -118,26 +116,26 @@ failpoints! {
     ReportSent,
 
     // The gate.
-    /// The agent has given the permission to start alone away.
+    /// The agent has issued the permit to start as a single-node cluster.
     PermissionTaken,
-    /// The gate has its use on record.
+    /// The gate has recorded the permit's use.
     PermissionUsed,
-    /// The gate is about to become the member's command.
+    /// The gate is about to execute the member's command.
     MemberToStart,
 }
 
-/// What is done at each place of this process, if anything is.
+/// The callback for every failpoint of this process.
 #[cfg(debug_assertions)]
 static ON_REACH: OnceLock<fn(Failpoint)> = OnceLock::new();
 
 impl Failpoint {
-    /// Has `act` called whenever a place is reached, for the rest of this process. The first one stays.
+    /// Sets the callback for every failpoint of this process. Only the first call has an effect.
     #[cfg(debug_assertions)]
     pub fn on_reach(act: fn(Self)) {
         ON_REACH.get_or_init(|| act);
     }
 
-    /// The program is at this place.
+    /// Calls the callback, if one is set.
     #[cfg(debug_assertions)]
     pub fn reach(self) {
         if let Some(act) = ON_REACH.get() {
@@ -145,7 +143,7 @@ impl Failpoint {
         }
     }
 
-    /// The program is at this place, which means nothing in this build.
+    /// Does nothing in this build.
     #[cfg(not(debug_assertions))]
     #[inline(always)]
     pub const fn reach(self) {}

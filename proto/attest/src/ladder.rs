@@ -1,19 +1,19 @@
-//! The ladder: which rung of a playbook a proposal climbs, and what its failure means.
+//! A proposal's position in a playbook's escalation sequence, and what follows if it fails.
 //!
-//! A playbook is data that agents and people hold; the log holds only its digest, in the charter. So
-//! that anybody with the log alone can tell which attempt this was, how long the pause before the
-//! next one is and whether people are asked after it, the opener writes that into the proposal, as
-//! parameters, and every observer that approves has computed the same from the same pinned file.
-//! What the parameters say is therefore voted on like the target itself (*authority*), and
-//! [`History`](crate::history::History) counts with it (*budget*).
+//! The log holds only a playbook's digest. The proposer therefore writes the attempt, the pause and
+//! the failure policy into the proposal's parameters, and each approving observer computes the same
+//! values from the pinned file. They are voted on like the target (*authority*), and
+//! [`History`](crate::history::History) enforces them from the log alone (*budget*).
+
+pub mod terms;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use thiserror::Error;
 
+use self::terms::Terms;
 use crate::id::{Digest, ParamKey, PlaybookId, Word};
 use crate::log_time::Span;
 use crate::proposal::{Param, Proposal};
-use crate::terms::{self, Terms};
 use crate::text::{decimal, words};
 
 /// `param playbook <id> <digest>`.
@@ -27,8 +27,8 @@ pub const FAILURE_PARAM: &str = "on-failure";
 /// `param rto <target ms> <max ms>`; left out where the playbook names none.
 pub const RTO_PARAM: &str = "rto";
 
-/// Every parameter a rung is written with, its [terms](mod@crate::terms) included. They say where an
-/// action stands, not what it does, so they are no part of a plan.
+/// All parameters of an attempt, including its [terms](mod@crate::terms). They do not affect what
+/// the action does, so they are not part of a plan.
 pub const PARAMS: [&str; 9] = [
     PLAYBOOK_PARAM,
     RUNG_PARAM,
@@ -43,10 +43,10 @@ pub const PARAMS: [&str; 9] = [
 
 /// Most attempts of one step.
 pub const ATTEMPTS_MAX: u32 = 10;
-/// Most steps of one ladder.
+/// Most steps of one playbook.
 pub const STEPS_MAX: u32 = 16;
 
-/// How bad an incident is.
+/// The severity of an incident.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
@@ -63,31 +63,31 @@ pub enum Severity {
 
 words!(Severity { P1 => "p1", P2 => "p2", P3 => "p3", P4 => "p4" });
 
-/// What the recorded failure of an attempt opens.
+/// The next step after a failed attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum OnFailure {
     /// The same step once more.
     Retry,
     /// The first attempt of a later step.
     Next,
-    /// Nothing that automation may do: people are asked, once.
+    /// Automation stops and escalates to operators, once.
     Escalate,
 }
 
 words!(OnFailure { Retry => "retry", Next => "next", Escalate => "escalate" });
 
-/// The recovery time that was promised.
+/// A recovery time objective.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Rto {
-    /// Past it, warn.
+    /// The time after which to warn.
     pub target: Span,
-    /// Past it, the next person in the chain. Not below the target.
+    /// The time after which to escalate to the next contact. At least `target`.
     pub max: Span,
 }
 
 /// One attempt of one step.
 ///
-/// Invariants of one that was read: `1 ≤ attempt ≤ attempts ≤ 10`, `1 ≤ step ≤ 16`, `on_failure` is
+/// Invariants of a parsed value: `1 ≤ attempt ≤ attempts ≤ 10`, `1 ≤ step ≤ 16`, `on_failure` is
 /// `retry` exactly if `attempt < attempts`, `target ≤ max`.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Rung {
@@ -95,39 +95,39 @@ pub struct Rung {
     pub playbook: PlaybookId,
     /// SHA-256 of its file, which the charter pins.
     pub digest: Digest,
-    /// Which step.
+    /// The step, from 1.
     pub step: u32,
-    /// Which attempt of it.
+    /// The attempt, from 1.
     pub attempt: u32,
-    /// How many attempts the step has.
+    /// The step's number of attempts.
     pub attempts: u32,
-    /// The least time from the end of the attempt before to this one's decision.
+    /// The minimum time from the end of the previous attempt to this one's decision.
     pub pause: Span,
-    /// How long after a success the same trouble is still the same incident.
+    /// The cooldown after a success, during which a new failure belongs to the same incident.
     pub quiet: Span,
-    /// What the failure of this attempt opens.
+    /// The next step if this attempt fails.
     pub on_failure: OnFailure,
-    /// How bad the incident is.
+    /// The incident's severity.
     pub severity: Severity,
-    /// What was promised.
+    /// The recovery time objective.
     pub rto: Option<Rto>,
 }
 
-/// A proposal whose parameters name no rung, although one of them is there.
+/// Incomplete or invalid playbook parameters in a proposal.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("param {param} does not fit a rung of a playbook: {why}")]
+#[error("invalid playbook param {param}: {why}")]
 pub struct RungRefused {
-    /// Which parameter.
+    /// The parameter.
     pub param: &'static str,
-    /// Why.
+    /// The problem.
     pub why: &'static str,
 }
 
 impl Rung {
-    /// The rung a proposal climbs; none if it names none.
+    /// Parses a proposal's playbook attempt; `None` if it names none.
     ///
     /// # Errors
-    /// One of the parameters is there, and together they are no rung.
+    /// The parameters are incomplete or invalid.
     pub fn of(proposal: &Proposal) -> Result<Option<Self>, RungRefused> {
         if PARAMS.iter().all(|key| proposal.params(key).next().is_none()) {
             return Ok(None);
@@ -145,7 +145,7 @@ impl Rung {
         };
         let (attempt, attempts) = attempt
             .split_once('/')
-            .ok_or(RungRefused { param: RUNG_PARAM, why: "the attempt is not <n>/<of>" })?;
+            .ok_or(RungRefused { param: RUNG_PARAM, why: "the attempt must be <n>/<of>" })?;
         let rung = Self {
             playbook: read(PLAYBOOK_PARAM, id)?,
             digest: read(PLAYBOOK_PARAM, digest)?,
@@ -166,13 +166,16 @@ impl Rung {
     fn check(&self) -> Result<(), RungRefused> {
         let refuse = |param, why| Err(RungRefused { param, why });
         if !(1..=STEPS_MAX).contains(&self.step) {
-            return refuse(RUNG_PARAM, "a step is 1 to 16");
+            return refuse(RUNG_PARAM, "the step must be 1 to 16");
         }
         if self.attempt < 1 || self.attempt > self.attempts || self.attempts > ATTEMPTS_MAX {
-            return refuse(RUNG_PARAM, "an attempt is 1 to its step's number, which is at most 10");
+            return refuse(
+                RUNG_PARAM,
+                "the attempt must be from 1 to the step's number of attempts, at most 10",
+            );
         }
         if (self.on_failure == OnFailure::Retry) != (self.attempt < self.attempts) {
-            return refuse(FAILURE_PARAM, "it is retry exactly before the last attempt");
+            return refuse(FAILURE_PARAM, "it must be retry for every attempt except the last");
         }
         if self.rto.is_some_and(|rto| rto.target > rto.max) {
             return refuse(RTO_PARAM, "the target is above the maximum");
@@ -180,7 +183,7 @@ impl Rung {
         Ok(())
     }
 
-    /// The parameters that say this.
+    /// Encodes it as proposal parameters.
     pub fn params(&self) -> Vec<Param> {
         let ms = |span: Span| span.get().to_string();
         let (id, digest) = (self.playbook.to_string(), self.digest.to_string());
@@ -197,7 +200,7 @@ impl Rung {
     }
 }
 
-/// None of the values above has a blank or is empty, so this never leaves one out.
+/// Builds a parameter. The values above are all valid words, so it never returns `None`.
 fn param(key: &str, value: &str, extra: &str) -> Option<Param> {
     let key = key.parse::<ParamKey>().ok()?;
     Some(Param { key, value: value.parse().ok()?, extra: Some(extra.parse().ok()?) })
@@ -209,16 +212,16 @@ fn pair<'p>(
 ) -> Result<(&'p str, &'p str), RungRefused> {
     let found = proposal.single(param).ok_or(RungRefused { param, why: "it must occur once" })?;
     let extra = found.extra.as_ref().map(Word::as_str);
-    let extra = extra.ok_or(RungRefused { param, why: "it has two words" })?;
+    let extra = extra.ok_or(RungRefused { param, why: "it must have two words" })?;
     Ok((found.value.as_str(), extra))
 }
 
 fn read<T: std::str::FromStr>(param: &'static str, word: &str) -> Result<T, RungRefused> {
-    word.parse().map_err(|_| RungRefused { param, why: "a word of it does not read" })
+    word.parse().map_err(|_| RungRefused { param, why: "one of its words is invalid" })
 }
 
 fn count(word: &str) -> Result<u32, RungRefused> {
     decimal(word)
         .and_then(|number| u32::try_from(number).ok())
-        .ok_or(RungRefused { param: RUNG_PARAM, why: "a count is a decimal number" })
+        .ok_or(RungRefused { param: RUNG_PARAM, why: "a count must be a decimal number" })
 }

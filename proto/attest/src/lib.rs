@@ -1,33 +1,34 @@
-//! What anyone needs to check a Quorate decision, and nothing else.
+//! Formats and verification of Quorate's signed statements, log and certificates.
 //!
-//! A decision is authorised by two quorums in one **certificate**: validators signed one text, and
-//! coordinators cosigned a head of the log that holds it. This crate reads, writes and judges those
-//! bytes. It knows no network, no file, no clock and no randomness: bytes, keys and *now* come in,
-//! a verdict or a refusal with its facts goes out. Coordinators, agents, auditors and the command
-//! line all judge with this one code.
+//! A decision's **certificate** proves two quorums: validators signed one vote text, and
+//! coordinators cosigned a log head that includes it. This crate parses, writes and verifies those
+//! bytes for coordinators, agents, auditors and the CLI. It is pure: it uses no network, file,
+//! clock or randomness.
 //!
 //! # The trust boundary
 //!
-//! * The root of trust is the **charter**. Whoever holds it (an agent pins it) needs no server.
-//! * Parsing is not believing. [`note::Note`], [`head::CosignedHead`] and [`proof::TlogProof`] are
-//!   well formed and unverified; [`head::VerifiedHead`] exists only after the signatures were
-//!   counted. A proof is checked from entry *bytes* to a verified head, never from a hash outside.
-//! * One meaning has one spelling: whatever is accepted re-encodes to the bytes it was read from.
-//! * Keys are loaded once and strictly ([`key::PublicKey::load`]); signatures are verified strictly;
-//!   one public key is one signer; one false line of a known key refuses the whole note.
-//! * Signers take typed statements. No function that signs bytes leaves the crate.
-//! * Every refusal is its own variant with its facts. Input never panics.
+//! * The root of trust is the **charter**, which agents pin. Verification needs no server.
+//! * Parsing does not verify. [`note::Note`], [`head::CosignedHead`] and [`proof::TlogProof`] are
+//!   only well formed; a [`head::VerifiedHead`] has counted signatures. A proof is checked from the
+//!   entry's *bytes* to a verified head, never from a supplied hash.
+//! * Encodings are canonical: accepted input re-encodes to the same bytes.
+//! * Keys ([`key::PublicKey::load`]) and signatures are checked strictly. One public key is one
+//!   signer, and one invalid signature by a known key rejects the whole note.
+//! * Signers take typed statements, never raw bytes.
+//! * Each error has its own variant. No input causes a panic.
 //!
 //! # Reading order
 //!
-//! Names and numbers: [`number`], [`log_time`], [`id`]. Who signs: [`key`], [`note`]. The log:
-//! [`merkle`], [`checkpoint`], [`cosignature`], [`head`], [`proof`], and for other tools [`tiles`]
-//! and [`policy`]. What people and agents sign: [`text`], [`signed`], [`charter`], [`proposal`],
-//! [`vote`], [`agent_statement`], [`operator_statement`], [`offline_start`], [`refusal`]. Who must agree: [`remediation`],
-//! [`quorum`], [`ladder`]. What the log holds and what may follow: [`leaf`], [`declaration`], [`evidence`],
-//! [`history`]. How it is kept: [`shared`]. What anyone checks: [`certificate`], [`export`]. Text from and
-//! for people: [`reason`], [`shell`], [`terminal`], [`redact`]. For tests:
-//! [`failpoint`], and [`mutant`] for tests of the tests.
+//! 1. Basic types: [`number`], [`log_time`], [`id`], [`key`], [`note`].
+//! 2. The Merkle log: [`merkle`], [`checkpoint`], [`cosignature`], [`head`], [`proof`]; for other
+//!    tools, [`tiles`] and [`policy`].
+//! 3. Statements: [`text`], [`signed`], [`charter`], [`proposal`], [`vote`], [`agent_statement`],
+//!    [`operator_statement`], [`offline_start`], [`refusal`].
+//! 4. Approval: [`remediation`], [`quorum`], [`ladder`].
+//! 5. Leaves and their validation: [`leaf`], [`declaration`], [`evidence`], [`history`],
+//!    [`certificate`], [`export`].
+//! 6. Utilities: [`shared`], [`reason`], [`shell`], [`terminal`], [`redact`]; for tests,
+//!    [`failpoint`] and [`mutant`].
 
 #![deny(clippy::float_arithmetic)] // A verdict must not depend on rounding.
 
@@ -72,9 +73,9 @@ pub mod shared;
 pub mod shell;
 pub mod signed;
 pub mod terminal;
-pub mod terms;
 pub mod text;
 pub mod tiles;
 pub mod vote;
 
 pub use encoding::hex;
+pub use ladder::terms;

@@ -1,9 +1,7 @@
-//! Time, as an input: leader-stamped milliseconds, spans, and the seconds of a cosignature.
+//! Time types: leader-stamped milliseconds, spans, and cosignature seconds. None reads a clock.
 //!
-//! Nothing here reads a clock. Milliseconds and seconds are two types, and a [`LogTime`] has a floor
-//! (September 2001), so that seconds given as milliseconds are refused instead of believed.
-//!
-//! `Display` is the number, as the grammar writes it. What people read is `utc()` and `words()`.
+//! A [`LogTime`] has a minimum (September 2001), so seconds given as milliseconds are rejected.
+//! `Display` writes the number as statements do; `utc()` and `words()` format for humans.
 
 use std::fmt::{Display, Formatter, Result as FmtResult};
 
@@ -37,25 +35,25 @@ impl LogTime {
         Self(self.0.saturating_sub(span.0).max(Self::MIN.0))
     }
 
-    /// How long ago `earlier` was; zero if it lies ahead.
+    /// Returns how long ago `earlier` was; zero if it lies ahead.
     #[must_use]
     pub fn since(self, earlier: Self) -> Span {
         Span(self.0.saturating_sub(earlier.0))
     }
 
-    /// The distance between two times, in whichever order.
+    /// Returns the distance between two times, in whichever order.
     #[must_use]
     pub fn distance(self, other: Self) -> Span {
         Span(self.0.abs_diff(other.0))
     }
 
-    /// For people: `2026-09-21T14:13:20Z`, with milliseconds where there are any.
+    /// Formats it as `2026-09-21T14:13:20Z`, with milliseconds if there are any.
     #[must_use]
     pub const fn utc(self) -> Utc {
         Utc { seconds: self.0 / 1_000, ms: self.0 % 1_000 }
     }
 
-    /// The cosignature time of this moment: whole seconds, rounded down.
+    /// Returns the cosignature time of this moment: whole seconds, rounded down.
     #[must_use]
     pub const fn to_cosign_time(self) -> CosignTime {
         CosignTime(self.0 / 1000)
@@ -63,7 +61,7 @@ impl LogTime {
 }
 
 impl Span {
-    /// No time at all.
+    /// The empty span.
     pub const ZERO: Self = Self(0);
 
     /// A span of whole milliseconds, at most [`Span::MAX`].
@@ -78,20 +76,20 @@ impl Span {
         Self::from_millis(seconds.saturating_mul(1000))
     }
 
-    /// For people: `10m`, `15.001s`.
+    /// Formats it as `10m` or `15.001s`.
     #[must_use]
     pub const fn words(self) -> Words {
         Words(self.0)
     }
 
-    /// Both spans one after the other, at most [`Span::MAX`].
+    /// Adds two spans, up to [`Span::MAX`].
     #[must_use]
     pub fn saturating_add(self, other: Self) -> Self {
         Self(self.0.saturating_add(other.0).min(U63_MAX))
     }
 }
 
-/// A time as people read it: RFC 3339 in UTC. Beyond the year 9999 it stays a number of seconds.
+/// A time displayed as RFC 3339 in UTC, or as seconds after the year 9999.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Utc {
     seconds: u64,
@@ -131,7 +129,7 @@ const fn civil(days: u64) -> (u64, u64, u64) {
     (year, month, day)
 }
 
-/// A span as people read it: `1d2h`, `10m`, `15.001s`, `250ms`. Exact, and without a blank.
+/// A span displayed exactly and without spaces: `1d2h`, `10m`, `15.001s`, `250ms`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Words(u64);
 
@@ -156,13 +154,13 @@ impl Display for Words {
 }
 
 impl CosignTime {
-    /// For people: `2026-09-21T14:13:20Z`.
+    /// Formats it as `2026-09-21T14:13:20Z`.
     #[must_use]
     pub const fn utc(self) -> Utc {
         Utc { seconds: self.0, ms: 0 }
     }
 
-    /// The first millisecond of this second; the log's floor or ceiling where that is nearer.
+    /// Returns the first millisecond of this second, clamped to the range of [`LogTime`].
     #[must_use]
     pub fn to_log_time(self) -> LogTime {
         LogTime(self.0.saturating_mul(1000).clamp(LogTime::MIN.0, U63_MAX))

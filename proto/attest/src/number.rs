@@ -1,8 +1,8 @@
-//! Every number is a type: epochs, incarnations, decision numbers, positions in the log.
+//! Numeric types: epochs, incarnations, decision numbers and log positions.
 //!
-//! All of them are **u63**: the largest is 2^63 - 1, so that a signed 64-bit reader agrees with an
-//! unsigned one. Those that count from one refuse zero, because zero is what an unset field says.
-//! Text form: decimal without sign, blank or leading zero; one number has one spelling.
+//! All are **u63**, at most 2^63 - 1, so that signed and unsigned 64-bit readers agree. Those that
+//! count from one reject zero, the value of an unset field. Their text form is decimal, without
+//! sign, space or leading zero.
 
 use std::fmt;
 use std::io::{Error, ErrorKind};
@@ -14,42 +14,27 @@ use thiserror::Error as ThisError;
 /// The largest number any text or state may hold.
 pub const U63_MAX: u64 = (1 << 63) - 1;
 
-/// Why a number was refused.
+/// An invalid number.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum NumberError {
     /// Zero, where counting starts at one: an unset field.
-    #[error("{what} is 0, but counting starts at 1")]
-    Zero {
-        /// The kind of number.
-        what: &'static str,
-    },
-    /// Below the floor of its type: most likely seconds given as milliseconds.
-    #[error("{what} is {value}, below its floor {floor}")]
-    TooSmall {
-        /// The kind of number.
-        what: &'static str,
-        /// What was given.
-        value: u64,
-        /// The smallest value allowed.
-        floor: u64,
-    },
+    #[error("{what} is 0, but must be at least 1")]
+    Zero { what: &'static str },
+    /// Below the type's minimum, most likely seconds given as milliseconds.
+    #[error("{what} is {value}, below the minimum {floor}")]
+    TooSmall { what: &'static str, value: u64, floor: u64 },
     /// Above 2^63 - 1.
     #[error("{what} is {value}, above 2^63 - 1")]
-    TooLarge {
-        /// The kind of number.
-        what: &'static str,
-        /// What was given.
-        value: u64,
-    },
-    /// Not the one decimal spelling of a u63.
+    TooLarge { what: &'static str, value: u64 },
+    /// Not a canonical decimal u63.
     #[error(
-        "{what} is no canonical decimal number up to 2^63 - 1: {:?}",
+        "{what} is not a canonical decimal number up to 2^63 - 1: {:?}",
         crate::redact::value(text)
     )]
     NotCanonical {
-        /// The kind of number.
         what: &'static str,
-        /// What was given, cut at 32 characters.
+        /// The input, cut at 32 characters.
         text: String,
     },
 }
@@ -101,7 +86,7 @@ macro_rules! u63_type {
                 Ok(Self(value))
             }
 
-            /// The plain number.
+            /// Returns the plain number.
             #[must_use]
             pub const fn get(self) -> u64 {
                 self.0
@@ -151,7 +136,8 @@ pub(crate) use u63_type;
 macro_rules! counts {
     ($($name:ident),+) => {$(
         impl $name {
-            /// The number after this one; `None` at 2^63 - 1, which no honest history reaches.
+            /// Returns the number after this one; `None` at 2^63 - 1, which no honest history
+            /// reaches.
             #[must_use]
             pub fn next(self) -> Option<Self> {
                 Self::new(self.0.checked_add(1)?).ok()
@@ -165,7 +151,7 @@ u63_type! {
     Epoch, "epoch", 1
 }
 u63_type! {
-    /// Which life of the log this is, from 1; `recover` adds one. Also the `counter` of an origin.
+    /// The log's incarnation, from 1; `recover` adds one. It is the `counter` of an origin.
     Incarnation, "incarnation", 1
 }
 u63_type! {
@@ -187,7 +173,7 @@ u63_type! {
 counts!(Epoch, Incarnation, DecisionNumber, LeafIndex, TreeSize, Sequence);
 
 impl LeafIndex {
-    /// Whether a log of `size` leaves has this one.
+    /// Returns whether a log of `size` leaves has this one.
     #[must_use]
     pub fn is_below(self, size: TreeSize) -> bool {
         self.0 < size.0
@@ -195,28 +181,28 @@ impl LeafIndex {
 }
 
 impl TreeSize {
-    /// The index that the next leaf gets.
+    /// Returns the index that the next leaf gets.
     #[must_use]
     pub const fn next_index(self) -> LeafIndex {
         LeafIndex(self.0)
     }
 
-    /// The index of the last leaf, or `None` for the empty log.
+    /// Returns the index of the last leaf, or `None` for the empty log.
     #[must_use]
     pub fn last_index(self) -> Option<LeafIndex> {
         self.0.checked_sub(1).map(LeafIndex)
     }
 }
 
-/// What the target of a remediation compares: strictly increasing over a cluster's decisions.
+/// A token that strictly increases over a cluster's decisions, for targets to compare.
 ///
-/// Guarantee *token-monotone*: ordered by incarnation first, so that every decision of a recovered
-/// log is above every decision of the lost one. Written `counter.number`, such as `1.7`.
+/// It is ordered by incarnation first, so every decision of a recovered log is above those of the
+/// lost one (*token-monotone*). Written `counter.number`, such as `1.7`.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
 pub struct FencingToken {
-    /// The life of the log that decided.
+    /// The log's incarnation.
     pub incarnation: Incarnation,
     /// The decision within its cluster.
     pub number: DecisionNumber,
@@ -240,7 +226,7 @@ impl FromStr for FencingToken {
     }
 }
 
-/// Turns a refusal into what borsh reports for bytes that hold no such value.
+/// Wraps a validation error as borsh's error for invalid data.
 pub(crate) fn invalid_data<E: Into<Box<dyn std::error::Error + Send + Sync>>>(refused: E) -> Error {
     Error::new(ErrorKind::InvalidData, refused)
 }

@@ -1,8 +1,8 @@
-//! The two signed grounds for a normal start without a fresh head: peer statements and the
-//! operators' emergency permit. Both exist under rules version 2 only.
+//! Signed statements that allow a normal start without a fresh head: peer statements and the
+//! operators' emergency permit (rules version 2).
 //!
-//! Both name a nonce that one gate drew, so neither can be kept for a later start. This module
-//! checks texts and signatures; the gate checks tombstones, holds and time.
+//! Both name one gate's nonce, so neither can be reused for a later start. This module checks texts
+//! and signatures; the gate checks tombstones, holds and time.
 
 use std::collections::BTreeSet;
 
@@ -14,23 +14,14 @@ use crate::id::{ClusterId, KeyName, MemberId, Nonce, Origin, ProposalId, Sentenc
 use crate::log_time::{LogTime, Span};
 use crate::mutant;
 use crate::number::{DecisionNumber, Epoch, LeafIndex};
-use crate::operator_statement::Override;
+use crate::operator_statement::{Override, PERMIT_EXPIRES_MS, PERMIT_RULE};
+pub use crate::operator_statement::{PERMIT_OPERATORS, is_permit};
 use crate::proposal::Proposal;
 use crate::signed::{LinesRefused, Signatures, Signed};
 use crate::text::{Repeat, Statement, TextError, TextReader, TextWriter, or_word, zero_or};
 
 /// The time for which a gate accepts statements, counted from drawing their nonce.
 pub const STATEMENT_LIFETIME: Span = Span::from_secs(10);
-
-/// The number of distinct operators who must sign a permit.
-pub const PERMIT_OPERATORS: u32 = 2;
-
-/// The rule that a permit overrides.
-const PERMIT_RULE: &str = "start-permit";
-
-/// The `expires` of every permit, the last second of the year 9999: a permit is logged however
-/// long the coordinators were away. Its nonce limits its use.
-const PERMIT_EXPIRES_MS: u64 = 253_402_300_799_000;
 
 /// The most ended declarations that a request names.
 const ENDED_MAX: usize = 64;
@@ -48,7 +39,7 @@ pub enum OfflineStartRefused {
     /// The signer does not know its own member's readmission: it may be on the former host.
     #[error("its agent has not seen the readmission of its own member")]
     FormerHost,
-    /// A signature is false, or not by a key that may sign it.
+    /// A signature is invalid, or by a key that may not sign it.
     #[error(transparent)]
     Lines(#[from] LinesRefused),
     /// Fewer than [`PERMIT_OPERATORS`] signed.
@@ -187,7 +178,7 @@ impl StartRequest {
         }
     }
 
-    /// Tells whether the gate knows how `proposal` ended, and so knows any tombstone it made.
+    /// Returns whether the gate knows how `proposal` ended, and so knows any tombstone it made.
     pub fn knows_end_of(&self, proposal: &Proposal) -> bool {
         self.epoch > proposal.epoch
             || self.time > proposal.expires
@@ -259,15 +250,10 @@ impl Statement for StartRequest {
     }
 }
 
-/// Tells whether an override has the form of a permit.
-pub fn is_permit(statement: &Override) -> bool {
-    statement.rule.as_str() == PERMIT_RULE && statement.expires.get() == PERMIT_EXPIRES_MS
-}
-
 /// Verifies the signatures under a permit, and returns the operators who signed.
 ///
 /// # Errors
-/// A line is false or not an operator's, or fewer than [`PERMIT_OPERATORS`] signed.
+/// A signature is invalid or not an operator's, or fewer than [`PERMIT_OPERATORS`] signed.
 pub fn permit_signers(
     signed: &Signed<Override>,
     charter: &Charter,

@@ -1,5 +1,5 @@
-//! What operators sign besides votes: overrides, acts, pauses, incarnations. Each is a leaf, so
-//! that replay and cosigners can justify what follows from it.
+//! Operator statements other than votes: overrides, acts, pauses and incarnations. Each becomes a
+//! leaf, so that replay and cosigners can verify its consequences.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -20,6 +20,21 @@ use crate::text::{
 /// The longest an override lasts: one hour.
 pub const OVERRIDE_MAX: Span = Span::from_millis(3_600_000);
 
+/// The number of distinct operators who must sign an emergency permit.
+pub const PERMIT_OPERATORS: u32 = 2;
+
+/// The rule that a permit overrides.
+pub(crate) const PERMIT_RULE: &str = "start-permit";
+
+/// The `expires` of every permit, the last second of the year 9999: a permit is logged however
+/// long the coordinators were away. Its nonce limits its use.
+pub(crate) const PERMIT_EXPIRES_MS: u64 = 253_402_300_799_000;
+
+/// Returns whether an override has the form of an emergency permit.
+pub fn is_permit(statement: &Override) -> bool {
+    statement.rule.as_str() == PERMIT_RULE && statement.expires.get() == PERMIT_EXPIRES_MS
+}
+
 /// `quorate-override/v1`: lifts one rule for one proposal (R13).
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are the lines of the grammar")]
@@ -37,13 +52,13 @@ pub struct Override {
 }
 
 impl Override {
-    /// Whether it is in force: it covers the last hour before its expiry, however far ahead that
-    /// is, so no text can make it last longer.
+    /// Returns whether it applies at `at`. It covers only the last hour before its expiry.
     pub fn in_force(&self, at: LogTime) -> bool {
         at <= self.expires && self.expires <= at.saturating_add(OVERRIDE_MAX)
     }
 
-    /// How many distinct operators it needs, or none if no number is enough.
+    /// Returns the number of operators needed to override a rule; `None` if it cannot be
+    /// overridden.
     pub fn operators_needed(rule: &RuleName) -> Option<u32> {
         match rule.as_str() {
             "one-survivor" | "tombstone" | "dead-stays-dead" | "fail-closed" | "ladder"
@@ -90,7 +105,7 @@ impl Statement for Override {
 
 borsh_as_text!(Override);
 
-/// What one operator may do alone.
+/// An action that a single operator may take.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
@@ -110,8 +125,8 @@ words!(ActKind {
 });
 
 impl ActKind {
-    /// How many evidence files an act of this kind names: a recovery is complete only with a written
-    /// one, so nothing closes an incident without its digest.
+    /// Returns the number of evidence files that the act must name. Closing an incident requires
+    /// one.
     pub const fn evidence_files(self) -> usize {
         match self {
             Self::Close => 1,
@@ -130,8 +145,7 @@ pub struct Act {
     pub act: ActKind,
     /// See [`Act::subject`].
     pub subject: Word,
-    /// SHA-256 of the file that shows how the incident was recovered from; see
-    /// [`ActKind::evidence_files`].
+    /// SHA-256 of the incident's evidence file; see [`ActKind::evidence_files`].
     pub evidence: Vec<Digest>,
     pub reason: Sentence,
     /// The last log time at which it may be appended.
@@ -139,18 +153,18 @@ pub struct Act {
     pub nonce: Nonce,
 }
 
-/// What the subject of an act names.
+/// The subject of an act.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Subject {
     /// Automation may open that kind and target again.
     Proposal(ProposalId),
     /// The cooldown after that decision ends.
     Decision(FencingToken),
-    /// That incident is closed, where its checklist did not pass by machine.
+    /// Closes that incident, although its checklist did not pass automatically.
     Incident(IncidentId),
     /// The breaker of that target is reset.
     Target(Word),
-    /// That agent's journal begins anew.
+    /// Enrols a new journal for that agent.
     Journal {
         /// The agent's key name.
         agent: KeyName,
@@ -160,7 +174,7 @@ pub enum Subject {
 }
 
 impl Act {
-    /// What the act is about, or none if the word does not fit the act.
+    /// Parses the subject; `None` if it does not fit the kind of act.
     pub fn subject(&self) -> Option<Subject> {
         let word = self.subject.as_str();
         match self.act {
@@ -216,7 +230,7 @@ impl Statement for Act {
             return Err(TextError::Contradiction {
                 key: "subject",
                 found: act.subject.to_string(),
-                why: "an act of this kind has another subject",
+                why: "the subject does not fit this kind of act",
             });
         }
         Ok(act)
@@ -225,7 +239,7 @@ impl Statement for Act {
 
 borsh_as_text!(Act);
 
-/// Whether automation may start what it has not started.
+/// The state of automation: whether it may start new actions.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
@@ -270,7 +284,7 @@ pub struct Pause {
     pub epoch: Epoch,
     pub cluster: Scope,
     pub automation: Automation,
-    /// When a pause ends by itself; none: until a `running` statement.
+    /// The end of the pause. With `None` it lasts until a `running` statement.
     pub until: Option<LogTime>,
     pub reason: Sentence,
     /// The last log time at which it may be appended.
@@ -314,7 +328,7 @@ impl Statement for Pause {
 
 borsh_as_text!(Pause);
 
-/// `quorate-incarnation/v1`: the log goes on under a new origin, after the quorum was lost.
+/// `quorate-incarnation/v1`: continues the log under a new origin after a loss of quorum.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are the lines of the grammar")]
 pub struct IncarnationStatement {
@@ -323,7 +337,7 @@ pub struct IncarnationStatement {
     /// The epoch of the charter it names: the old one plus one.
     pub epoch: Epoch,
     pub old_origin: Origin,
-    /// How many leaves are kept.
+    /// The number of leaves kept.
     pub size: TreeSize,
     /// Root of the kept leaves.
     pub root: Hash,

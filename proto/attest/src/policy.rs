@@ -12,7 +12,7 @@ use std::fmt::Write as _;
 use crate::head::HeadPolicy;
 use crate::id::Word;
 
-/// The policy file that says the same as `policy`. `url` is where the log can be read, if anywhere.
+/// Writes `policy` as a policy file. `url` is where the log can be read, if anywhere.
 #[must_use]
 pub fn write_policy(policy: &HeadPolicy, url: Option<&Word>) -> String {
     let mut text = String::new();

@@ -9,8 +9,8 @@
 //! <checkpoint note, verbatim>
 //! ```
 //!
-//! `extra` is unauthenticated by itself: [`TlogProof::verify`] hashes it and follows the path to the
-//! signed root. Nothing of the file is to be believed before that.
+//! Nothing in the file is authenticated until [`TlogProof::verify`] has hashed `extra` and followed
+//! the path to the signed root.
 
 use thiserror::Error;
 
@@ -30,75 +30,68 @@ pub const MAX_ENTRY_BYTES: usize = 65_535;
 
 const HEADER: &str = "c2sp.org/tlog-proof@v1\n";
 
-/// Why a proof file was refused.
+/// A failure to parse or verify a proof file.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ProofRefused {
     /// More bytes than [`MAX_PROOF_FILE_BYTES`].
     #[error("the proof has {len} bytes, at most {MAX_PROOF_FILE_BYTES} are allowed")]
-    TooLarge {
-        /// Bytes given.
-        len: usize,
-    },
+    TooLarge { len: usize },
     /// More bytes of entry than [`MAX_ENTRY_BYTES`].
     #[error("the entry has {len} bytes, at most {MAX_ENTRY_BYTES} are allowed")]
-    EntryTooLarge {
-        /// Bytes given.
-        len: usize,
-    },
+    EntryTooLarge { len: usize },
     /// Not UTF-8, or a control character.
-    #[error("the proof has characters that no text may have")]
+    #[error("the proof contains invalid characters")]
     Characters(#[source] NoteError),
-    /// The first line is another one.
-    #[error("the proof does not begin with the line of tlog-proof version 1")]
+    /// The first line is wrong.
+    #[error("the proof does not begin with the header of tlog-proof version 1")]
     BadHeader,
-    /// The last line is not ended.
-    #[error("the last line of the proof is not ended")]
+    /// The final line feed is missing.
+    #[error("the proof does not end in a line feed")]
     NoFinalNewline,
-    /// A line that does not belong where it stands, or is missing.
+    /// A misplaced or missing line.
     #[error("line {line} of the proof is not {expected}")]
     BadLine {
-        /// Number of the line, from 1.
+        /// The line's number, from 1.
         line: usize,
-        /// What should stand there.
         expected: &'static str,
     },
-    /// No canonical base64.
-    #[error("line {line} of the proof is no canonical base64")]
+    /// Not canonical base64.
+    #[error("line {line} of the proof is not canonical base64")]
     BadBase64 {
-        /// Number of the line, from 1.
+        /// The line's number, from 1.
         line: usize,
     },
-    /// No canonical index.
-    #[error("the index of the proof is no leaf index")]
+    /// Not a canonical index.
+    #[error("the index of the proof is not a valid leaf index")]
     BadIndex(#[source] NumberError),
-    /// A hash of another length than 32.
+    /// A hash that is not 32 bytes long.
     #[error("line {line} of the proof has {len} bytes, a hash has 32")]
     BadHashLength {
-        /// Number of the line, from 1.
+        /// The line's number, from 1.
         line: usize,
-        /// Bytes given.
         len: usize,
     },
     /// More hashes than any tree needs.
     #[error("the proof has more than {MAX_PROOF} hashes")]
     TooManyHashes,
-    /// The head is not to be believed.
-    #[error("the head of the proof was refused")]
+    /// The head failed verification.
+    #[error("the head of the proof failed verification")]
     Head(#[from] HeadRefused),
-    /// No entry, although none is known otherwise: not a certificate.
+    /// The file has no entry, so it is not a certificate.
     #[error("the proof carries no entry")]
     NoEntry,
     /// The entry is not in the log.
-    #[error("the entry is not in the log of the head")]
+    #[error("the entry is not included in the head")]
     Inclusion(#[from] InclusionError),
 }
 
-/// A proof file of the right shape; nothing in it is verified.
+/// A well-formed proof file, not yet verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TlogProof {
     /// The entry, if the file carries it. Never empty.
     extra: Option<Vec<u8>>,
-    /// Which leaf it is.
+    /// The leaf's index.
     index: LeafIndex,
     /// The path to the root, from the leaf's sibling up.
     hashes: Vec<Hash>,
@@ -107,10 +100,10 @@ pub struct TlogProof {
 }
 
 impl TlogProof {
-    /// Puts a certificate together: entry, place, path and head.
+    /// Assembles a certificate without verifying it.
     ///
     /// # Errors
-    /// No entry, an entry or a proof over the limits. Nothing is verified.
+    /// The entry is empty, or the entry or the proof is too large.
     pub fn new(
         entry: Vec<u8>,
         index: LeafIndex,
@@ -160,7 +153,7 @@ impl TlogProof {
         Ok(Self { extra, index, hashes, head: CosignedHead::parse(lines.rest.as_bytes())? })
     }
 
-    /// The bytes it was parsed from.
+    /// Returns the bytes it was parsed from.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut text = String::from(HEADER);
@@ -177,19 +170,19 @@ impl TlogProof {
         bytes
     }
 
-    /// Which leaf it speaks of.
+    /// Returns the leaf's index.
     #[must_use]
     pub const fn index(&self) -> LeafIndex {
         self.index
     }
 
-    /// The path to the root, from the leaf's sibling up.
+    /// Returns the path to the root, from the leaf's sibling up.
     #[must_use]
     pub fn hashes(&self) -> &[Hash] {
         &self.hashes
     }
 
-    /// The head it leads to, not verified.
+    /// Returns the head it leads to, not verified.
     #[must_use]
     pub const fn head(&self) -> &CosignedHead {
         &self.head
@@ -198,7 +191,7 @@ impl TlogProof {
     /// The entry it carries, not verified.
     ///
     /// # Errors
-    /// [`ProofRefused::NoEntry`]: the file is no certificate.
+    /// [`ProofRefused::NoEntry`]: the file is not a certificate.
     pub fn entry(&self) -> Result<&[u8], ProofRefused> {
         self.extra.as_deref().ok_or(ProofRefused::NoEntry)
     }
@@ -215,7 +208,7 @@ impl TlogProof {
         self.verify_entry(self.entry()?, policy, latest)
     }
 
-    /// Verifies that an entry known otherwise is in the log.
+    /// Verifies that an entry supplied by the caller is in the log.
     ///
     /// # Errors
     /// The first step that fails.
@@ -239,7 +232,8 @@ struct Lines<'t> {
 }
 
 impl<'t> Lines<'t> {
-    /// The next line without its line feed; empty at the end, where no grammar rule fits it.
+    /// Returns the next line without its line feed; empty at the end, where no grammar rule fits
+    /// it.
     fn peek(&self) -> &'t str {
         self.rest.split_once('\n').map_or(self.rest, |(line, _)| line)
     }

@@ -1,7 +1,7 @@
-//! A proposal: what is to be done, to what, by whom, on what evidence.
+//! A proposal: the action, its target, its executors and its evidence.
 //!
-//! Its id is the digest of its text, so a vote on the id is a vote on every word of it, the
-//! charter's content included (*authority*). It is not signed: coordinators vouch for `proposer`.
+//! Its id is the digest of its text, so a vote on the id covers all of it, including the charter's
+//! content (*authority*). It is not signed: coordinators vouch for `proposer`.
 
 mod lists;
 
@@ -39,36 +39,36 @@ pub struct Proposal {
     /// The charter it was made under: an epoch number alone would not bind its content.
     pub charter: CharterId,
     pub cluster: ClusterId,
-    /// What is recovered from; the steps of one incident's playbook share one budget unit.
+    /// The incident. All steps of one incident's playbook share one budget unit.
     pub incident: IncidentId,
     pub kind: Kind,
     /// See [`Target`].
     pub target: Word,
     pub proposer: KeyName,
-    /// Agents that carry it out; none exactly for an abandon.
+    /// The executing agents. Empty only for an abandon.
     pub executor: Vec<KeyName>,
     pub param: Vec<Param>,
     /// Digest of the plan text that every agent computes for itself.
     pub plan: Digest,
     pub reason: Sentence,
     pub evidence: Vec<Digest>,
-    /// Last log time before which a decision may be made of it.
+    /// The log time before which it must be decided.
     pub expires: LogTime,
     pub nonce: Nonce,
 }
 
 impl Proposal {
-    /// The digest of the text, which votes name.
+    /// Returns the digest of the text, which votes name.
     pub fn id(&self) -> ProposalId {
         ProposalId(self.digest())
     }
 
-    /// What the target word names.
+    /// Parses the target.
     pub fn target(&self) -> Target {
         Target::of(&self.target)
     }
 
-    /// The member the target names, if it names one.
+    /// Returns the member the target names, if it names one.
     pub fn target_member(&self) -> Option<MemberId> {
         match self.target() {
             Target::Member(member) => Some(member),
@@ -82,26 +82,26 @@ impl Proposal {
             && self.single(PLANNED_PARAM).is_some_and(|param| param.value.as_str() == "yes")
     }
 
-    /// The values of one parameter, in order.
+    /// Returns the values of one parameter, in order.
     pub fn params<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a Param> {
         self.param.iter().filter(move |param| param.key.as_str() == key)
     }
 
-    /// The value of a parameter that occurs once.
+    /// Returns the value of a parameter that occurs once.
     pub fn single(&self, key: &str) -> Option<&Param> {
         let mut found = self.param.iter().filter(|param| param.key.as_str() == key);
         found.next().filter(|_| found.next().is_none())
     }
 
-    /// After what time the decision takes itself back: what `param ttl-ms` says, if it says one
-    /// time above 0 and the kind has a way back.
+    /// Returns the time after which the decision is undone: `param ttl-ms`, if it occurs once, is
+    /// above 0, and the kind has a rollback.
     pub fn ttl(&self) -> Option<Span> {
         let param = self.single(TTL_PARAM).filter(|_| self.kind.may_end_by_itself())?;
         let ttl: Span = param.value.as_str().parse().ok()?;
         (param.extra.is_none() && ttl > Span::ZERO).then_some(ttl)
     }
 
-    /// Whether it says a time to live that cannot be read, or none although it must.
+    /// Returns whether the time to live is invalid, or missing although required.
     pub fn lacks_ttl(&self) -> bool {
         let says = self.params(TTL_PARAM).next().is_some();
         (says || self.kind.must_end_by_itself()) && self.ttl().is_none()
@@ -132,7 +132,7 @@ impl Proposal {
         Ok(())
     }
 
-    /// The plan's rollback: present exactly if `param rollback <digest>` is.
+    /// Returns the plan's rollback: present exactly if `param rollback <digest>` is.
     pub fn rollback(&self) -> Option<Digest> {
         self.single("rollback").and_then(|param| param.value.as_str().parse().ok())
     }
@@ -186,7 +186,7 @@ impl Statement for Proposal {
             return Err(TextError::Contradiction {
                 key: "param",
                 found: "rollback".to_owned(),
-                why: "a plan has one rollback, named by its digest",
+                why: "a plan must have at most one rollback, named by its digest",
             });
         }
         Ok(proposal)
@@ -209,7 +209,7 @@ pub struct Param {
 }
 
 impl Param {
-    /// A parameter of one word.
+    /// Builds a parameter of one word.
     pub fn new(key: ParamKey, value: Word) -> Self {
         Self { key, value, extra: None }
     }
@@ -245,16 +245,16 @@ impl FromStr for Param {
     }
 }
 
-/// What a target word names, as far as a rule depends on it.
+/// A parsed target, as far as rules depend on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target {
     /// `member:<member>`: its own observer has no voice, and cannot veto.
     Member(MemberId),
     /// `key:<key name>`: the key a `revoke-key` names; it cannot veto.
     Key(KeyName),
-    /// `decision:<number>`: what an `abandon` gives up.
+    /// `decision:<number>`: the decision that an `abandon` gives up.
     Decision(DecisionNumber),
-    /// Anything else: the adapter's business.
+    /// Any other target, which only the adapter interprets.
     Other,
 }
 

@@ -1,9 +1,8 @@
-//! Who has a voice, how many voices are needed, and how the votes stand.
+//! Electorates, approval thresholds and vote tallies.
 //!
-//! Pure functions over the charter and sets of key names. A failure domain is one voice, which
-//! approves when more than half of its observers do; every operator is a voice of its own. A
-//! name is in a set once, so no vote counts twice (*authority*), and a tally is lost only when no
-//! vote still to come can change it.
+//! A *voice* is one vote in a tally. Each operator is a voice, and so is each failure domain, which
+//! approves when more than half of its observers do. Voters are sets of key names, so no vote
+//! counts twice (*authority*). A tally is lost only when the remaining votes cannot win it.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,13 +17,13 @@ use crate::proposal::Proposal;
 use crate::remediation::{Class, Kind};
 use crate::vote::Verdict;
 
-/// k = ⌊(n + f) / 2⌋ + 1: two sets of k coordinators share more than f of them.
+/// Returns k = ⌊(n + f) / 2⌋ + 1, so that any two sets of k coordinators share more than f.
 pub const fn coordinator_threshold(coordinators: u32, faults: u32) -> u32 {
     (coordinators + faults) / 2 + 1
 }
 
-/// How many distinct refusals void a decision: n − k + 1 + f. With that many, even if f refuse and
-/// cosign too, fewer than k are left to cosign it.
+/// Returns n − k + 1 + f, the number of refusals that void a decision. Even if f coordinators both
+/// refuse and cosign, fewer than k can then cosign it.
 pub const fn refusal_threshold(coordinators: u32, faults: u32) -> u32 {
     coordinators.saturating_sub(coordinator_threshold(coordinators, faults)) + 1 + faults
 }
@@ -40,38 +39,38 @@ pub enum Voice {
     Operator(KeyName),
 }
 
-/// Who may approve one proposal, and how many must.
+/// The voters of one proposal, and the number of approvals needed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Electorate {
-    /// The class that set the numbers.
+    /// The proposal's class.
     pub class: Class,
-    /// Those numbers.
+    /// That class's policy.
     pub policy: ClassPolicy,
     /// The observers' voices, each with its observers. Under version 2 this includes the voices of
     /// targeted members, which may approve but are not counted in `voices`.
     pub observers: BTreeMap<Voice, BTreeSet<KeyName>>,
     /// The operators, each a voice of its own.
     pub operators: BTreeSet<KeyName>,
-    /// n: the voices of which the share is taken.
+    /// n: the number of voices that the fraction applies to.
     pub voices: u32,
     /// The approvals needed.
     pub need: u32,
 }
 
-/// Who has no voice although the charter gives one.
+/// Voters of the charter that the log excludes.
 #[derive(Debug, Clone, Copy)]
 pub struct Silenced<'a> {
-    /// Members tombstoned in the log: their observers left n and votes.
+    /// Tombstoned members, whose observers neither vote nor count in n.
     pub tombstoned: &'a BTreeSet<MemberId>,
 }
 
 impl Silenced<'static> {
-    /// Nobody.
+    /// No excluded voters.
     pub const NOBODY: Self = Self { tombstoned: &BTreeSet::new() };
 }
 
 impl Electorate {
-    /// The electorate of a proposal; none if the charter has no such cluster.
+    /// Returns the electorate of a proposal; `None` if the charter has no such cluster.
     pub fn of_proposal(
         charter: &Charter,
         proposal: &Proposal,
@@ -80,7 +79,7 @@ impl Electorate {
         let mut out = silenced.tombstoned.clone();
         out.retain(|_| !mutant::is("the-dead-vote"));
         let mut targets: BTreeSet<MemberId> = proposal.target_member().into_iter().collect();
-        // Only a declaration's list takes voices away: its silence is checked, no other's is.
+        // Only a declaration removes voices, because only its members' silence is checked.
         if Declaration::declares(proposal) {
             let listed = |set| {
                 let params = proposal.params(set);
@@ -92,7 +91,7 @@ impl Electorate {
         Self::of_targets(charter, &proposal.cluster, proposal.kind, &targets, &out)
     }
 
-    /// The electorate of a kind of remediation on `target`, without the observers of `out`.
+    /// Returns the electorate of a kind of remediation on `target`, without the observers of `out`.
     pub fn of(
         charter: &Charter,
         cluster: &ClusterId,
@@ -148,7 +147,7 @@ impl Electorate {
         self
     }
 
-    /// The electorate of a charter or an incarnation: the operators.
+    /// Returns the electorate of a charter or an incarnation: the operators.
     pub fn of_charter(charter: &Charter) -> Option<Self> {
         let policy = charter.charter_policy()?;
         Some(Self::new(Class::Charter, policy, BTreeMap::new(), operators(charter)))
@@ -161,7 +160,8 @@ impl Electorate {
         operators: BTreeSet<KeyName>,
     ) -> Self {
         let mut voices = observers.len();
-        // Operators' approvals count everywhere, in n only where they must be heard, or are alone.
+        // Operators' approvals always count. Operators are in n only if required, or the only
+        // voters.
         match class {
             Class::Irreversible | Class::Charter | Class::Abandon => voices += operators.len(),
             Class::Cluster | Class::Local if observers.is_empty() => voices = operators.len(),
@@ -172,7 +172,7 @@ impl Electorate {
         Self { class, policy, observers, operators, voices, need }
     }
 
-    /// How the votes stand. `equivocators` do not count, whatever they said.
+    /// Counts the votes, ignoring those of `equivocators`.
     pub fn tally(
         &self,
         approvers: &BTreeSet<KeyName>,
@@ -180,11 +180,11 @@ impl Electorate {
         equivocators: &BTreeSet<KeyName>,
     ) -> Tally {
         let votes = Votes { approvers, rejecters, equivocators };
-        self.tally_by(|names| Said::of(names.iter().map(|name| votes.of_key(name))))
+        self.tally_by(|names| VoteCount::of(names.iter().map(|name| votes.of_key(name))))
     }
 
-    /// The same of `votes` that rise strictly by name, in one pass; and who has said nothing yet:
-    /// the operators, then the observers by voice.
+    /// Counts `votes`, which must be strictly sorted by name, in one pass. Also returns those who
+    /// have not voted: the operators, then the observers by voice.
     pub fn roll_call(
         &self,
         votes: &[(KeyName, Verdict)],
@@ -194,24 +194,24 @@ impl Electorate {
         let tally = self.tally_by(|names| {
             let from = votes.partition_point(|(voter, _)| Some(voter) < names.first());
             let mut rest = votes.get(from..).unwrap_or_default();
-            Said::of(names.iter().map(|name| match advance_to(&mut rest, name) {
-                _ if equivocators.contains(name) => Standing::Against,
-                Some(Verdict::Approve) => Standing::For,
-                Some(Verdict::Reject) => Standing::Against,
+            VoteCount::of(names.iter().map(|name| match advance_to(&mut rest, name) {
+                _ if equivocators.contains(name) => VoteStatus::Against,
+                Some(Verdict::Approve) => VoteStatus::For,
+                Some(Verdict::Reject) => VoteStatus::Against,
                 None => {
                     silent.push(name.clone());
-                    Standing::Open
+                    VoteStatus::Open
                 }
             }))
         });
         (tally, silent)
     }
 
-    /// Asks what the operators `said`, then the observers of each voice.
-    fn tally_by(&self, mut said: impl FnMut(&BTreeSet<KeyName>) -> Said) -> Tally {
+    /// Calls `said` for the operators, then for the observers of each voice.
+    fn tally_by(&self, mut said: impl FnMut(&BTreeSet<KeyName>) -> VoteCount) -> Tally {
         let operators = said(&self.operators);
         let voices = self.observers.values();
-        let observers = Said::of(voices.map(|members| said(members).as_voice(members.len())));
+        let observers = VoteCount::of(voices.map(|members| said(members).as_voice(members.len())));
         let mut have = observers.approving + operators.approving;
         if mutant::is("vote-counted-twice") {
             have += operators.approving;
@@ -237,14 +237,14 @@ impl Electorate {
         }
     }
 
-    /// The tally if everybody present approved: a class is reachable if that is won.
+    /// Returns the tally if all voters approved. A class is reachable if that tally is won.
     pub fn everybody(&self) -> Tally {
         let mut all = self.operators.clone();
         all.extend(self.observers.values().flatten().cloned());
         self.tally(&all, &BTreeSet::new(), &BTreeSet::new())
     }
 
-    /// Whether a key has a voice here, alone or in its domain.
+    /// Returns whether a key has a voice here, alone or in its domain.
     pub fn has(&self, name: &KeyName) -> bool {
         self.operators.contains(name) || self.observers.values().any(|voice| voice.contains(name))
     }
@@ -254,7 +254,7 @@ fn operators(charter: &Charter) -> BTreeSet<KeyName> {
     charter.operator.iter().map(|line| line.key.name().clone()).collect()
 }
 
-/// What `name` said. Of the rising `votes`, those behind it are left.
+/// Returns the vote of `name`, and advances the sorted `votes` past it.
 fn advance_to(votes: &mut &[(KeyName, Verdict)], name: &KeyName) -> Option<Verdict> {
     loop {
         let ((voter, verdict), rest) = votes.split_first()?;
@@ -269,8 +269,8 @@ fn advance_to(votes: &mut &[(KeyName, Verdict)], name: &KeyName) -> Option<Verdi
     }
 }
 
-/// What one voice has said so far.
-enum Standing {
+/// The vote of one voice so far.
+enum VoteStatus {
     For,
     Open,
     Against,
@@ -283,55 +283,55 @@ struct Votes<'a> {
 }
 
 impl Votes<'_> {
-    fn of_key(&self, name: &KeyName) -> Standing {
+    fn of_key(&self, name: &KeyName) -> VoteStatus {
         if self.equivocators.contains(name) || self.rejecters.contains(name) {
             // Both at once is equivocation too, proven or not: it never counts as an approval.
-            return Standing::Against;
+            return VoteStatus::Against;
         }
-        if self.approvers.contains(name) { Standing::For } else { Standing::Open }
+        if self.approvers.contains(name) { VoteStatus::For } else { VoteStatus::Open }
     }
 }
 
-/// How many have approved, and how many still may: fewer than a `u32` holds, since a charter's text is short.
+/// The number of voters that approve or still may. A charter's size keeps both within `u32`.
 #[derive(Default)]
-struct Said {
+struct VoteCount {
     approving: u32,
     open: u32,
 }
 
-impl Said {
-    fn of(standings: impl Iterator<Item = Standing>) -> Self {
-        standings.fold(Self::default(), |mut said, standing| {
-            match standing {
-                Standing::For => said.approving += 1,
-                Standing::Open => said.open += 1,
-                Standing::Against => {}
+impl VoteCount {
+    fn of(votes: impl Iterator<Item = VoteStatus>) -> Self {
+        votes.fold(Self::default(), |mut said, vote| {
+            match vote {
+                VoteStatus::For => said.approving += 1,
+                VoteStatus::Open => said.open += 1,
+                VoteStatus::Against => {}
             }
             said
         })
     }
 
-    /// More than half of the observers of a domain speak for it.
-    fn as_voice(&self, members: usize) -> Standing {
+    /// Returns a domain's vote, which needs more than half of its observers.
+    fn as_voice(&self, members: usize) -> VoteStatus {
         let is_most = |some: u32| some as usize * 2 > members;
         if is_most(self.approving) {
-            Standing::For
+            VoteStatus::For
         } else if is_most(self.approving + self.open) {
-            Standing::Open
+            VoteStatus::Open
         } else {
-            Standing::Against
+            VoteStatus::Against
         }
     }
 }
 
-/// Where a vote stands.
+/// The status of a tally.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum TallyResult {
     /// More votes can decide it.
     Pending,
     /// Enough approvals, operators among them.
     Won,
-    /// No vote still to come can win it.
+    /// The remaining votes cannot win it.
     Lost,
 }
 
@@ -344,7 +344,7 @@ pub struct Tally {
     pub have: u32,
     /// Approvals needed.
     pub need: u32,
-    /// n, of which the share was taken.
+    /// n: the number of voices that the fraction applies to.
     pub voices: u32,
     /// Operators that approve.
     pub operators_have: u32,
@@ -353,12 +353,12 @@ pub struct Tally {
 }
 
 impl Tally {
-    /// Whether enough approve.
+    /// Returns whether enough approve.
     pub fn is_won(&self) -> bool {
         self.result == TallyResult::Won
     }
 
-    /// Whether it can no longer be won.
+    /// Returns whether it can no longer be won.
     pub fn is_lost(&self) -> bool {
         self.result == TallyResult::Lost
     }

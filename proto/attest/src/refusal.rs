@@ -1,8 +1,9 @@
 //! A coordinator's signed refusal to cosign one decision (R14).
 //!
-//! n − k + 1 + f of them prove that the decision alone can never be certified, so the machine may
-//! append a void that names it and free the slot. n − k + 1 would not do: f liars could refuse
-//! *and* cosign. A refusal for invalid votes is no refusal but a divergence: stop and say so.
+//! n − k + 1 + f refusals prove that the decision alone can never be certified, so the state
+//! machine may void it and free the slot. n − k + 1 would not suffice, because f Byzantine
+//! coordinators could refuse *and* cosign. Invalid votes are not a cause for refusal: they mean
+//! divergence, and the coordinator stops and reports it.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -10,20 +11,21 @@ use thiserror::Error;
 
 use crate::cosignature::{Cosignature, CosignatureError};
 use crate::id::{ClusterId, Origin};
-use crate::key::VerifierKey;
+use crate::key::{CosignSigner, VerifierKey};
+use crate::log_time::CosignTime;
 use crate::note::SignatureLine;
 use crate::number::{DecisionNumber, Epoch, LeafIndex};
 use crate::signed::Signed;
 use crate::text::{Statement, TextError, TextReader, TextWriter, borsh_as_text, words};
 
-/// Why a coordinator does not cosign a decision.
+/// The reason why a coordinator does not cosign a decision.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
 pub enum Cause {
     /// It holds a veto that counts and came before certification.
     Vetoed,
-    /// It holds a fresher observation against a fact the decision rests on, or the log holds a void of it.
+    /// It holds a newer observation that contradicts the decision, or the log holds a void of it.
     Contradicted,
     /// The leaf's time is off its own clock by more than the charter's skew.
     Clock,
@@ -36,11 +38,11 @@ words!(Cause { Vetoed => "vetoed", Contradicted => "contradicted", Clock => "clo
 #[allow(missing_docs, reason = "the fields are the lines of the grammar")]
 pub struct Refusal {
     pub origin: Origin,
-    /// That of the decision, whatever charter came since.
+    /// The decision's epoch, even after an amendment.
     pub epoch: Epoch,
     pub cluster: ClusterId,
     pub number: DecisionNumber,
-    /// Where the decision stands in the log.
+    /// The decision's index in the log.
     pub leaf: LeafIndex,
     pub cause: Cause,
 }
@@ -72,31 +74,26 @@ impl Statement for Refusal {
 
 borsh_as_text!(Refusal);
 
-/// Why a signed refusal does not count.
+/// The reason why a signed refusal does not count.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RefusalNotSigned {
-    /// A refusal is one coordinator's: exactly one line.
-    #[error("a refusal has {lines} lines, not one")]
-    Lines {
-        /// How many it has.
-        lines: usize,
-    },
+    /// Not exactly one signature.
+    #[error("a refusal has {lines} signatures, not one")]
+    Lines { lines: usize },
     /// The line names no coordinator whose refusals count.
-    #[error("{name} is no coordinator whose refusals of this decision count")]
-    UnknownKey {
-        /// Name in the line.
-        name: String,
-    },
+    #[error("{name} is not a coordinator that can refuse this decision")]
+    UnknownKey { name: String },
     /// The line is malformed or not by that key over this text.
     #[error(transparent)]
     Cosignature(#[from] CosignatureError),
 }
 
 impl Signed<Refusal> {
-    /// The coordinator that signed this refusal, which `of_line` knows, after checking that it did.
+    /// Verifies the signature with the key from `of_line`, and returns that key.
     ///
     /// # Errors
-    /// Not exactly one line, an unknown key, or a false signature.
+    /// Not exactly one line, an unknown key, or an invalid signature.
     pub fn signer<'k>(
         &self,
         of_line: impl FnOnce(&SignatureLine) -> Option<&'k VerifierKey>,
@@ -108,5 +105,14 @@ impl Signed<Refusal> {
             .ok_or_else(|| RefusalNotSigned::UnknownKey { name: line.name.clone() })?;
         Cosignature::from_line(line)?.verify_text(key, &self.statement.text())?;
         Ok(key)
+    }
+}
+
+impl CosignSigner {
+    /// Signs that this coordinator does not cosign a decision. It must not cosign a head that holds
+    /// the decision alone afterwards.
+    #[must_use]
+    pub fn refuse(&self, refusal: &Refusal, time: CosignTime) -> SignatureLine {
+        self.sign_text(&refusal.text(), time).to_line()
     }
 }

@@ -1,27 +1,28 @@
-//! The kinds of remediation and their class.
+//! The kinds of remediation and their classes.
 //!
-//! The table is part of the crate, not of a charter: a kind cannot be made to need fewer people by
-//! an amendment. What a class needs is the charter's (`authority`, `floor`).
+//! A kind's class is fixed here, so no amendment can move it to a weaker one. The charter sets each
+//! class's policy (*authority*, *floor*).
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use crate::text::words;
 
-/// What has to agree before a remediation may be carried out.
+/// The approval class of a remediation. Discriminants are stored: only append.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
+#[borsh(use_discriminant = true)]
 pub enum Class {
     /// Charters and incarnations: operators only.
-    Charter,
-    /// Changes the guarded cluster's membership or order, and can be taken back.
-    Cluster,
-    /// Cannot be taken back: operators, observers, and a veto window.
-    Irreversible,
+    Charter = 0,
+    /// Changes the guarded cluster's membership or order, reversibly.
+    Cluster = 1,
+    /// Cannot be undone. Needs operators, observers and a veto window.
+    Irreversible = 2,
     /// Concerns one member and loses nothing.
-    Local,
-    /// Two operators give up a decision whose executor is lost. In no charter: it is fixed.
-    Abandon,
+    Local = 3,
+    /// Two operators give up a decision whose executor is lost. Its policy is fixed.
+    Abandon = 4,
 }
 
 words!(Class {
@@ -33,52 +34,53 @@ words!(Class {
 });
 
 impl Class {
-    /// The classes whose numbers a charter must write out.
+    /// The classes for which a charter must set a policy.
     pub const IN_CHARTER: [Self; 4] =
         [Self::Charter, Self::Cluster, Self::Irreversible, Self::Local];
 }
 
-/// One kind of remediation.
+/// A kind of remediation. Discriminants are stored: only append.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
 #[allow(missing_docs, reason = "each name is its word in scenarios and playbooks")]
+#[borsh(use_discriminant = true)]
 pub enum Kind {
-    Restart,
-    RestartDependency,
-    ResetPeers,
-    CleanDisk,
-    SetLimits,
-    RepairNetwork,
-    Replay,
-    Drill,
-    IsolateMember,
-    UnisolateMember,
-    AdvanceEpoch,
-    Redistribute,
-    RemoveMember,
-    AddMember,
-    TransferLeader,
-    RecoverVault,
-    BanPeer,
-    UnbanPeer,
-    Throttle,
-    ForceViewChange,
-    Quiesce,
-    Failover,
-    RepairData,
-    Halt,
-    Resume,
-    DeclareDead,
-    Readmit,
-    RestoreBackup,
-    WipeMember,
-    Resync,
-    RollbackToHeight,
-    RevokeKey,
-    ActivateRegion,
-    PromoteReplay,
-    Abandon,
+    Restart = 0,
+    RestartDependency = 1,
+    ResetPeers = 2,
+    CleanDisk = 3,
+    SetLimits = 4,
+    RepairNetwork = 5,
+    Replay = 6,
+    Drill = 7,
+    IsolateMember = 8,
+    UnisolateMember = 9,
+    AdvanceEpoch = 10,
+    Redistribute = 11,
+    RemoveMember = 12,
+    AddMember = 13,
+    TransferLeader = 14,
+    RecoverVault = 15,
+    BanPeer = 16,
+    UnbanPeer = 17,
+    Throttle = 18,
+    ForceViewChange = 19,
+    Quiesce = 20,
+    Failover = 21,
+    RepairData = 22,
+    Halt = 23,
+    Resume = 24,
+    DeclareDead = 25,
+    Readmit = 26,
+    RestoreBackup = 27,
+    WipeMember = 28,
+    Resync = 29,
+    RollbackToHeight = 30,
+    RevokeKey = 31,
+    ActivateRegion = 32,
+    PromoteReplay = 33,
+    Abandon = 34,
 }
 
 words!(Kind {
@@ -120,7 +122,7 @@ words!(Kind {
 });
 
 impl Kind {
-    /// The class, fixed for each kind.
+    /// Returns the class, fixed for each kind.
     pub const fn class(self) -> Class {
         match self {
             Self::Restart
@@ -161,7 +163,8 @@ impl Kind {
         }
     }
 
-    /// Whether an observer can judge it by its own probe. The others are voted by operators alone.
+    /// Returns whether observers can evaluate it by their probes. Only operators vote on the
+    /// others.
     pub const fn has_probe(self) -> bool {
         !matches!(
             self,
@@ -175,8 +178,7 @@ impl Kind {
         )
     }
 
-    /// Whether its target is one member, by `member:<id>`: rules judge what becomes of a member by
-    /// that word (*floor*), so no other spelling of it may pass.
+    /// Returns whether its target must be `member:<id>`, the form that rules depend on (*floor*).
     pub const fn acts_on_a_member(self) -> bool {
         matches!(
             self,
@@ -196,23 +198,22 @@ impl Kind {
         )
     }
 
-    /// Whether it takes the cluster's slot. Only an abandon does not: it frees one.
+    /// Returns whether it takes the cluster's slot. Only an abandon does not: it frees one.
     pub const fn takes_slot(self) -> bool {
         !matches!(self, Self::Abandon)
     }
 
-    /// Whether it may take itself back after a time (`param ttl-ms`): those whose plan names a way back,
-    /// which an agent can arm. A time that nothing is armed for would promise an end that never comes.
+    /// Returns whether it may have `param ttl-ms`. That needs a rollback which an agent can arm.
     pub const fn may_end_by_itself(self) -> bool {
         matches!(self, Self::BanPeer | Self::IsolateMember)
     }
 
-    /// Whether it must: a ban is never for good.
+    /// Returns whether it must have `param ttl-ms`. A ban is never permanent.
     pub const fn must_end_by_itself(self) -> bool {
         matches!(self, Self::BanPeer)
     }
 
-    /// Whether automation may open it without an operator.
+    /// Returns whether automation may open it without an operator.
     pub const fn may_be_automatic(self) -> bool {
         matches!(self.class(), Class::Local | Class::Cluster)
     }

@@ -1,15 +1,15 @@
-//! Looking through a text many bytes at a time: every vote and every leaf passes here.
+//! Vectorized scans of text, used for every vote and leaf.
 
 use memchr::memchr_iter;
 
-/// Where the first byte stands that `is_bad`.
+/// Returns the position of the first byte that `is_bad`.
 pub(crate) fn first_bad(bytes: &[u8], is_bad: impl Fn(u8) -> bool) -> Option<usize> {
     // Nearly always there is none, and only a loop that cannot end early is vectorised.
     let any = bytes.iter().fold(false, |any, byte| any | is_bad(*byte));
     if any { bytes.iter().position(|byte| is_bad(*byte)) } else { None }
 }
 
-/// The lines that are ended, each without its line feed.
+/// Returns the complete lines, without their line feeds.
 pub(crate) fn ended_lines(text: &str) -> Vec<&str> {
     // Room for nearly every statement: counting first costs more than growing seldom.
     let mut lines = Vec::with_capacity(24);

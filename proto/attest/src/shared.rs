@@ -1,9 +1,8 @@
-//! Values whose copies share what they have in common.
+//! Copy-on-write values.
 //!
-//! The whole state is copied for every question that must not change it: what a command would do, what
-//! a snapshot holds, what somebody reads. So a copy costs next to nothing, and the first change on
-//! either side copies only the part that changes. Bytes, equality and order are those of the plain
-//! value: nothing outside can tell the difference (*replay-equal*).
+//! The whole state is cloned for dry runs, snapshots and reads. Cloning is cheap, and the first
+//! write to either copy copies only the part that changes. Serialization, equality and order are
+//! those of the plain value (*replay-equal*).
 
 mod map;
 mod until;
@@ -18,12 +17,12 @@ use borsh::{BorshDeserialize, BorshSerialize};
 pub use self::map::SharedMap;
 pub use self::until::Until;
 
-/// One value, copied when it is changed while somebody else holds a copy.
+/// A value that is copied on write if it is shared.
 #[derive(Clone, Default)]
 pub struct Shared<T>(Arc<T>);
 
 impl<T> Shared<T> {
-    /// A value that nobody else holds yet.
+    /// Wraps a value.
     pub fn new(value: T) -> Self {
         Self(Arc::new(value))
     }
@@ -37,7 +36,7 @@ impl<T> Deref for Shared<T> {
     }
 }
 
-/// Whoever only reads must not come through here: it would copy.
+/// Copies a shared value, so do not use it for reads.
 impl<T: Clone> DerefMut for Shared<T> {
     fn deref_mut(&mut self) -> &mut T {
         Arc::make_mut(&mut self.0)
@@ -45,7 +44,7 @@ impl<T: Clone> DerefMut for Shared<T> {
 }
 
 impl<K: Ord + Clone, V: Clone> Shared<BTreeMap<K, V>> {
-    /// Drops what `stays` does not name; copies nothing if everything stays.
+    /// Keeps the entries for which `stays` returns true. Copies nothing if all stay.
     pub fn keep(&mut self, mut stays: impl FnMut(&K, &V) -> bool) {
         if !self.0.iter().all(|(key, value)| stays(key, value)) {
             self.retain(|key, value| stays(key, value));

@@ -1,8 +1,7 @@
-//! A statement with the lines under it.
+//! A statement with its signature lines.
 //!
-//! Reading one verifies nothing: [`Signed::verify`] and [`Signed::verify_strict`] do. So a text can
-//! be stored, forwarded and shown before it is believed, and nobody believes it by accident, since
-//! who signed is known only from their answer.
+//! Parsing verifies nothing, so a statement can be stored, forwarded and shown unverified. Only
+//! [`Signed::verify`] and [`Signed::verify_strict`] return its signers.
 
 use std::cell::{LazyCell, RefCell};
 use std::sync::Arc;
@@ -17,29 +16,30 @@ use crate::text::{Statement, TextError, TextWriter};
 /// A statement and its signature lines, well formed but not verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Signed<S> {
-    /// What is signed.
+    /// The statement.
     pub statement: S,
-    /// By whom, as claimed.
+    /// The unverified signatures.
     pub lines: Vec<SignatureLine>,
 }
 
-/// When signatures are checked: the curve takes most of the time, and needs nothing but key, text and line.
+/// The time at which signatures are verified. Verification dominates the cost, and needs only the
+/// key, text and line.
 #[derive(Debug, Clone, Copy)]
 pub enum Signatures<'a> {
     /// Check every line now.
     Verify,
-    /// They were verified at the door, by this same process: check everything but the curve.
+    /// This process verified them at admission. Check everything except the signatures.
     Trust,
-    /// Check everything but the curve, and put what is left there. Nothing may be believed before.
+    /// Check everything except the signatures, and collect those. Trust nothing until they verify.
     Defer(&'a Deferred),
 }
 
-/// Where signatures are put that are checked later.
+/// A collection of signatures to verify later.
 #[derive(Debug, Default)]
 pub struct Deferred(RefCell<Vec<DeferredLine>>);
 
 impl Deferred {
-    /// All of them, in the order in which they were met.
+    /// Returns the signatures in the order in which they were collected.
     pub fn into_lines(self) -> Vec<DeferredLine> {
         self.0.into_inner()
     }
@@ -54,7 +54,7 @@ pub struct DeferredLine {
 }
 
 impl DeferredLine {
-    /// Checks it.
+    /// Verifies the signature.
     ///
     /// # Errors
     /// [`LinesRefused::BadSignature`].
@@ -66,67 +66,43 @@ impl DeferredLine {
     }
 }
 
-/// Why a signed statement is not read.
+/// A failure to parse a signed statement.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum SignedError {
     /// Not a note.
     #[error(transparent)]
     Note(#[from] NoteError),
-    /// A note of another text.
+    /// The note's text is not this statement.
     #[error(transparent)]
     Text(#[from] TextError),
 }
 
-/// Why the lines of a note inside a leaf are refused (R3).
+/// The reason why the signatures of a note in a leaf are rejected (R3).
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum LinesRefused {
     /// No line at all.
     #[error("a note in a leaf has no signature line")]
     NoLine,
-    /// A line of nobody in the charter, or of somebody who may not sign this.
-    #[error("the line of {name}+{key_id} is of no key that may sign here")]
-    UnknownKey {
-        /// Name in the line.
-        name: String,
-        /// Key id in the line.
-        key_id: KeyId,
-    },
-    /// A known key that signs no texts.
-    #[error("{name}+{key_id} is a {found:?} key, it does not sign texts")]
-    WrongKeyType {
-        /// Name in the line.
-        name: String,
-        /// Key id in the line.
-        key_id: KeyId,
-        /// What the key signs.
-        found: KeyType,
-    },
+    /// The signer is not in the charter, or may not sign this statement.
+    #[error("{name}+{key_id} is not a key that may sign this statement")]
+    UnknownKey { name: String, key_id: KeyId },
+    /// A known key of a type that cannot sign statements.
+    #[error("{name}+{key_id} is a {found:?} key and cannot sign statements")]
+    WrongKeyType { name: String, key_id: KeyId, found: KeyType },
     /// The signature is not by that key, or not over this text.
-    #[error("the signature of {name}+{key_id} is false")]
-    BadSignature {
-        /// Name in the line.
-        name: String,
-        /// Key id in the line.
-        key_id: KeyId,
-    },
+    #[error("the signature of {name}+{key_id} is invalid")]
+    BadSignature { name: String, key_id: KeyId },
     /// Lines out of order, or one of them twice.
-    #[error("the lines do not rise strictly by name and key id at {name}+{key_id}")]
-    NotAscending {
-        /// Name in the line.
-        name: String,
-        /// Key id in the line.
-        key_id: KeyId,
-    },
+    #[error("the signatures are not strictly sorted by name and key id at {name}+{key_id}")]
+    NotAscending { name: String, key_id: KeyId },
     /// One public key under two lines.
     #[error("{name} signed twice under one public key")]
-    SameKeyTwice {
-        /// Name in the second line.
-        name: String,
-    },
+    SameKeyTwice { name: String },
 }
 
 impl<S: Statement> Signed<S> {
-    /// Puts lines under a statement, in their order within a leaf and each once.
+    /// Attaches signatures to a statement, sorted and without duplicates.
     pub fn new(statement: S, mut lines: Vec<SignatureLine>) -> Self {
         lines.sort_unstable_by(|a, b| (&a.name, a.key_id).cmp(&(&b.name, b.key_id)));
         lines.dedup();
@@ -149,40 +125,39 @@ impl<S: Statement> Signed<S> {
         Ok(Self { statement: S::parse(text)?, lines })
     }
 
-    /// The note.
+    /// Returns the note.
     pub fn note(&self) -> Note {
         Note { text: self.statement.text(), lines: self.lines.clone() }
     }
 
-    /// The bytes of the note.
+    /// Returns the bytes of the note.
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = TextWriter::start(S::FIRST_LINE);
         self.statement.write(&mut writer);
         writer.signatures(&self.lines);
-        // Notes are kept, the room that the writer has to spare is not.
+        // Notes are stored, so drop the writer's spare capacity.
         writer.finish().as_bytes().to_vec()
     }
 
-    /// Verifies by the rules of a note that travels alone: lines of unknown keys are ignored, one
-    /// false line of a known key refuses the whole. Each signer is named once.
+    /// Verifies a standalone note, ignoring unknown keys, and returns each signer once.
     ///
     /// # Errors
-    /// A false line, or no line of a known key.
+    /// A known key's signature is invalid, or no key is known.
     pub fn verify<'k>(&self, ring: &'k KeyRing) -> Result<Vec<&'k VerifierKey>, NoteError> {
         note::open(&self.statement.text(), &self.lines, ring)
     }
 
-    /// Verifies by the stricter rules of a note inside a leaf (R3): every line known, good, of type
-    /// 0x01, rising by name and key id, one per public key. `lookup` says who may sign.
+    /// Verifies a note in a leaf (R3). Every line must be valid, of type 0x01, by a distinct key
+    /// that `lookup` returns, and sorted by name and key id.
     ///
     /// # Errors
-    /// The first line that breaks one of these.
+    /// The first line that breaks one of these rules.
     pub fn verify_strict<'k>(
         &self,
         signatures: Signatures,
         lookup: impl Fn(&SignatureLine) -> Option<&'k VerifierKey>,
     ) -> Result<Vec<&'k VerifierKey>, LinesRefused> {
-        // Whoever trusts the signatures needs no text: `apply` does.
+        // Lazy, because `apply` trusts the signatures and needs no text.
         let text = LazyCell::new(|| Arc::<str>::from(self.statement.text()));
         let mut signers: Vec<&VerifierKey> = Vec::with_capacity(self.lines.len());
         let mut last: Option<&SignatureLine> = None;
@@ -238,12 +213,12 @@ impl<S: Statement> borsh::BorshDeserialize for Signed<S> {
 }
 
 impl NoteSigner {
-    /// Signs a statement, whose bytes it formats itself: no caller can have other bytes signed.
+    /// Signs a statement's canonical text.
     pub fn sign<S: Statement>(&self, statement: &S) -> SignatureLine {
         self.sign_text(&statement.text())
     }
 
-    /// Signs a statement and puts the line under it.
+    /// Signs a statement and attaches the signature.
     pub fn signed<S: Statement>(&self, statement: S) -> Signed<S> {
         let line = self.sign(&statement);
         Signed::new(statement, vec![line])

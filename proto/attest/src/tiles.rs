@@ -25,45 +25,37 @@ const TILE_BITS: u32 = 8;
 /// Levels of tiles that a log of u63 leaves can have: 0 to 7.
 const LEVELS: u8 = 8;
 
-/// Why a tile path or an entry bundle was refused.
+/// An invalid tile path or entry bundle.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum TileError {
     /// Not `tile/<level or entries>/<N>[.p/<W>]`.
-    #[error("{path:?} is no path of a tile")]
+    #[error("{path:?} is not a valid tile path")]
     Path {
-        /// What was given, cut at 128 characters.
+        /// The input, cut at 128 characters.
         path: String,
     },
-    /// The level is no number.
-    #[error("the level of the tile is no number")]
+    /// The level is not a number.
+    #[error("the level of the tile is not a number")]
     Level(#[source] NumberError),
     /// No log has such a level.
     #[error("there is no tile level {level}, the highest is 7")]
-    LevelOutOfRange {
-        /// The level asked for.
-        level: u64,
-    },
+    LevelOutOfRange { level: u64 },
     /// A width that is not written: 0, or 256 and more.
     #[error("a partial tile has 1 to 255 hashes or entries, not {width}")]
-    WidthOutOfRange {
-        /// The width asked for.
-        width: u64,
-    },
+    WidthOutOfRange { width: u64 },
     /// An entry that does not fit its length field.
-    #[error("an entry of {len} bytes does not fit a bundle, at most 65535 do")]
-    EntryTooLarge {
-        /// Bytes of the entry.
-        len: usize,
-    },
+    #[error("an entry of {len} bytes does not fit a bundle, the limit is 65535")]
+    EntryTooLarge { len: usize },
     /// A bundle that ends inside an entry.
     #[error("the entry bundle ends inside entry {entry}")]
     Truncated {
-        /// Position of the entry in the bundle, from 0.
+        /// The entry's position in the bundle, from 0.
         entry: usize,
     },
 }
 
-/// What a tile holds.
+/// The content of a tile.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum TileKind {
     /// Hashes of full subtrees of 256^level leaves; level 0 to 7.
@@ -85,33 +77,33 @@ pub struct Tile {
 }
 
 impl Tile {
-    /// What it holds.
+    /// Returns the kind of content.
     #[must_use]
     pub const fn kind(&self) -> TileKind {
         self.kind
     }
 
-    /// Position of its first hash or entry within its level.
+    /// Returns the position of its first hash or entry within its level.
     #[must_use]
     pub const fn start(&self) -> u64 {
         self.index << TILE_BITS
     }
 
-    /// How many hashes or entries it holds, 1 to 256.
+    /// Returns how many hashes or entries it holds, 1 to 256.
     #[must_use]
     pub const fn width(&self) -> u16 {
         self.width
     }
 
-    /// Whether a log of `size` leaves has it. Partial tiles of smaller sizes still count: a reader
-    /// of an older head may ask for them.
+    /// Returns whether a log of `size` leaves has it. Partial tiles of smaller sizes still count: a
+    /// reader of an older head may ask for them.
     #[must_use]
     pub fn is_in(&self, size: TreeSize) -> bool {
         self.start() + u64::from(self.width) <= hashes_of_kind(self.kind, size)
     }
 
-    /// The tiles of a log of `size` leaves, level by level: the full ones, then the partial one.
-    /// Entry bundles are those of level 0 by another name, see [`Tile::entries`].
+    /// Returns the tiles of a log of `size` leaves, level by level: the full ones, then the partial
+    /// one. Entry bundles are those of level 0 by another name, see [`Tile::entries`].
     pub fn of_size(size: TreeSize) -> impl Iterator<Item = Self> {
         (0..LEVELS).flat_map(move |level| {
             let kind = TileKind::Hashes { level };
@@ -125,7 +117,7 @@ impl Tile {
         })
     }
 
-    /// The entry bundle beside a tile of level 0; `None` for higher levels.
+    /// Returns the entry bundle beside a tile of level 0; `None` for higher levels.
     #[must_use]
     pub fn entries(self) -> Option<Self> {
         match self.kind {
@@ -136,7 +128,7 @@ impl Tile {
         }
     }
 
-    /// The bytes of a hash tile; `None` for an entry bundle, which is made of entries.
+    /// Returns the bytes of a hash tile; `None` for an entry bundle, which is made of entries.
     ///
     /// # Errors
     /// A hash is not stored: the log is shorter.
@@ -152,7 +144,7 @@ impl Tile {
     }
 }
 
-/// How many hashes (or entries) of this kind a log of `size` leaves has.
+/// Returns how many hashes (or entries) of this kind a log of `size` leaves has.
 fn hashes_of_kind(kind: TileKind, size: TreeSize) -> u64 {
     match kind {
         TileKind::Hashes { level } => size.get() >> (TILE_BITS * u32::from(level)),
@@ -231,7 +223,7 @@ fn parse_index(text: &str) -> Option<u64> {
 /// The bytes of an entry bundle.
 ///
 /// # Errors
-/// An entry over 65,535 bytes. Leaves of ours are far smaller.
+/// An entry over 65,535 bytes.
 pub fn write_bundle<'e>(entries: impl IntoIterator<Item = &'e [u8]>) -> Result<Vec<u8>, TileError> {
     let mut bundle = Vec::new();
     for entry in entries {
@@ -243,7 +235,7 @@ pub fn write_bundle<'e>(entries: impl IntoIterator<Item = &'e [u8]>) -> Result<V
     Ok(bundle)
 }
 
-/// The entries of a bundle.
+/// Returns the entries of a bundle.
 ///
 /// # Errors
 /// The bundle ends inside an entry.

@@ -1,7 +1,7 @@
 //! Votes and vetoes.
 //!
-//! All who approve one proposal sign the same bytes: the M lines under that one text are the
-//! authority, and the decision number, which coordinators assign, is not part of it.
+//! All who approve a proposal sign the same bytes, and those signatures are the decision's
+//! authority. The text omits the decision number, which coordinators assign later.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -12,7 +12,7 @@ use crate::number::Epoch;
 use crate::proposal::Proposal;
 use crate::text::{Statement, TextError, TextReader, TextWriter, borsh_as_text, words};
 
-/// What a validator says of a proposal.
+/// A validator's verdict on a proposal.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
@@ -32,17 +32,17 @@ pub struct Vote {
     pub epoch: Epoch,
     pub proposal: ProposalId,
     pub verdict: Verdict,
-    /// The proposal's own expiry, repeated so that it is signed where people read it.
+    /// The proposal's expiry, repeated so that signers see it.
     pub expires: LogTime,
 }
 
 impl Vote {
-    /// The one text that a validator signs to say `verdict` of `proposal`.
+    /// Returns the one text that a validator signs to say `verdict` of `proposal`.
     pub fn on(proposal: &Proposal, verdict: Verdict) -> Self {
         Self::on_known(proposal.id(), proposal, verdict)
     }
 
-    /// The same, for who knows the proposal's id: that is a digest of its whole text.
+    /// Like [`Vote::on`], with the proposal's id already computed.
     pub fn on_known(id: ProposalId, proposal: &Proposal, verdict: Verdict) -> Self {
         Self {
             origin: proposal.origin.clone(),

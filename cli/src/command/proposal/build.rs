@@ -242,7 +242,7 @@ mod tests {
         let other = other.unwrap().key.name().to_string();
         let refused = declare(&[&other], &members[1..], &[]).unwrap_err();
         assert!(
-            refused.message.contains("carried out by the agent beside its survivor"),
+            refused.message.contains("executed by the agent of its survivor"),
             "{}",
             refused.message
         );

@@ -1,10 +1,9 @@
-//! The certificate: a decision that anyone can check with the charter alone (*authority*).
+//! Verification of a decision's certificate, which needs only the charter (*authority*).
 //!
-//! [`verify_certificate`] does steps 1 to 6 of the verification in their order and fails closed: the
-//! first step that fails is the answer. What needs a verifier's own stored state are separate
-//! functions ([`relate_heads`], [`judge_freshness`], [`judge_window`]), so that an agent's list of
-//! checks reads like the list it implements. Its journal judges the token, and its own history of
-//! the log what later leaves stop.
+//! [`verify_certificate`] runs steps 1 to 6 in order and returns the first failure. Steps that need
+//! the verifier's stored state are separate: [`relate_heads`], [`judge_freshness`] and
+//! [`judge_window`]. The verifier checks the token against its journal, and later leaves against
+//! its history of the log.
 
 mod proved;
 mod start;
@@ -31,16 +30,16 @@ use crate::proof::ProofRefused;
 use crate::quorum::{Silenced, Tally};
 use crate::signed::Signatures;
 
-/// What a verifier believes before it reads a certificate.
+/// The trust roots for verifying a certificate.
 #[derive(Debug, Clone)]
 pub struct Trusted {
-    /// Charters by the leaf from which on each is in force. The pinned one counts from the start.
+    /// Charters by the leaf at which each takes effect. The pinned one applies from the start.
     epochs: BTreeMap<LeafIndex, (CharterId, Charter)>,
-    /// Members whose observers had no voice when the decision was made.
+    /// Members whose observers could not vote when the decision was made.
     silenced: BTreeSet<MemberId>,
     /// Keys whose votes on it did not count.
     equivocators: BTreeSet<KeyName>,
-    /// The leaf of an older epoch that the verifier has judged already, where it tailed the log.
+    /// A leaf of an older epoch that the verifier already validated while following the log.
     judged: Option<Hash>,
 }
 
@@ -52,20 +51,19 @@ impl Trusted {
         Self { epochs, silenced, equivocators, judged: None }
     }
 
-    /// Trusts a later charter from its leaf on. The caller walked the epochs one by one.
+    /// Trusts a later charter from its leaf on. The caller must have verified each amendment.
     #[must_use]
     pub fn then(mut self, leaf: LeafIndex, charter: Charter) -> Self {
         self.epochs.insert(leaf, (charter.id(), charter));
         self
     }
 
-    /// Trusts the charter in force in a log that the verifier tails, and what that log says of the
-    /// voters of the decision that holds the cluster's slot there.
+    /// Trusts the current charter of a log that the verifier follows, with the voters that the log
+    /// excludes from the decision in the cluster's slot.
     ///
-    /// A decision that outlived its charter holds the slot until its executors answer. Its votes
-    /// were judged under that charter when its leaf was tailed, so that leaf, byte for byte, and no
-    /// other of an older epoch, is proved by the head alone. Its holder starts nothing by it: see
-    /// [`judge_window`].
+    /// A decision keeps the slot after an amendment, until its executors report. Its votes were
+    /// validated when its leaf was read, so for that exact leaf of an older epoch the head is proof
+    /// enough. It can no longer be started: see [`judge_window`].
     pub fn by_history(history: &History, cluster: &ClusterId) -> Self {
         let mut trusted = Self::pin(history.charter().clone());
         match history.cluster(cluster).and_then(|cluster| cluster.slot()) {
@@ -81,12 +79,12 @@ impl Trusted {
         trusted
     }
 
-    /// The charter that judges the leaf at that position.
+    /// Returns the charter that applies to the leaf at this index.
     pub fn charter_at(&self, leaf: LeafIndex) -> Option<&Charter> {
         self.in_force(leaf.get()).map(|(_, charter)| charter)
     }
 
-    /// The charter that judges the leaf, or the head, at that position: the newest one before it.
+    /// Returns the newest charter before this position, which applies to its leaf or head.
     fn in_force(&self, position: u64) -> Option<&(CharterId, Charter)> {
         let before = self.epochs.iter().rev().find(|(leaf, _)| leaf.get() < position);
         before.or_else(|| self.epochs.first_key_value()).map(|(_, charter)| charter)
@@ -96,40 +94,40 @@ impl Trusted {
 /// A decision that k coordinators certified and enough validators approved.
 #[derive(Debug, Clone)]
 pub struct Certificate {
-    /// What was decided.
+    /// The decision.
     pub decision: Decision,
     /// Its fencing token.
     pub token: FencingToken,
-    /// Where it stands in the log.
+    /// Its index in the log.
     pub index: LeafIndex,
     /// The hash of its leaf.
     pub leaf: Hash,
-    /// Who approved. None for a decision of an older epoch in a log that the verifier tails: it
-    /// counted them there.
+    /// The approvals. `None` for a decision of an older epoch, whose votes the verifier counted
+    /// while following the log.
     pub tally: Option<Tally>,
-    /// The head it was proved in, with the coordinators' times.
+    /// The head that includes it, with the cosignature times.
     pub verified: VerifiedHead,
-    /// That head as it was read, for the verifier's stored head.
+    /// The same head as received, for the verifier to store.
     pub head: CosignedHead,
 }
 
-/// Why a certificate is refused. [`CertificateRefused::step`] says at which step.
+/// A failure to verify a certificate. [`CertificateRefused::step`] gives the step.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum CertificateRefused {
-    /// Steps 1 to 4: the file, its head, its lines, its path.
+    /// Steps 1 to 4: the file, its head, the cosignatures or the inclusion proof.
     #[error(transparent)]
     Proof(#[from] ProofRefused),
-    /// The trusted charter cannot judge a head.
+    /// The trusted charter gives no valid head policy.
     #[error(transparent)]
     Policy(#[from] HeadPolicyError),
-    /// Nothing is trusted.
+    /// No charter is trusted.
     #[error("no charter is trusted")]
     NothingTrusted,
-    /// Step 5: the entry is no leaf.
+    /// Step 5: the entry is not a valid leaf.
     #[error(transparent)]
     Leaf(#[from] LeafError),
     /// Step 5: a leaf of another kind.
-    #[error("a certificate holds a decision, not this {found:?} leaf")]
+    #[error("the certificate holds a leaf of kind {found:?}, not a decision")]
     NotADecision {
         /// The kind found.
         found: LeafKind,
@@ -140,7 +138,7 @@ pub enum CertificateRefused {
 }
 
 impl CertificateRefused {
-    /// The step of the verification that failed, 1 to 6.
+    /// Returns the step of the verification that failed, 1 to 6.
     pub fn step(&self) -> u8 {
         match self {
             Self::Proof(refused) => step_of_proof(refused),
@@ -189,7 +187,7 @@ fn step_of_proof(refused: &ProofRefused) -> u8 {
     }
 }
 
-/// Verifies a certificate: steps 1 to 6, in order, fail closed.
+/// Verifies a certificate: steps 1 to 6, in order.
 ///
 /// # Errors
 /// The first step that fails.
@@ -226,7 +224,7 @@ pub fn verify_certificate(
 }
 
 impl Charter {
-    /// Who may cosign a head, and how many must.
+    /// Returns the keys that may cosign a head, and the threshold.
     ///
     /// # Errors
     /// Never for a parsed charter.

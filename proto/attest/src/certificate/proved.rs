@@ -1,4 +1,4 @@
-//! Steps 1 to 4, and the form of step 5, for a leaf of any kind: that k coordinators certified it.
+//! Verification that k coordinators certified a leaf of any kind: steps 1 to 4 and parsing.
 
 use super::{CertificateRefused, Trusted};
 use crate::head::{CosignedHead, HeadRefused, VerifiedHead};
@@ -8,19 +8,19 @@ use crate::merkle::{Hash, InclusionError, leaf_hash};
 use crate::number::LeafIndex;
 use crate::proof::{ProofRefused, TlogProof};
 
-/// A leaf in a head that k coordinators cosigned. Of a decision it says nothing about the votes:
-/// [`verify_certificate`](super::verify_certificate) does.
+/// A leaf in a head that k coordinators cosigned. A decision's votes are not verified: use
+/// [`verify_certificate`](super::verify_certificate) for that.
 #[derive(Debug, Clone)]
 pub struct ProvedLeaf {
     /// The leaf.
     pub leaf: Leaf,
-    /// Where it stands in the log.
+    /// Its index in the log.
     pub index: LeafIndex,
     /// The hash of its bytes.
     pub hash: Hash,
-    /// The head it was proved in, with the coordinators' times.
+    /// The head that includes it, with the cosignature times.
     pub verified: VerifiedHead,
-    /// That head as it was read.
+    /// The same head as received.
     pub head: CosignedHead,
 }
 

@@ -1,5 +1,5 @@
-//! Of steps 8 to 11, may *this* verifier start a certified decision *now*, what a head, a charter and
-//! a clock answer. The token and the leaves since are judged by the verifier's own stores.
+//! Steps 8 to 11: whether a certified decision may start now, given a head, a charter and a clock.
+//! The verifier checks the token and later leaves against its own stores.
 
 use std::cmp::Ordering;
 
@@ -15,18 +15,18 @@ use crate::log_time::{CosignTime, LogTime, Span};
 use crate::mutant;
 use crate::number::{Epoch, LeafIndex};
 
-/// How a head stands to the one a verifier has stored (step 8).
+/// The relation of a head to the verifier's stored head (step 8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HeadRelation {
-    /// Larger: good once it is shown to be consistent, or was tailed.
+    /// Larger. Acceptable once it is proved consistent, or its leaves were read.
     Newer,
     /// Equal.
     Same,
-    /// Smaller: fine only if a newer head is at hand, else a rollback.
+    /// Smaller. A rollback, unless a newer head is also available.
     Older,
-    /// One size and two roots: alarm, and keep both as evidence.
+    /// The same size with another root. Raise an alarm and keep both heads as evidence.
     SplitView,
-    /// Of another log, or another life of it.
+    /// From another log or incarnation.
     OtherOrigin,
 }
 
@@ -43,11 +43,11 @@ pub fn relate_heads(stored: &Checkpoint, found: &Checkpoint) -> HeadRelation {
     }
 }
 
-/// Whether k coordinators vouched for a head lately (step 10). `head` is the certificate's, or a
+/// Checks that k coordinators cosigned a head recently (step 10). `head` is the certificate's, or a
 /// newer consistent one.
 ///
 /// # Errors
-/// Fewer than k cosignature times within `max-age`.
+/// Fewer than k cosignature times are within `max-age`.
 pub fn judge_freshness(
     charter: &Charter,
     head: &VerifiedHead,
@@ -56,7 +56,7 @@ pub fn judge_freshness(
     head.fresh_since(oldest(charter.max_age, now))
 }
 
-/// The oldest second that is still within `max_age` of `now`, rounded up: never older.
+/// Returns the oldest second that is still within `max_age` of `now`, rounded up: never older.
 fn oldest(max_age: Span, now: LogTime) -> CosignTime {
     let oldest = now.saturating_sub(max_age);
     let second = oldest.to_cosign_time();
@@ -67,17 +67,16 @@ fn oldest(max_age: Span, now: LogTime) -> CosignTime {
     }
 }
 
-/// Whether nobody can still act on what it knew before a declaration (step 11, *one-survivor*). Other
-/// decisions need no such wait.
+/// Checks that no gate can still act on a head from before a declaration (step 11, *one-survivor*).
+/// Other decisions do not wait.
 ///
-/// A decision may be certified long after its leaf's time, and until then coordinators vouch for the
-/// heads before it. So the wait counts from the certificate's own head, which may be an older one
-/// than the freshest: from the time by which k had signed it, no gate that has not seen it judges
-/// its head fresh for longer than the age that its charter allows. Twice the skew, since the gate's
-/// clock may be behind by it and this verifier's ahead.
+/// A decision may be certified long after its leaf's time, and until then coordinators cosign
+/// earlier heads. The wait therefore starts when k had signed the certificate's own head, which
+/// need not be the newest. It lasts for the charter's maximum age plus twice the skew, since the
+/// gate's clock may be slow and the verifier's fast.
 ///
-/// A former, longer age counts from this certificate too. A verifier that saw the amendment certified
-/// earlier calls [`judge_outdated_since`].
+/// A former, longer age also counts from this certificate. A verifier that saw the amendment
+/// certified earlier calls [`judge_outdated_since`].
 ///
 /// # Errors
 /// [`OutsideWindow::NotYet`].
@@ -123,35 +122,26 @@ pub fn judge_outdated_since(
     if now > from { Ok(()) } else { Err(OutsideWindow::NotYet { from }) }
 }
 
-/// Why a decision cannot be started now (step 11).
+/// The reason why a decision cannot start now (step 11).
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum OutsideWindow {
     /// Too early.
     #[error("the decision may start at {}", from.utc())]
-    NotYet {
-        /// The earliest time.
-        from: LogTime,
-    },
-    /// Too late: expiry stops a start, it frees no slot.
-    #[error("the decision could be started until {}", expires.utc())]
-    Expired {
-        /// The last time.
-        expires: LogTime,
-    },
+    NotYet { from: LogTime },
+    /// Too late. Expiry prevents a start but does not free the slot.
+    #[error("the decision's start window ended at {}", expires.utc())]
+    Expired { expires: LogTime },
     /// Decided under an older charter.
-    #[error("the decision is of epoch {found}, in force is {expected}")]
-    OtherEpoch {
-        /// The epoch in force.
-        expected: Epoch,
-        /// The decision's.
-        found: Epoch,
-    },
+    #[error("the decision is from epoch {found}, but the current epoch is {expected}")]
+    OtherEpoch { expected: Epoch, found: Epoch },
 }
 
-/// Whether a decision may be started now: not-before − skew ≤ now ≤ expires, in this epoch.
+/// Checks that a decision may start now: it is from this epoch, and not-before − skew ≤ now ≤
+/// expires.
 ///
 /// # Errors
-/// Which of these does not hold.
+/// The condition that does not hold.
 pub fn judge_window(
     charter: &Charter,
     decision: &Decision,

@@ -1,4 +1,4 @@
-//! The lines of a charter that have several words.
+//! The charter's multi-word lines.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -12,12 +12,12 @@ use crate::operator_statement::Scope;
 use crate::remediation::Class;
 use crate::text::{decimal, or_word, unless, words};
 
-/// A small count of people, voices or coordinators.
+/// Parses a count of operators, voices or coordinators.
 pub(super) fn count(word: &str) -> Option<u32> {
     decimal(word).and_then(|number| u32::try_from(number).ok())
 }
 
-/// Exactly `N` words with single blanks between them.
+/// Splits a value into exactly `N` words, separated by single spaces.
 fn words<const N: usize>(value: &str) -> Option<[&str; N]> {
     let words: Vec<&str> = value.split(' ').collect();
     words.try_into().ok()
@@ -26,7 +26,7 @@ fn words<const N: usize>(value: &str) -> Option<[&str; N]> {
 /// `operator <domain|-> <vkey>`: a person's key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OperatorLine {
-    /// Only feeds the warnings of `doctor`: each operator is a voice of its own.
+    /// Used only for `doctor`'s warnings: each operator always has a separate vote.
     pub domain: Option<Domain>,
     /// The key, of type 0x01.
     pub key: VerifierKey,
@@ -45,12 +45,12 @@ impl Display for OperatorLine {
     }
 }
 
-/// What a member's gate answers when it cannot ask.
+/// The behaviour of a member's gate when it cannot reach the coordinators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Gate {
     /// Start. Such a cluster can never declare a member dead.
     Open,
-    /// Do not start: the default, which *dead-stays-dead* needs.
+    /// Do not start. This is the default, and *dead-stays-dead* requires it.
     Closed,
 }
 
@@ -88,7 +88,7 @@ impl Display for ClusterLine {
 pub struct MemberLine {
     pub cluster: ClusterId,
     pub member: MemberId,
-    /// Its failure domain: one voice for all observers in it. None: a voice of its own.
+    /// Its failure domain, whose observers share one vote. With `None` it has its own vote.
     pub domain: Option<Domain>,
 }
 
@@ -110,7 +110,7 @@ impl Display for MemberLine {
     }
 }
 
-/// Whether an agent's key votes.
+/// The voting role of an agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum AgentMode {
     /// Votes from its own probes.
@@ -154,34 +154,35 @@ impl Display for AgentLine {
 /// `class <cluster|*> <class> <num>/<den> <min> <operators> <veto span> <start window span>`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClassLine {
-    /// Which clusters.
+    /// The clusters that the line applies to.
     pub scope: Scope,
-    /// Which class; never [`Class::Abandon`].
+    /// The class; never [`Class::Abandon`].
     pub class: Class,
-    /// What it needs there.
+    /// The approval policy.
     pub policy: ClassPolicy,
 }
 
-/// What a class needs: `max(min, ⌊n·numerator/denominator⌋ + 1)` of n voices, of them `operators`
-/// distinct operators, and the veto span.
+/// The approval policy of a class: `max(min, ⌊n·numerator/denominator⌋ + 1)` of n voices must
+/// approve, including `operators` distinct operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct ClassPolicy {
-    /// Of the fraction that must be exceeded.
+    /// The numerator of the fraction that must be exceeded.
     pub numerator: u32,
-    /// Of the fraction that must be exceeded.
+    /// Its denominator.
     pub denominator: u32,
-    /// The least number of approvals, however few voices there are.
+    /// The minimum number of approvals.
     pub min: u32,
-    /// The least number of distinct operators among them.
+    /// The minimum number of distinct operators among them.
     pub operators: u32,
-    /// How long after the approval a veto still counts.
+    /// The veto window after the approval.
     pub veto: Span,
-    /// How long after its not-before a decision may still be started.
+    /// The start window after the decision's not-before.
     pub start: Span,
 }
 
 impl ClassPolicy {
-    /// How many of `voices` must approve. The product cannot overflow: both factors are 32 bits.
+    /// Returns how many of `voices` must approve. The product cannot overflow: both factors are 32
+    /// bits.
     pub fn need(&self, voices: u32) -> u32 {
         let share =
             u64::from(voices) * u64::from(self.numerator) / u64::from(self.denominator.max(1));
@@ -218,7 +219,7 @@ impl Display for ClassLine {
     }
 }
 
-/// What a budget line limits.
+/// The decisions that a budget line limits.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
 pub enum Limited {
     /// All decisions of one cluster and class.
@@ -256,15 +257,16 @@ impl Display for Limited {
 /// `budget <cluster|*> <class|target|global> <burst> <period span> <cooldown span>`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct BudgetLine {
-    /// Which clusters.
+    /// The clusters that the line applies to.
     pub scope: Scope,
-    /// What it limits there.
+    /// The decisions that it limits.
     pub limited: Limited,
-    /// How much.
+    /// The limit.
     pub limit: BudgetLimit,
 }
 
-/// `burst` decisions, one more every `period`, and `cooldown` of quiet after each completion.
+/// A token bucket of `burst` decisions that gains one every `period`, with a `cooldown` after each
+/// completion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 #[allow(missing_docs, reason = "the fields are the words of the line")]
 pub struct BudgetLimit {

@@ -1,9 +1,9 @@
-//! The charter: who decides what, in numbers that are all written out.
+//! The charter: a deployment's keys, clusters, approval policies, budgets and rules.
 //!
-//! It is leaf 0, and every amendment is a leaf; agents pin it. Only operators change it, by the
-//! threshold of the old *and* of the new one (*authority*). [`Charter::parse`] refuses a charter
-//! that could not work or would weaken a guarantee; [`Charter::warnings`] says where the loss of
-//! one person or member would make a class unreachable.
+//! It is leaf 0, each amendment is a leaf, and agents pin it. An amendment needs the operator
+//! threshold of both the old and the new charter (*authority*). [`Charter::parse`] rejects a
+//! charter that cannot work or would weaken a guarantee. [`Charter::warnings`] lists the classes
+//! that the loss of one operator or member would block.
 
 mod limits;
 mod line;
@@ -51,13 +51,13 @@ pub struct Charter {
     pub origin: Origin,
     pub epoch: Epoch,
     pub previous: Option<CharterId>,
-    /// f: how many lying coordinators are tolerated.
+    /// f: the number of Byzantine coordinators tolerated.
     pub faults: u32,
-    /// k: how many cosignatures make a certificate, `⌊(n+f)/2⌋ + 1`.
+    /// k: the number of cosignatures in a certificate, `⌊(n+f)/2⌋ + 1`.
     pub threshold: u32,
-    /// How far two honest clocks may be apart.
+    /// The maximum difference between two correct clocks.
     pub skew: Span,
-    /// How old a head may be for a start.
+    /// The maximum age of a head that permits a start.
     pub max_age: Span,
     /// Keys of type 0x04, named `<network>/coordinator/<id>`.
     pub coordinator: Vec<VerifierKey>,
@@ -73,10 +73,10 @@ pub struct Charter {
     pub playbook: Vec<PlaybookLine>,
 }
 
-/// Whose key it is.
+/// The role of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum KeyRole<'a> {
-    /// A person.
+    /// An operator.
     Operator(&'a OperatorLine),
     /// An agent that votes.
     Observer(&'a AgentLine),
@@ -85,64 +85,64 @@ pub enum KeyRole<'a> {
 }
 
 impl Charter {
-    /// The digest of the text, which proposals name.
+    /// Returns the digest of the text, which proposals name.
     pub fn id(&self) -> CharterId {
         CharterId(self.digest())
     }
 
-    /// n, the number of coordinators.
+    /// Returns n, the number of coordinators.
     pub fn coordinators(&self) -> u32 {
         u32::try_from(self.coordinator.len()).unwrap_or(u32::MAX)
     }
 
-    /// The Raft node id of a coordinator: the decimal id its key is named by.
+    /// Returns the Raft node id of a coordinator: the decimal id its key is named by.
     pub fn node_id(&self, key: &KeyName) -> Option<u64> {
         let prefix = format!("{}/coordinator/", self.origin.network);
         key.as_str().strip_prefix(&prefix).and_then(crate::text::decimal)
     }
 
-    /// The Raft node ids of all coordinators.
+    /// Returns the Raft node ids of all coordinators.
     pub fn node_ids(&self) -> impl Iterator<Item = u64> {
         self.coordinator.iter().filter_map(|key| self.node_id(key.name()))
     }
 
-    /// The line of a cluster.
+    /// Returns the line of a cluster.
     pub fn cluster(&self, cluster: &ClusterId) -> Option<&ClusterLine> {
         find_sorted(&self.cluster, |line| line.name.as_str().cmp(cluster.as_str()))
     }
 
-    /// The members of a cluster.
+    /// Returns the members of a cluster.
     pub fn members<'a>(&'a self, cluster: &'a ClusterId) -> impl Iterator<Item = &'a MemberLine> {
         self.member.iter().filter(move |line| line.cluster == *cluster)
     }
 
-    /// The line of one member.
+    /// Returns the line of one member.
     pub fn member(&self, cluster: &ClusterId, member: &MemberId) -> Option<&MemberLine> {
         let wanted = (cluster.as_str(), member.as_str());
         find_sorted(&self.member, |line| (line.cluster.as_str(), line.member.as_str()).cmp(&wanted))
     }
 
-    /// The agents of a cluster, mute ones too.
+    /// Returns the agents of a cluster, mute ones too.
     pub fn agents<'a>(&'a self, cluster: &'a ClusterId) -> impl Iterator<Item = &'a AgentLine> {
         self.agent.iter().filter(move |line| line.cluster == *cluster)
     }
 
-    /// The agents of a cluster that vote.
+    /// Returns the agents of a cluster that vote.
     pub fn observers<'a>(&'a self, cluster: &'a ClusterId) -> impl Iterator<Item = &'a AgentLine> {
         self.agents(cluster).filter(|line| line.mode == AgentMode::Observer)
     }
 
-    /// The agent of that key name.
+    /// Returns the agent of that key name.
     pub fn agent(&self, name: &KeyName) -> Option<&AgentLine> {
         self.agent.iter().find(|line| line.key.name() == name)
     }
 
-    /// The operator of that key name.
+    /// Returns the operator of that key name.
     pub fn operator(&self, name: &KeyName) -> Option<&OperatorLine> {
         self.operator.iter().find(|line| line.key.name() == name)
     }
 
-    /// Whose key of type 0x01 that name is.
+    /// Returns the role of the key of type 0x01 with this name.
     pub fn role(&self, name: &KeyName) -> Option<KeyRole<'_>> {
         if let Some(operator) = self.operator(name) {
             return Some(KeyRole::Operator(operator));
@@ -153,17 +153,17 @@ impl Charter {
         })
     }
 
-    /// The operator whose line it is.
+    /// Returns the operator that a signature line names.
     pub fn operator_of_line(&self, line: &SignatureLine) -> Option<&VerifierKey> {
         self.operator.iter().map(|operator| &operator.key).find(|key| names(key, line))
     }
 
-    /// The agent whose line it is, mute ones too.
+    /// Returns the agent, mute or not, that a signature line names.
     pub fn agent_of_line(&self, line: &SignatureLine) -> Option<&VerifierKey> {
         self.agent.iter().map(|agent| &agent.key).find(|key| names(key, line))
     }
 
-    /// The validator of a cluster whose line it is: an operator, or an observer there.
+    /// Returns the operator, or the observer of this cluster, that a signature line names.
     pub fn validator_of_line(
         &self,
         cluster: &ClusterId,
@@ -177,31 +177,32 @@ impl Charter {
         self.operator_of_line(line).or_else(observer)
     }
 
-    /// The keys of everybody who votes on anything: operators and observers.
+    /// Returns the keys of all operators and observers.
     pub fn validator_keys(&self) -> impl Iterator<Item = &VerifierKey> {
         let observers = self.agent.iter().filter(|line| line.mode == AgentMode::Observer);
         let operators = self.operator.iter().map(|line| &line.key);
         operators.chain(observers.map(|line| &line.key))
     }
 
-    /// The coordinators' keys. A ring of a parsed charter cannot fail: each key occurs once.
+    /// Returns the coordinators' keys. A ring of a parsed charter cannot fail: each key occurs
+    /// once.
     pub fn coordinator_ring(&self) -> KeyRing {
         ring(self.coordinator.iter())
     }
 
-    /// The operators' keys.
+    /// Returns the operators' keys.
     pub fn operator_ring(&self) -> KeyRing {
         ring(self.operator.iter().map(|line| &line.key))
     }
 
-    /// The agents' keys, mute ones too.
+    /// Returns the agents' keys, mute ones too.
     pub fn agent_ring(&self) -> KeyRing {
         ring(self.agent.iter().map(|line| &line.key))
     }
 
-    /// What a class needs in a cluster: the cluster's own line, else the line for `*`.
+    /// Returns the policy of a class: the cluster's own line, else the line for `*`.
     ///
-    /// [`Class::Abandon`] is in no charter: two operators, and the start window of `cluster`.
+    /// [`Class::Abandon`] is fixed: two operators, and the start window of the class `cluster`.
     pub fn policy(&self, cluster: &ClusterId, class: Class) -> Option<ClassPolicy> {
         if class == Class::Abandon {
             let start = self.policy(cluster, Class::Cluster)?.start;
@@ -220,12 +221,12 @@ impl Charter {
         find(&Scope::Cluster(cluster.clone())).or_else(|| find(&Scope::All)).map(|line| line.policy)
     }
 
-    /// What the charter class needs.
+    /// Returns the policy for amendments.
     pub fn charter_policy(&self) -> Option<ClassPolicy> {
         self.class.iter().find(|line| line.class == Class::Charter).map(|line| line.policy)
     }
 
-    /// The limit on something in a cluster: the cluster's own line, else the line for `*`.
+    /// Returns a budget limit: the cluster's own line, else the line for `*`.
     pub fn budget(&self, cluster: &ClusterId, limited: Limited) -> Option<BudgetLimit> {
         let find = |scope: &Scope| {
             self.budget.iter().find(|line| line.limited == limited && line.scope == *scope)
@@ -233,7 +234,7 @@ impl Charter {
         find(&Scope::Cluster(cluster.clone())).or_else(|| find(&Scope::All)).map(|line| line.limit)
     }
 
-    /// The value of a rule in a cluster: the cluster's own line, else the line for `*`.
+    /// Returns the value of a rule in a cluster: the cluster's own line, else the line for `*`.
     pub fn rule(&self, cluster: &ClusterId, rule: &str) -> Option<&crate::id::Word> {
         let find = |scope: &Scope| {
             let mut lines = self.rule.iter();
@@ -242,13 +243,13 @@ impl Charter {
         find(&Scope::Cluster(cluster.clone())).or_else(|| find(&Scope::All)).map(|line| &line.value)
     }
 
-    /// How old a fact of a cluster may be and still count: its rule `freshness`, else the max-age.
+    /// Returns the maximum age of a usable fact: the rule `freshness`, else the max-age.
     pub fn freshness(&self, cluster: &ClusterId) -> Span {
         let word = self.rule(cluster, "freshness").map(crate::id::Word::as_str);
         word.and_then(|word| word.parse().ok()).unwrap_or(self.max_age)
     }
 
-    /// The names of all rules set for a cluster.
+    /// Returns the names of all rules set for a cluster.
     pub fn rules(&self, cluster: &ClusterId) -> BTreeMap<&RuleName, &crate::id::Word> {
         let of = |scope: &Scope| *scope == Scope::All || *scope == Scope::Cluster(cluster.clone());
         // `*` sorts first, so a cluster's own line replaces it.
@@ -268,8 +269,7 @@ fn names(key: &VerifierKey, line: &SignatureLine) -> bool {
 }
 
 fn ring<'a>(keys: impl Iterator<Item = &'a VerifierKey>) -> KeyRing {
-    // A parsed charter has each public key and each validator's name once, so this is never empty
-    // for that reason; a charter built by hand with doubles verifies nothing.
+    // Only a charter built by hand can have duplicate keys. Its ring is empty and verifies nothing.
     KeyRing::new(keys.cloned()).unwrap_or_default()
 }
 

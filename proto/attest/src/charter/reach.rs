@@ -1,7 +1,7 @@
-//! Which classes can be won at all, and which only while nobody is missing.
+//! Checks that each class can be approved, and finds those that need every voter.
 //!
-//! A tally cannot tell apart two members whose voices have equally many observers. So one member
-//! of each [`Group`] is tried, and the result holds for the whole group.
+//! A tally cannot distinguish two members whose voices have equally many observers, so one member
+//! of each [`Group`] stands for the whole group.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Formatter};
@@ -16,10 +16,10 @@ use crate::remediation::{Class, Kind};
 const KINDS: [Kind; 6] =
     [Kind::Restart, Kind::RemoveMember, Kind::Halt, Kind::Resync, Kind::RevokeKey, Kind::Abandon];
 
-/// Who would have to be missing.
+/// A voter whose loss would block a class.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Missing {
-    /// One member, and its observer with it.
+    /// A member and its observer.
     Member(MemberId),
     /// One operator.
     Operator(KeyName),
@@ -34,7 +34,7 @@ impl Display for Missing {
     }
 }
 
-/// The loss of one member or operator makes something undecidable.
+/// A warning that the loss of one member or operator would block some decisions.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub enum CharterWarning {
     /// Remediations of that class in that cluster.
@@ -45,12 +45,12 @@ pub enum CharterWarning {
         class: Class,
         /// A kind of that class: with a probe, or without.
         kind: Kind,
-        /// Who must not be lost.
+        /// The indispensable voter.
         missing: Missing,
     },
     /// Changes of the charter.
     CharterFragile {
-        /// Who must not be lost.
+        /// The indispensable operator.
         missing: KeyName,
     },
 }
@@ -71,7 +71,7 @@ impl Display for CharterWarning {
 }
 
 impl Charter {
-    /// Refuses a charter in which a class is unreachable with everybody present.
+    /// Rejects a charter in which a class cannot be approved even by all voters.
     pub(super) fn check_reach(&self) -> Result<(), CharterError> {
         if let Some(tally) = Electorate::of_charter(self).map(|electorate| electorate.everybody())
             && !tally.is_won()
@@ -100,7 +100,7 @@ impl Charter {
         Ok(())
     }
 
-    /// Where losing one member or operator makes a class unreachable. For `init` and `doctor`.
+    /// Lists the classes that the loss of one member or operator would block.
     pub fn warnings(&self) -> BTreeSet<CharterWarning> {
         let mut warnings = BTreeSet::new();
         let operators = || self.operator.iter().map(|line| line.key.name().clone());
@@ -227,7 +227,7 @@ impl Group<'_> {
     }
 }
 
-/// Whether the electorate can still win when that key never votes.
+/// Returns whether the electorate can still win when that key never votes.
 fn without(electorate: &Electorate, missing: &KeyName) -> bool {
     let mut all = electorate.operators.clone();
     all.extend(electorate.observers.values().flatten().cloned());

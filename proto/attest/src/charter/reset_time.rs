@@ -1,7 +1,7 @@
-//! The line `rule * reset-time <ms>`: operators set the log's time back (rules version 2).
+//! The line `rule * reset-time <ms>`, which sets log time back (rules version 2).
 //!
-//! It is an amendment because the log has forgotten statements that expired by the wrong time, and
-//! they would be valid again. Each of them names its epoch, which the amendment ends (*veto-final*).
+//! A reset would revive expired statements that the log has dropped. It is therefore an amendment,
+//! which ends the epoch that those statements name (*veto-final*).
 
 use super::{Charter, RuleLine};
 use crate::log_time::LogTime;

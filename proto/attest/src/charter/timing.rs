@@ -18,8 +18,8 @@ pub const WORK_MAX: Span = Span::from_secs(24 * 3_600);
 impl Charter {
     /// Returns the earliest not-before of a decision made at `time`.
     ///
-    /// A declaration waits until no gate can still act on what it knew before: the age of its cached
-    /// state, or the lease of self-fencing members if that is longer, and the skew.
+    /// A declaration waits until every gate's cached head is stale: the max-age, or the lease of
+    /// self-fencing members if that is longer, plus the skew.
     pub fn earliest_start(&self, proposal: &Proposal, time: LogTime) -> LogTime {
         if !self.waits_for_gates(proposal) {
             return time;
@@ -42,7 +42,7 @@ impl Charter {
         !(self.is_v2() && stopped.all(|stopped| stopped))
     }
 
-    /// Returns how long a gate or a self-fencing member may act on what it knew under this charter.
+    /// Returns how long a gate or self-fencing member may act on cached state under this charter.
     pub fn outdated(&self, cluster: &ClusterId) -> Span {
         self.max_age.max(self.span(cluster, "lease").unwrap_or(Span::ZERO))
     }

@@ -1,4 +1,4 @@
-//! What a charter must be before anybody may trust it.
+//! Validation of a parsed charter.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -12,187 +12,93 @@ use crate::operator_statement::Scope;
 use crate::quorum::coordinator_threshold;
 use crate::remediation::{Class, Kind};
 
-/// Why a well-formed charter is refused.
+/// The reason why a well-formed charter is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum CharterError {
-    /// Epoch 1 follows no charter, every other one does.
-    #[error("epoch {epoch} and `previous` do not fit: only epoch 1 follows no charter")]
-    Previous {
-        /// The charter's epoch.
-        epoch: u64,
-    },
+    /// `previous` is set in epoch 1, or missing in a later epoch.
+    #[error("`previous` does not match epoch {epoch}: only epoch 1 has no previous charter")]
+    Previous { epoch: u64 },
     /// n is not 3, 4, 5 or 7.
     #[error("{coordinators} coordinators: only 3, 4, 5 or 7 are supported")]
-    Coordinators {
-        /// How many there are.
-        coordinators: u32,
-    },
+    Coordinators { coordinators: u32 },
     /// f > ⌊(n − 1) / 3⌋.
-    #[error("{coordinators} coordinators tolerate at most {max} liars, not {faults}")]
-    Faults {
-        /// n.
-        coordinators: u32,
-        /// f as written.
-        faults: u32,
-        /// The largest f.
-        max: u32,
-    },
+    #[error("{coordinators} coordinators tolerate at most {max} Byzantine faults, not {faults}")]
+    Faults { coordinators: u32, faults: u32, max: u32 },
     /// k is not ⌊(n + f) / 2⌋ + 1.
     #[error(
-        "the threshold is {written}, but {coordinators} coordinators and {faults} liars need {needed}"
+        "the threshold is {written}, but {coordinators} coordinators with {faults} Byzantine \
+             faults need {needed}"
     )]
-    Threshold {
-        /// n.
-        coordinators: u32,
-        /// f.
-        faults: u32,
-        /// k as written.
-        written: u32,
-        /// k by the formula.
-        needed: u32,
-    },
+    Threshold { coordinators: u32, faults: u32, written: u32, needed: u32 },
     /// A span that must not be 0.
     #[error("{what} must be above 0")]
-    ZeroSpan {
-        /// Which line.
-        what: &'static str,
-    },
-    /// A key of another type than its line asks for.
-    #[error("the key of {name} is of type {found:?}, its line needs {expected:?}")]
-    KeyType {
-        /// Name of the key.
-        name: KeyName,
-        /// What its line asks for.
-        expected: KeyType,
-        /// What it is.
-        found: KeyType,
-    },
+    ZeroSpan { what: &'static str },
+    /// A key of the wrong type for its line.
+    #[error("the key of {name} has type {found:?}, but its line requires {expected:?}")]
+    KeyType { name: KeyName, expected: KeyType, found: KeyType },
     /// A key that is not named by network, role and id, or a log key not named like the origin.
     #[error("the key {name} must be called {expected}")]
-    KeyNameForm {
-        /// Name of the key.
-        name: KeyName,
-        /// How it should be called.
-        expected: String,
-    },
-    /// One public key in two lines: it would be two people.
-    #[error("{first} and {second} are one public key")]
-    SameKey {
-        /// Name in the first line.
-        first: KeyName,
-        /// Name in the second line.
-        second: KeyName,
-    },
-    /// Two keys of one name: it could not be said who signed.
+    KeyNameForm { name: KeyName, expected: String },
+    /// One public key in two lines, which would count as two signers.
+    #[error("{first} and {second} have the same public key")]
+    SameKey { first: KeyName, second: KeyName },
+    /// Two keys with the same name.
     #[error("two keys are called {name}")]
-    SameName {
-        /// The name.
-        name: KeyName,
-    },
+    SameName { name: KeyName },
     /// More log keys than coordinators.
-    #[error("{keys} log keys for {coordinators} coordinators: there is at most one each")]
-    LogKeys {
-        /// Log keys listed.
-        keys: usize,
-        /// n.
-        coordinators: u32,
-    },
-    /// Two lines about one thing.
-    #[error("two {key:?} lines are about {about}")]
-    LineTwice {
-        /// Key of the lines.
-        key: &'static str,
-        /// What both are about.
-        about: String,
-    },
-    /// A line about a cluster that has none.
-    #[error("a {key:?} line names the cluster {cluster}, which has no line")]
-    UnknownCluster {
-        /// Key of the line.
-        key: &'static str,
-        /// The cluster.
-        cluster: ClusterId,
-    },
+    #[error("{keys} log keys for {coordinators} coordinators: at most one each is allowed")]
+    LogKeys { keys: usize, coordinators: u32 },
+    /// Two lines that configure the same thing.
+    #[error("duplicate {key:?} lines for {about}")]
+    LineTwice { key: &'static str, about: String },
+    /// A line that names an undefined cluster.
+    #[error("a {key:?} line names the cluster {cluster}, which the charter does not define")]
+    UnknownCluster { key: &'static str, cluster: ClusterId },
     /// A cluster without members.
     #[error("the cluster {cluster} has no member")]
-    NoMember {
-        /// The cluster.
-        cluster: ClusterId,
-    },
-    /// An agent beside nobody.
-    #[error("{agent} runs beside {cluster}/{member}, which has no line")]
+    NoMember { cluster: ClusterId },
+    /// An agent of an undefined member.
+    #[error("{agent} is the agent of {cluster}/{member}, which the charter does not define")]
     UnknownMember {
-        /// Key name of the agent.
         agent: KeyName,
-        /// The cluster.
         cluster: ClusterId,
         /// The member.
         member: MemberId,
     },
-    /// A class has no line for `*`: no default hides in code.
+    /// A class without a line for `*`. There are no built-in defaults.
     #[error("the class {class} has no line for *")]
-    ClassMissing {
-        /// The class.
-        class: Class,
-    },
+    ClassMissing { class: Class },
     /// The charter class for one cluster, or with spans.
-    #[error("the charter class has one line, for *, with spans 0")]
+    #[error("the charter class must have exactly one line, for *, with both spans 0")]
     CharterClassForm,
-    /// A charter class below its floor, which is more than half and at least 2.
-    #[error("the charter class must need more than half of the operators and at least 2")]
+    /// A charter class below the minimum: more than half of the operators, and at least 2.
+    #[error("the charter class must require more than half of the operators and at least 2")]
     CharterClassWeak,
-    /// A fraction that is no share, or a class that needs nobody.
+    /// An invalid fraction, or a class that requires no approval.
     #[error(
-        "the class {class} for {scope} has no meaningful share: {numerator}/{denominator}, min {min}"
+        "the class {class} for {scope} has an invalid threshold: {numerator}/{denominator}, \
+             min {min}"
     )]
-    Share {
-        /// The class.
-        class: Class,
-        /// Which clusters.
-        scope: Scope,
-        /// Of the fraction.
-        numerator: u32,
-        /// Of the fraction.
-        denominator: u32,
-        /// The least number.
-        min: u32,
-    },
+    Share { class: Class, scope: Scope, numerator: u32, denominator: u32, min: u32 },
     /// A class whose decisions could never start.
     #[error("the class {class} for {scope} has no start window")]
-    NoStartWindow {
-        /// The class.
-        class: Class,
-        /// Which clusters.
-        scope: Scope,
-    },
-    /// With everybody present and approving it would still not be won.
+    NoStartWindow { class: Class, scope: Scope },
+    /// A class that even all voters together cannot approve.
     #[error("{kind} ({class}) on {} of {cluster} is unreachable: {have} approvals of {need}, {operators_have} operators of {operators_need}", target.as_ref().map_or("no member", MemberId::as_str))]
     Unreachable {
-        /// The cluster.
         cluster: ClusterId,
-        /// The class.
         class: Class,
-        /// A kind of that class.
         kind: Kind,
-        /// The member it would be about.
         target: Option<MemberId>,
-        /// Approvals there are.
         have: u32,
-        /// Approvals needed.
         need: u32,
-        /// Operators there are.
         operators_have: u32,
-        /// Operators needed.
         operators_need: u32,
     },
-    /// The operators cannot change this charter with everybody present.
+    /// Even all operators together cannot amend this charter.
     #[error("the charter class is unreachable: {have} operators, {need} needed")]
-    CharterUnreachable {
-        /// Operators there are.
-        have: u32,
-        /// Operators needed.
-        need: u32,
-    },
+    CharterUnreachable { have: u32, need: u32 },
     /// A `version` line for a single cluster, or of a version that this build does not implement.
     #[error(
         "`rule {line}` is not supported: the line must be `rule * version <n>` with n from 1 to \
@@ -209,10 +115,10 @@ pub enum CharterError {
 }
 
 impl Charter {
-    /// Checks everything that [`Charter::parse`](crate::text::Statement::parse) promises.
+    /// Checks the invariants of a [parsed](crate::text::Statement::parse) charter.
     ///
     /// # Errors
-    /// The first thing found.
+    /// The first violation.
     pub fn validate(&self) -> Result<(), CharterError> {
         self.check_version()?;
         self.check_limits()?;
@@ -290,7 +196,7 @@ impl Charter {
         coordinators.chain(operators).chain(agents)
     }
 
-    /// `<network>/<role>/<id>`: the name says the role, so no key has two.
+    /// Checks the form `<network>/<role>/<id>`, which gives each key exactly one role.
     fn check_name(&self, role: &'static str, key: &VerifierKey) -> Result<(), CharterError> {
         let network = &self.origin.network;
         let id = key.name().as_str().strip_prefix(&format!("{network}/{role}/"));
@@ -361,7 +267,7 @@ impl Charter {
         self.class.iter().try_for_each(check_class)
     }
 
-    /// Whether members of that cluster may be declared dead at all: its gates fail closed.
+    /// Returns whether the cluster's gates fail closed, which declaring a member dead requires.
     pub fn fails_closed(&self, cluster: &ClusterId) -> bool {
         self.cluster(cluster).is_some_and(|line| line.gate == Gate::Closed)
     }

@@ -1,8 +1,8 @@
-//! A cosigned head: a checkpoint with enough coordinators behind it.
+//! A cosigned head: a checkpoint signed by at least k coordinators.
 //!
-//! Guarantees *authority* and *log-append-only* rest on the counting here: k distinct public keys,
-//! each line verified, one false line of a known key refuses the whole head. k and the keys come
-//! from the charter in force; two sets of k share an honest coordinator, who signs one root per size.
+//! *authority* and *log-append-only* depend on this count: k distinct public keys from the current
+//! charter, each signature verified. One invalid signature by a known key rejects the whole head.
+//! Any two sets of k share a correct coordinator, which signs one root per size.
 
 mod policy;
 mod verified_line;
@@ -23,60 +23,42 @@ use crate::log_time::CosignTime;
 use crate::mutant;
 use crate::note::{Note, NoteError, SignatureLine};
 
-/// Why a cosigned head was refused.
+/// A failure to verify a cosigned head.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum HeadRefused {
-    /// The bytes are no signed note.
-    #[error("the head is no signed note")]
+    /// The bytes are not a signed note.
+    #[error("the head is not a signed note")]
     Note(#[from] NoteError),
-    /// The text of the note is no checkpoint.
-    #[error("the text of the head is no checkpoint")]
+    /// The note's text is not a checkpoint.
+    #[error("the text of the head is not a checkpoint")]
     Checkpoint(#[from] CheckpointError),
-    /// A head of another log, or of another life of this one.
-    #[error("the head is of {found}, not of {expected}")]
-    OriginMismatch {
-        /// The origin in force.
-        expected: Origin,
-        /// The origin of the head.
-        found: Origin,
-    },
-    /// A line of a known coordinator is not good.
-    #[error("a coordinator's line under the head is not good")]
+    /// A head from another log or incarnation.
+    #[error("the head has the origin {found}, not {expected}")]
+    OriginMismatch { expected: Origin, found: Origin },
+    /// A known coordinator's signature is invalid.
+    #[error("a coordinator's signature on the head is invalid")]
     Cosignature(#[from] CosignatureError),
-    /// A line of a known log key is not good.
-    #[error("the log line {name}+{key_id} under the head is false")]
-    LogLine {
-        /// Name in the line.
-        name: String,
-        /// Key id in the line.
-        key_id: KeyId,
-    },
+    /// A known log key's signature is invalid.
+    #[error("the signature of the log key {name}+{key_id} on the head is invalid")]
+    LogLine { name: String, key_id: KeyId },
     /// Fewer distinct coordinators than the threshold.
     #[error("{found} coordinators cosigned the head, {threshold} are needed")]
-    TooFewCosignatures {
-        /// Distinct coordinators with a good line.
-        found: usize,
-        /// k.
-        threshold: usize,
-    },
+    TooFewCosignatures { found: usize, threshold: usize },
     /// A cosignature from the future.
     #[error("{name} cosigned at {}, later than {}", time.utc(), latest.utc())]
     TimeInFuture {
-        /// The coordinator.
         name: KeyName,
-        /// Its time, in POSIX seconds.
         time: CosignTime,
-        /// The latest time accepted: now and the skew.
+        /// The latest time accepted: now plus the skew.
         latest: CosignTime,
     },
-    /// Good, but too few of the times are recent.
+    /// Too few of the cosignatures are recent.
     #[error("{found} coordinators cosigned since {}, {threshold} are needed", oldest.utc())]
     Stale {
-        /// Coordinators with a recent time.
         found: usize,
-        /// k.
         threshold: usize,
-        /// The oldest time that is recent: now without the maximal age.
+        /// The oldest time accepted: now minus the maximum age.
         oldest: CosignTime,
     },
 }
@@ -84,32 +66,32 @@ pub enum HeadRefused {
 /// A checkpoint and the lines under it, not verified.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CosignedHead {
-    /// What was signed.
+    /// The signed checkpoint.
     pub checkpoint: Checkpoint,
     /// The lines in the order given.
     pub lines: Vec<SignatureLine>,
 }
 
 impl CosignedHead {
-    /// Reads a note whose text is a checkpoint.
+    /// Parses a note whose text is a checkpoint.
     ///
     /// # Errors
-    /// No note, or no checkpoint.
+    /// The note or the checkpoint is malformed.
     pub fn parse(bytes: &[u8]) -> Result<Self, HeadRefused> {
         let note = Note::parse(bytes)?;
         Ok(Self { checkpoint: Checkpoint::parse(&note.text)?, lines: note.lines })
     }
 
-    /// The note.
+    /// Encodes it as a note.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         Note { text: self.checkpoint.body(), lines: self.lines.clone() }.to_bytes()
     }
 
-    /// Verifies every line of a known key and counts the coordinators.
+    /// Verifies every signature by a known key and counts the coordinators.
     ///
     /// # Errors
-    /// Another origin, a false line, too few coordinators, or a time after `latest`.
+    /// Another origin, an invalid signature, too few coordinators, or a time after `latest`.
     pub fn verify(
         &self,
         policy: &HeadPolicy,
@@ -139,7 +121,7 @@ impl CosignedHead {
         Err(HeadRefused::OriginMismatch { expected: expected.clone(), found: found.clone() })
     }
 
-    /// Whether those whose lines were found good are enough, and none is from the future.
+    /// Checks that enough coordinators signed, and that no time is in the future.
     fn count(
         &self,
         cosigned: BTreeMap<KeyName, CosignTime>,
@@ -158,9 +140,9 @@ impl CosignedHead {
         Ok(VerifiedHead { checkpoint: self.checkpoint.clone(), cosigned, threshold })
     }
 
-    /// Assembles a head from lines that came from anywhere: verifies each, drops unknown and false
-    /// ones, keeps the latest line of each key, orders by name and key id. A relay that adds a false
-    /// line so harms nobody. Whether enough are left is asked with [`CosignedHead::verify`].
+    /// Assembles a head from untrusted lines: drops unknown and invalid ones, keeps the latest of
+    /// each key, and sorts by name and key id. A relay therefore cannot spoil a head by adding a
+    /// line. [`CosignedHead::verify`] checks whether enough remain.
     #[must_use]
     pub fn assemble(
         checkpoint: Checkpoint,
@@ -186,7 +168,7 @@ impl CosignedHead {
     }
 }
 
-/// A checkpoint that k coordinators stand behind, with the time of each.
+/// A checkpoint that k coordinators cosigned, with the time of each cosignature.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifiedHead {
     checkpoint: Checkpoint,
@@ -195,20 +177,20 @@ pub struct VerifiedHead {
 }
 
 impl VerifiedHead {
-    /// What they signed.
+    /// Returns the checkpoint.
     #[must_use]
     pub const fn checkpoint(&self) -> &Checkpoint {
         &self.checkpoint
     }
 
-    /// Who signed it, and when last.
+    /// Returns each cosigner with the time of its latest signature.
     #[must_use]
     pub const fn cosigned(&self) -> &BTreeMap<KeyName, CosignTime> {
         &self.cosigned
     }
 
-    /// Asks for freshness: k coordinators must have signed at `oldest` or later, so that nobody can
-    /// freeze an agent on an old head.
+    /// Checks that k coordinators signed at `oldest` or later, so that an agent cannot be kept on
+    /// an old head.
     ///
     /// # Errors
     /// [`HeadRefused::Stale`].
@@ -222,9 +204,8 @@ impl VerifiedHead {
         }
     }
 
-    /// The earliest time by which k coordinators had signed. Each had left every smaller head behind
-    /// by then, by its own clock, and any k that still stand behind one have an honest one of these
-    /// among them: no smaller head ever shows k times later than this.
+    /// Returns the earliest time by which k coordinators had signed. No smaller head can have k
+    /// later cosignatures: any k signers include a correct one of these, which had moved on.
     #[must_use]
     pub fn known_by(&self) -> CosignTime {
         let mut times: Vec<CosignTime> = self.cosigned.values().copied().collect();
@@ -232,7 +213,7 @@ impl VerifiedHead {
         times.get(self.threshold - 1).copied().unwrap_or(CosignTime::MAX)
     }
 
-    /// The latest time that k coordinators reached: how fresh the head is.
+    /// Returns the head's freshness: the latest time that k cosignatures reach.
     #[must_use]
     pub fn as_of(&self) -> CosignTime {
         let mut times: Vec<CosignTime> = self.cosigned.values().copied().collect();

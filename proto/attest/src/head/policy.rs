@@ -1,4 +1,4 @@
-//! Whose lines make a head.
+//! The keys and threshold for verifying heads.
 
 use thiserror::Error;
 
@@ -9,43 +9,28 @@ use crate::key::{KeyType, VerifierKey};
 use crate::log_time::CosignTime;
 use crate::note::{KeyRing, KeyRingError, MAX_LINES, SignatureLine};
 
-/// Why a set of keys cannot judge heads.
+/// The reason why keys and a threshold do not form a head policy.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum HeadPolicyError {
     /// More keys than a note may have lines.
-    #[error("{keys} keys cannot all sign one head, at most {MAX_LINES} can")]
-    TooManyKeys {
-        /// Keys of coordinators and log.
-        keys: usize,
-    },
+    #[error("{keys} keys cannot all sign one head, the limit is {MAX_LINES}")]
+    TooManyKeys { keys: usize },
     /// One public key twice, or keys that lines cannot tell apart.
     #[error("the keys of coordinators and log are not distinct")]
     Keys(#[from] KeyRingError),
     /// A coordinator's key that does not cosign.
-    #[error("the coordinator key {name} is of another type than 0x04")]
-    CoordinatorType {
-        /// Name of the key.
-        name: KeyName,
-    },
+    #[error("the coordinator key {name} is not of type 0x04")]
+    CoordinatorType { name: KeyName },
     /// A log key of another type, or not named like the origin.
     #[error("the log key {name} is not of type 0x01 with the name {origin}")]
-    LogKey {
-        /// Name of the key.
-        name: KeyName,
-        /// The name it must have.
-        origin: Origin,
-    },
-    /// A threshold of nobody, or of more than there are.
-    #[error("{threshold} of {coordinators} coordinators is no threshold")]
-    Threshold {
-        /// k.
-        threshold: usize,
-        /// n.
-        coordinators: usize,
-    },
+    LogKey { name: KeyName, origin: Origin },
+    /// A threshold of zero, or above the number of coordinators.
+    #[error("{threshold} is not a valid threshold for {coordinators} coordinators")]
+    Threshold { threshold: usize, coordinators: usize },
 }
 
-/// Whose lines make a head: the part of a charter that judges checkpoints.
+/// The keys and threshold that a charter sets for heads.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct HeadPolicy {
     origin: Origin,
@@ -54,10 +39,10 @@ pub struct HeadPolicy {
 }
 
 impl HeadPolicy {
-    /// Coordinators' 0x04 keys, the log's own 0x01 keys, and how many coordinators make a head.
+    /// Builds a policy from the coordinators' 0x04 keys, the log's 0x01 keys and the threshold.
     ///
     /// # Errors
-    /// Keys that are not distinct, of the wrong type or name; a threshold that is none.
+    /// Duplicate keys, a key of the wrong type or name, or an invalid threshold.
     pub fn new(
         origin: Origin,
         coordinators: impl IntoIterator<Item = VerifierKey>,
@@ -87,29 +72,29 @@ impl HeadPolicy {
         Ok(Self { origin, keys, threshold })
     }
 
-    /// The log these keys speak for.
+    /// Returns the log's origin.
     #[must_use]
     pub const fn origin(&self) -> &Origin {
         &self.origin
     }
 
-    /// How many coordinators make a head: k.
+    /// Returns k, the number of cosignatures required.
     #[must_use]
     pub const fn threshold(&self) -> usize {
         self.threshold
     }
 
-    /// The coordinators' keys, by name.
+    /// Returns the coordinators' keys, by name.
     pub fn coordinators(&self) -> impl Iterator<Item = &VerifierKey> {
         self.keys.iter().filter(|key| key.key_type() == KeyType::Cosignature)
     }
 
-    /// The log's own keys, which give no authority.
+    /// Returns the log's own keys, which give no authority.
     pub fn log_keys(&self) -> impl Iterator<Item = &VerifierKey> {
         self.keys.iter().filter(|key| key.key_type() == KeyType::Note)
     }
 
-    /// What one line says about a checkpoint with this body.
+    /// Verifies one line against a checkpoint body.
     pub(super) fn read_line(&self, line: &SignatureLine, body: &str) -> Result<Line, HeadRefused> {
         let Some(key) = self.keys.of_line(line) else { return Ok(Line::Unknown) };
         match key.key_type() {
@@ -126,7 +111,7 @@ impl HeadPolicy {
     }
 }
 
-/// What a good line is.
+/// The signer of a valid line.
 pub(super) enum Line {
     Unknown,
     Log,

@@ -1,4 +1,4 @@
-//! Cosignatures that come one by one: each is verified once, when it comes.
+//! Cosignatures that are verified once each, as they arrive.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use crate::key::VerifierKey;
 use crate::log_time::CosignTime;
 use crate::note::SignatureLine;
 
-/// A coordinator's good line, with the checkpoint and the key under which it is good. It counts for
-/// that checkpoint alone, and only by a policy that has that very key (*authority*).
+/// A verified cosignature with its checkpoint and key. It counts only for that checkpoint, and only
+/// under a policy that has that key (*authority*).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VerifiedLine {
     signer: VerifierKey,
@@ -20,7 +20,7 @@ pub struct VerifiedLine {
 }
 
 impl VerifiedLine {
-    /// `None` unless `line` is the cosignature of `signer` under `checkpoint`.
+    /// Verifies that `line` is the cosignature of `signer` on `checkpoint`.
     #[must_use]
     pub fn new(
         signer: &VerifierKey,
@@ -33,26 +33,26 @@ impl VerifiedLine {
         Some(Self { signer, checkpoint, time: cosignature.time, line })
     }
 
-    /// What was signed.
+    /// Returns the signed checkpoint.
     #[must_use]
     pub const fn checkpoint(&self) -> &Checkpoint {
         &self.checkpoint
     }
 
-    /// When, by the signer's clock.
+    /// Returns the time of signing, by the signer's clock.
     #[must_use]
     pub const fn time(&self) -> CosignTime {
         self.time
     }
 
-    /// The line as it stands in a note.
+    /// Returns the signature line.
     #[must_use]
     pub const fn line(&self) -> &SignatureLine {
         &self.line
     }
 
-    /// What [`CosignedHead::assemble`] makes of `lines` under the checkpoint of the first; `None`
-    /// without any.
+    /// Assembles `lines` for the first one's checkpoint, as [`CosignedHead::assemble`] does.
+    /// Returns `None` if there are no lines.
     #[must_use]
     pub fn assemble(lines: &[&Self], policy: &HeadPolicy) -> Option<CosignedHead> {
         let checkpoint = lines.first()?.checkpoint.clone();
@@ -60,7 +60,8 @@ impl VerifiedLine {
         Some(CosignedHead { checkpoint, lines })
     }
 
-    /// That head, if [`CosignedHead::verify`] would accept it, with what it would answer.
+    /// Returns the assembled head and its verification, if [`CosignedHead::verify`] would accept
+    /// it.
     #[must_use]
     pub fn certify(
         lines: &[&Self],
@@ -76,7 +77,7 @@ impl VerifiedLine {
     }
 }
 
-/// The latest line of each of the policy's coordinators under `checkpoint`, by name.
+/// Returns the latest line of each of the policy's coordinators under `checkpoint`, by name.
 fn counted<'l>(
     lines: &[&'l VerifiedLine],
     checkpoint: &Checkpoint,

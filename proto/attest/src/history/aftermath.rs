@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::{
-    Change, ClusterHistory, History, LastOn, Orders, Readmitted, Slot, Standing, Survivor,
+    Change, ClusterHistory, ClusterStatus, History, LastOn, Orders, Readmitted, Slot, Survivor,
 };
 use crate::agent_statement::{Answer, Effect};
 use crate::declaration::{Declaration, Readmission};
@@ -148,7 +148,12 @@ impl History {
     }
 
     /// Clears the tombstones of a new survivor that [`may_survive`](Self::may_survive).
-    pub(super) fn revive(&self, cluster: &ClusterId, member: &MemberId, standing: &mut Standing) {
+    pub(super) fn revive(
+        &self,
+        cluster: &ClusterId,
+        member: &MemberId,
+        standing: &mut ClusterStatus,
+    ) {
         let aftermath = self.v2.aftermaths.now.get(cluster);
         let Some(revivable) = aftermath.and_then(|it| it.revivable.get(member)) else { return };
         standing.dead_members.remove(member);
@@ -215,7 +220,12 @@ impl History {
         }
     }
 
-    fn begin(&self, aftermath: &mut Aftermath, decision: &Decision, before: &Standing) -> Action {
+    fn begin(
+        &self,
+        aftermath: &mut Aftermath,
+        decision: &Decision,
+        before: &ClusterStatus,
+    ) -> Action {
         let proposal = &decision.proposal;
         let mut action = Action {
             first: decision.number,
@@ -270,7 +280,7 @@ impl Aftermath {
         outcome: &Outcome,
         beside: Option<&MemberId>,
         slot: &Slot,
-        standing: &mut Standing,
+        standing: &mut ClusterStatus,
     ) {
         let Some(action) = &mut self.action else { return };
         let report = &outcome.report.statement;
@@ -301,7 +311,7 @@ impl Aftermath {
     }
 
     /// Ends the action in the slot, and takes back a readmission that did not succeed.
-    fn end(&mut self, exit: Exit, standing: &mut Standing) {
+    fn end(&mut self, exit: Exit, standing: &mut ClusterStatus) {
         let Some(action) = self.action.take() else { return };
         if exit == Exit::Unstarted || mutant::is("started-declaration-revives") {
             self.revivable = action.revivable;

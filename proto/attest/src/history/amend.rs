@@ -1,4 +1,4 @@
-//! Charters and incarnations: the operators' threshold of the old *and* of the new charter.
+//! Validation of amendments and incarnations, which need the operator threshold of both charters.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +12,8 @@ use crate::quorum::Electorate;
 use crate::signed::{Signatures, Signed};
 use crate::text::Statement;
 
-/// The first charter: its own operators agree.
-pub(super) fn judge_founding(
+/// Validates the first charter against its own operator threshold.
+pub(super) fn validate_founding(
     signed: &Signed<Charter>,
     signatures: Signatures,
 ) -> Result<Charter, LeafRefused> {
@@ -75,7 +75,7 @@ fn check_both_thresholds(
 }
 
 impl History {
-    pub(super) fn judge_charter(
+    pub(super) fn validate_charter(
         &self,
         signed: &Signed<Charter>,
         signatures: Signatures,
@@ -94,15 +94,15 @@ impl History {
             if found != expected {
                 return Err(LeafRefused::IncarnationCharter { expected, found });
             }
-            // Only now is the new charter known that the incarnation's signers must satisfy too.
+            // The incarnation's signers must also satisfy the new charter, which is known only now.
             let approvers = signers(incarnation, &[old, new], signatures)?;
             check_threshold("new", new, &approvers)?;
         }
         Ok(Change::Charter(new.clone()))
     }
 
-    /// What was declared dead stays so only behind gates that fail closed, a dead disk for ever
-    /// (*dead-stays-dead*). A cluster may leave the charter: no gate starts a member it does not name.
+    /// Requires closed gates for a cluster with dead members or disks (*dead-stays-dead*). The
+    /// cluster may be removed instead: no gate starts a member that the charter does not name.
     fn check_gates(&self, new: &Charter) -> Result<(), LeafRefused> {
         let mut open = new.cluster.iter().filter(|line| !new.fails_closed(&line.name));
         let over_dead = open.find(|line| {
@@ -115,7 +115,7 @@ impl History {
         }
     }
 
-    pub(super) fn judge_incarnation(
+    pub(super) fn validate_incarnation(
         &self,
         signed: &Signed<IncarnationStatement>,
         signatures: Signatures,
@@ -160,7 +160,7 @@ impl History {
     }
 }
 
-/// Everybody who signed, each an operator of one of the charters.
+/// Returns the signers, each of which must be an operator of one of the charters.
 fn signers<'k, S: Statement>(
     signed: &Signed<S>,
     charters: &[&'k Charter],
@@ -173,8 +173,8 @@ fn signers<'k, S: Statement>(
         .map_err(|source| LeafRefused::Lines { what: "charter class", source })
 }
 
-/// Whether enough of a charter's own operators are among them. An operator is the key, not the
-/// name: a name that both charters give to different keys is two people.
+/// Checks that enough of a charter's operators signed. Operators are compared by key, because two
+/// charters may give one name to different keys.
 fn check_threshold(
     which: &'static str,
     charter: &Charter,

@@ -1,6 +1,6 @@
-//! What of a decision needs no history: the text, the votes and the times (R1 to R4, R6, R12).
+//! Checks of a decision that need no history: text, votes and times (R1 to R4, R6, R12).
 //!
-//! Shared by the log's judge and by the certificate's verifier, so they cannot differ (*authority*).
+//! Log validation and certificate verification share them, so they cannot disagree (*authority*).
 
 use std::collections::BTreeSet;
 
@@ -33,8 +33,8 @@ pub(crate) fn check_in_force(
     Ok(())
 }
 
-/// Whether a key has no say against a proposal: it would be revoked by it, or its member is the
-/// target. The veto window does not wait for it.
+/// Returns whether a key cannot veto a proposal, because the proposal revokes it or targets its
+/// member. The veto window does not wait for such a key.
 pub fn excludes(charter: &Charter, proposal: &Proposal, key: &KeyName) -> bool {
     match proposal.target() {
         Target::Key(revoked) => revoked == *key,
@@ -45,11 +45,10 @@ pub fn excludes(charter: &Charter, proposal: &Proposal, key: &KeyName) -> bool {
     }
 }
 
-/// What a veto by `key` does to a proposal; nothing if it does not count.
+/// Returns the effect of a veto by `key`, or `None` if it does not count.
 ///
-/// The proposer withdraws its own, whatever it is about. An operator vetoes, unless the proposal
-/// would revoke that very key, or is an abandon: that is the way out of a stuck slot, and whoever is
-/// against it rejects it by a vote.
+/// The proposer can always withdraw. An operator can veto, unless the proposal revokes that key or
+/// is an abandon. An abandon is the way out of a stuck slot, and can only be voted down.
 #[must_use]
 pub fn effect_of_veto(charter: &Charter, proposal: &Proposal, key: &KeyName) -> Option<VoidCause> {
     if *key == proposal.proposer {
@@ -61,11 +60,11 @@ pub fn effect_of_veto(charter: &Charter, proposal: &Proposal, key: &KeyName) -> 
     counts.then_some(VoidCause::Vetoed)
 }
 
-/// Judges a proposal by itself, as the machine does before it opens one.
+/// Validates a proposal without the log, as the state machine does before opening it.
 ///
 /// # Errors
-/// It is not of the charter in force, has executors that do not exist, a target that should be a
-/// member and is none, a parameter of another kind, no readable time to live, or breaks R12.
+/// It names another charter, an unknown executor or member, a parameter of another kind or an
+/// invalid time to live, or it breaks R12.
 pub fn judge_proposal(
     charter: &Charter,
     charter_id: CharterId,
@@ -91,8 +90,8 @@ pub fn judge_proposal(
             return Err(LeafRefused::ExecutorUnknown { executor, cluster });
         }
     }
-    judge_target(charter, proposal)?;
-    judge_params(charter, proposal)?;
+    validate_target(charter, proposal)?;
+    validate_params(charter, proposal)?;
     if kind == Kind::Abandon {
         if !matches!(proposal.target(), Target::Decision(_)) {
             return Err(LeafRefused::NothingToAbandon { holder: None });
@@ -106,9 +105,9 @@ pub fn judge_proposal(
     Ok(())
 }
 
-/// A member is named as one, and is in the roster: the floor, the electorate and the tombstones are
-/// judged by that word (*floor*, *dead-stays-dead*). Only who is added may be unknown.
-fn judge_target(charter: &Charter, proposal: &Proposal) -> Result<(), LeafRefused> {
+/// Requires a member target to be `member:<id>` and in the roster, unless it is being added. The
+/// floor, electorate and tombstones depend on that form (*floor*, *dead-stays-dead*).
+fn validate_target(charter: &Charter, proposal: &Proposal) -> Result<(), LeafRefused> {
     let (kind, target) = (proposal.kind, &proposal.target);
     let known = |member: &MemberId| charter.member(&proposal.cluster, member).is_some();
     let reads = match proposal.target() {
@@ -123,9 +122,9 @@ fn judge_target(charter: &Charter, proposal: &Proposal) -> Result<(), LeafRefuse
     if reads { Ok(()) } else { Err(LeafRefused::TargetNoMember { kind, target: target.clone() }) }
 }
 
-/// What rules read, only where they read it (*authority*, *floor*): on another kind it would mean
-/// nothing, or more than its voters see. All other names are the adapters' own.
-fn judge_params(charter: &Charter, proposal: &Proposal) -> Result<(), LeafRefused> {
+/// Allows a parameter that rules read only on the kinds that they read it for, so that it has no
+/// effect that voters cannot see (*authority*, *floor*). Other parameters belong to adapters.
+fn validate_params(charter: &Charter, proposal: &Proposal) -> Result<(), LeafRefused> {
     let kind = proposal.kind;
     let declares = Declaration::declares(proposal);
     let belongs = [
@@ -151,9 +150,9 @@ fn judge_params(charter: &Charter, proposal: &Proposal) -> Result<(), LeafRefuse
     if proposal.lacks_ttl() { Err(LeafRefused::TimeToLive { kind }) } else { Ok(()) }
 }
 
-/// Judges a decision by itself: R1 but for the log's time, R2, R3, R4, R6 and R12.
+/// Validates a decision without the log: R1 except log time, R2, R3, R4, R6 and R12.
 ///
-/// `silenced` and `equivocators` are what the log says of the voters.
+/// `silenced` and `equivocators` are the voters that the log excludes.
 ///
 /// # Errors
 /// The first rule it breaks.
@@ -166,11 +165,11 @@ pub fn judge_authority(
     signatures: Signatures,
 ) -> Result<Tally, LeafRefused> {
     let known = (decision, decision.proposal.id());
-    judge_authority_known(charter, charter_id, known, silenced, equivocators, signatures)
+    validate_authority_known(charter, charter_id, known, silenced, equivocators, signatures)
 }
 
-/// The same, for who knows the proposal's id: that is a digest of its whole text.
-pub(super) fn judge_authority_known(
+/// Like [`judge_authority`], with the proposal's id already computed.
+pub(super) fn validate_authority_known(
     charter: &Charter,
     charter_id: CharterId,
     (decision, id): (&Decision, ProposalId),
@@ -186,7 +185,7 @@ pub(super) fn judge_authority_known(
     }
     judge_proposal(charter, charter_id, proposal)?;
     let approvers =
-        judge_votes(charter, (proposal, id), &decision.votes, Verdict::Approve, signatures)?;
+        validate_votes(charter, (proposal, id), &decision.votes, Verdict::Approve, signatures)?;
     let Some(electorate) = Electorate::of_proposal(charter, proposal, silenced) else {
         return Err(LeafRefused::UnknownCluster { cluster: decision.cluster.clone() });
     };
@@ -200,7 +199,7 @@ pub(super) fn judge_authority_known(
             operators_need: tally.operators_need,
         });
     }
-    judge_times(charter, decision, &electorate, &approvers)?;
+    validate_times(charter, decision, &electorate, &approvers)?;
     let attests = Declaration::of(charter, proposal)?.is_some_and(|told| told.needs_attestation());
     if attests && tally.operators_have < 2 {
         return Err(LeafRefused::AttestationUnsupported { found: tally.operators_have });
@@ -208,8 +207,8 @@ pub(super) fn judge_authority_known(
     Ok(tally)
 }
 
-/// R2 and R3: one text on this proposal, and who signed it.
-pub(super) fn judge_votes(
+/// R2 and R3: checks the vote text and returns its signers.
+pub(super) fn validate_votes(
     charter: &Charter,
     (proposal, id): (&Proposal, ProposalId),
     votes: &Signed<Vote>,
@@ -230,7 +229,7 @@ pub(super) fn judge_votes(
 }
 
 /// R6, the start window of the class, and the delay of a declaration.
-fn judge_times(
+fn validate_times(
     charter: &Charter,
     decision: &Decision,
     electorate: &Electorate,

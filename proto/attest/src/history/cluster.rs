@@ -1,4 +1,4 @@
-//! What the leaves say of one guarded cluster: its last number, its slot, its dead.
+//! The state of one guarded cluster in the log: last decision number, slot and tombstones.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,57 +18,56 @@ use crate::remediation::Kind;
 /// One guarded cluster, as its leaves determine it.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct ClusterHistory {
-    /// The number of the newest decision; the next one is one higher, through epochs and
-    /// incarnations (*token-monotone*).
+    /// The newest decision's number. It increases by one, across epochs and incarnations
+    /// (*token-monotone*).
     pub number: Option<DecisionNumber>,
-    /// What stands now.
-    pub standing: Standing,
-    /// How it stood before the newest decision, while that one may still be void (R14).
+    /// The current status.
+    pub standing: ClusterStatus,
+    /// The status before the newest decision, while that one can still be voided (R14).
     pub(super) refusable: Option<Refusable>,
-    /// The newest decision of the slot's target before the slot's, while no report says that anything
-    /// was done to it.
+    /// The previous decision on the slot's target, until a report shows that the target changed.
     pub(super) untouched: Option<LastOn>,
 }
 
-/// What a decision can change, and the void of a refused decision restores.
+/// The part of a cluster's state that a decision changes and a refused decision's void restores.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Standing {
+pub struct ClusterStatus {
     /// The decision under way (*single-effect*).
     pub slot: Option<Slot>,
-    /// Member names that no gate starts, with the decision that declared them (*dead-stays-dead*).
+    /// Members that no gate starts, with the decision that declared them dead (*dead-stays-dead*).
     pub dead_members: BTreeMap<MemberId, DecisionNumber>,
-    /// Identities of data directories that no gate starts on, whoever asks. Never cleared.
+    /// Identities of data directories on which no gate starts. Never cleared.
     pub dead_identities: BTreeMap<Digest, DecisionNumber>,
-    /// Members that came back, and where they may.
+    /// Readmitted members, and where each may start.
     pub readmitted: BTreeMap<MemberId, Readmitted>,
-    /// The survivor of the newest declaration (*one-survivor*), until its roster is whole again.
+    /// The survivor of the newest declaration, until all members are readmitted (*one-survivor*).
     pub survivor: Option<Survivor>,
 }
 
-/// A member that was let in again. The token tells it from an earlier time at the same place: what was
-/// written there since then is dead.
+/// A readmitted member. The token distinguishes this readmission from an earlier one at the same
+/// place, whose data is dead.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Readmitted {
-    /// Where it may start.
+    /// The host and directory where it may start.
     pub place: Readmission,
-    /// By which decision.
+    /// The readmission's token.
     pub token: FencingToken,
 }
 
-/// The one member that a declaration lets start alone.
+/// The only member that a declaration lets start as a single-node cluster.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Survivor {
-    /// Which member.
+    /// The member.
     pub member: MemberId,
-    /// By which decision.
+    /// The declaration's token.
     pub token: FencingToken,
     /// Whether its agent reported that it runs.
     pub runs: bool,
 }
 
 impl Survivor {
-    /// Whether `next` may be declared after it (*one-survivor*): it counts this one among the dead, or
-    /// names it again, because the first declaration came to nothing and the cluster is as dead as before.
+    /// Returns whether `next` may follow this survivor's declaration (*one-survivor*). It must list
+    /// the survivor as dead, or name it again after the first declaration had no effect.
     pub fn makes_way(&self, next: &Declaration) -> bool {
         if self.member == next.survivor {
             return !self.runs || mutant::is("running-survivor-named-again");
@@ -77,16 +76,16 @@ impl Survivor {
     }
 }
 
-/// The newest decision, while nobody can have started it.
+/// The newest decision, while no executor can have started it.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(super) struct Refusable {
     pub(super) proposal: ProposalId,
-    pub(super) before: Box<Standing>,
+    pub(super) before: Box<ClusterStatus>,
     /// The newest decision of its target before it.
     pub(super) last_before: Option<LastOn>,
 }
 
-/// What a decision orders its executors to do.
+/// The work that a decision orders.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Orders {
     /// The proposal's action.
@@ -95,14 +94,14 @@ pub enum Orders {
     Rollback,
 }
 
-/// The decision that holds a cluster's slot. State frees it, never a clock.
+/// The decision that holds a cluster's slot. Only a leaf frees it, never a timeout.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Slot {
     /// Its token; a re-issue has a higher one.
     pub token: FencingToken,
     /// The idempotency key, equal across re-issues.
     pub proposal: ProposalId,
-    /// The epoch it was decided in; only within it can it be continued.
+    /// Its epoch, outside which it cannot be continued.
     pub epoch: Epoch,
     /// The kind of remediation.
     pub kind: Kind,
@@ -110,29 +109,29 @@ pub struct Slot {
     pub target: Word,
     /// Action or rollback.
     pub orders: Orders,
-    /// Who carries it out.
+    /// The executing agents.
     pub executors: BTreeSet<KeyName>,
-    /// Who has not answered for this number.
+    /// Executors that have not reported under this number.
     pub awaited: BTreeSet<KeyName>,
-    /// Who reported harm that the plan's rollback is to undo.
+    /// Executors that reported harm, which the plan's rollback must undo.
     pub harmful: BTreeSet<KeyName>,
-    /// Who reported that its part is effective: what another executor's part may wait for.
+    /// Executors that reported success. Another executor may wait for them.
     pub effective: BTreeSet<KeyName>,
     /// The plan's rollback.
     pub rollback: Option<Digest>,
-    /// Last log time at which anybody may start it.
+    /// The last log time at which it may start.
     pub expires: LogTime,
-    /// Where it stands in the log.
+    /// Its index in the log.
     pub leaf: LeafIndex,
     /// The hash of that leaf.
     pub hash: Hash,
-    /// Members whose observers had no voice in it: what they say later changes nothing.
+    /// Members whose observers could not vote on it.
     pub silenced: BTreeSet<MemberId>,
     /// Keys whose votes on it did not count when it was decided.
     pub equivocators: BTreeSet<KeyName>,
 }
 
-/// Whose votes did not count when a decision was made.
+/// The voters excluded when a decision was made.
 pub(super) struct Discounted {
     pub(super) silenced: BTreeSet<MemberId>,
     pub(super) equivocators: BTreeSet<KeyName>,
@@ -169,7 +168,7 @@ impl Slot {
         }
     }
 
-    /// Whether a harmful report keeps the slot for a rollback (R10).
+    /// Returns whether a harmful report keeps the slot for a rollback (R10).
     pub fn rollback_state(&self) -> Rollback {
         match (self.orders, self.rollback) {
             (Orders::Action, Some(_)) => Rollback::ToCome,
@@ -177,8 +176,8 @@ impl Slot {
         }
     }
 
-    /// Whether the rollback is what comes next: every executor has answered, one of them with harm.
-    /// While one is awaited it may still act, and nothing is rolled back beside it (*single-effect*).
+    /// Returns whether the rollback is next: all executors have reported, and one reported harm. An
+    /// executor that has not reported may still be acting (*single-effect*).
     pub fn is_rollback_due(&self) -> bool {
         self.awaited.is_empty() && !self.harmful.is_empty()
     }
@@ -190,7 +189,7 @@ impl Slot {
 }
 
 impl ClusterHistory {
-    /// The number the next decision must have (R5); none only at 2^63 − 1.
+    /// Returns the number the next decision must have (R5); `None` only at 2^63 − 1.
     pub fn next_number(&self) -> Option<DecisionNumber> {
         match self.number {
             None => Some(DecisionNumber::MIN),
@@ -198,32 +197,31 @@ impl ClusterHistory {
         }
     }
 
-    /// The decision under way.
+    /// Returns the decision under way.
     pub const fn slot(&self) -> Option<&Slot> {
         self.standing.slot.as_ref()
     }
 
-    /// The members that are tombstoned: their observers have no voice.
+    /// Returns the members that are tombstoned: their observers have no voice.
     pub fn tombstoned(&self) -> BTreeSet<MemberId> {
         self.standing.dead_members.keys().cloned().collect()
     }
 
-    /// Whether a start under this name, on a directory of this identity, is stopped: either match
-    /// is enough.
+    /// Returns whether the member's name or its data directory's identity is tombstoned.
     pub fn is_dead(&self, member: &MemberId, identity: Option<&Digest>) -> bool {
         self.standing.dead_members.contains_key(member)
             || identity.is_some_and(|identity| self.standing.dead_identities.contains_key(identity))
     }
 
-    /// The newest decision that a void may still name (R14).
+    /// Returns the newest decision that a void may still name (R14).
     pub fn refusable(&self) -> Option<(DecisionNumber, ProposalId)> {
         let refusable = self.refusable.as_ref()?;
         Some((self.number?, refusable.proposal))
     }
 }
 
-impl Standing {
-    /// Whether a name or a disk is declared dead.
+impl ClusterStatus {
+    /// Returns whether a name or a disk is declared dead.
     pub fn has_dead(&self) -> bool {
         !(self.dead_members.is_empty() && self.dead_identities.is_empty())
     }
@@ -243,8 +241,7 @@ impl Standing {
         }
     }
 
-    /// Re-admits a member. When nobody is dead any more the roster is whole again, and the former
-    /// survivor is a member like the others.
+    /// Readmits a member. Once no member is dead, the survivor becomes an ordinary member.
     pub(super) fn readmit(&mut self, readmission: &Readmission, token: FencingToken) {
         self.clear(readmission, token);
         if self.dead_members.is_empty() {

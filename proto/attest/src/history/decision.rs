@@ -1,7 +1,7 @@
-//! What of a decision only the log can judge: its number, its slot, its dead (R5, R7 to R9, R12).
+//! Checks of a decision that need the log: number, slot and tombstones (R5, R7 to R9, R12).
 
-use super::authority::judge_authority_known;
-use super::cluster::{ClusterHistory, Discounted, Refusable, Slot, Standing};
+use super::authority::validate_authority_known;
+use super::cluster::{ClusterHistory, ClusterStatus, Discounted, Refusable, Slot};
 use super::{Change, End, History, LeafRefused};
 use crate::declaration::{Declaration, Readmission};
 use crate::id::ProposalId;
@@ -15,7 +15,7 @@ use crate::remediation::Kind;
 use crate::signed::Signatures;
 
 impl History {
-    pub(super) fn judge_decision(
+    pub(super) fn validate_decision(
         &self,
         decision: &Decision,
         hash: Hash,
@@ -24,7 +24,7 @@ impl History {
         let silenced = self.tombstoned(&decision.cluster);
         let proposal = decision.proposal.id();
         let equivocators = self.equivocators(&proposal);
-        judge_authority_known(
+        validate_authority_known(
             &self.charter,
             self.charter_id,
             (decision, proposal),
@@ -44,15 +44,17 @@ impl History {
         }
         let before = Box::new(history.standing.clone());
         match decision.continues {
-            Some(continued) => self.judge_continuation(decision, proposal, continued, &history)?,
-            None => self.judge_fresh(decision, proposal, &history)?,
+            Some(continued) => {
+                self.validate_continuation(decision, proposal, continued, &history)?
+            }
+            None => self.validate_fresh(decision, proposal, &history)?,
         }
         let (min, found) =
             (self.earliest_start(&decision.proposal, decision.time), decision.not_before);
         if found < min {
             return Err(LeafRefused::StartsTooEarly { min, found });
         }
-        self.judge_death(decision, &mut history.standing)?;
+        self.validate_death(decision, &mut history.standing)?;
         history.standing.slot = decision.proposal.kind.takes_slot().then(|| {
             let leaf = (self.size().next_index(), hash);
             let discounted = Discounted { silenced, equivocators };
@@ -62,7 +64,7 @@ impl History {
             history.number = Some(decision.number);
         }
         let last_before = self.last_on(&cluster, &decision.proposal.target);
-        // Before a continuation something may have been done already; an abandon knows nothing.
+        // The target may already have changed before a continuation or an abandon.
         let is_fresh = decision.continues.is_none() && decision.proposal.kind.takes_slot();
         history.untouched = last_before.filter(|_| is_fresh);
         history.refusable = Some(Refusable { proposal, before, last_before });
@@ -74,7 +76,7 @@ impl History {
     }
 
     /// R9 and R7: the proposal has not ended, and nothing holds the slot.
-    fn judge_fresh(
+    fn validate_fresh(
         &self,
         decision: &Decision,
         proposal: ProposalId,
@@ -101,7 +103,7 @@ impl History {
         let Some(slot) = slot.filter(|slot| Some(slot.token.number) == named) else {
             return Err(LeafRefused::NothingToAbandon { holder });
         };
-        // Before that somebody could still start what is abandoned.
+        // Until then an executor could still start the decision.
         let after = slot.expires.saturating_add(self.charter.skew);
         if decision.time <= after {
             return Err(LeafRefused::AbandonTooEarly { number: slot.token.number, after });
@@ -110,7 +112,7 @@ impl History {
     }
 
     /// R8: the same action goes on under a higher token, or its rollback is ordered.
-    fn judge_continuation(
+    fn validate_continuation(
         &self,
         decision: &Decision,
         proposal: ProposalId,
@@ -130,7 +132,7 @@ impl History {
             let (number, expected, found) = (continued, slot.proposal, proposal);
             return Err(LeafRefused::ContinuesOther { number, expected, found });
         }
-        // A rollback follows the last answer at once: nobody is left who could start the action.
+        // A rollback may follow the last report at once: no executor can still start the action.
         let after = slot.expires.saturating_add(self.charter.skew);
         if !slot.is_rollback_due() && decision.time <= after {
             return Err(LeafRefused::ContinuesTooEarly { number: continued, after });
@@ -138,8 +140,12 @@ impl History {
         Ok(())
     }
 
-    /// R12 and re-admissions: what the log says of the dead. A continuation repeats nothing.
-    fn judge_death(&self, decision: &Decision, standing: &mut Standing) -> Result<(), LeafRefused> {
+    /// R12: checks a declaration or readmission against the tombstones. A continuation skips this.
+    fn validate_death(
+        &self,
+        decision: &Decision,
+        standing: &mut ClusterStatus,
+    ) -> Result<(), LeafRefused> {
         if decision.continues.is_some() {
             return Ok(());
         }

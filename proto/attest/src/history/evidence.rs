@@ -1,4 +1,4 @@
-//! Evidence leaves: of a key that the charter lists, and once per key and question (R11).
+//! Validation of evidence leaves: a key of the charter, once per key and subject (R11).
 
 use super::{Change, History, LeafRefused};
 use crate::charter::Charter;
@@ -7,11 +7,11 @@ use crate::log_time::{LogTime, Span};
 use crate::text::Statement;
 use crate::vote::Vote;
 
-/// How long evidence is remembered against a second leaf, at least: 30 days.
+/// The minimum time for which duplicate evidence is detected: 30 days.
 const EVIDENCE_MEMORY: Span = Span::from_secs(30 * 24 * 3_600);
 
 impl History {
-    pub(super) fn judge_evidence(&self, evidence: &Evidence) -> Result<Change, LeafRefused> {
+    pub(super) fn validate_evidence(&self, evidence: &Evidence) -> Result<Change, LeafRefused> {
         let equivocation = evidence.check()?;
         let name = evidence.key.name().clone();
         let charters = || std::iter::once(self.charter()).chain(self.previous_charter());
@@ -32,8 +32,8 @@ impl History {
             Equivocation::Vote(proposal) => {
                 let expires = [&evidence.a, &evidence.b]
                     .map(|note| Vote::parse(&note.text).map_or(LogTime::MIN, |vote| vote.expires));
-                // The proposal's own expiry is one of both, or neither vote counts for it (R2). The
-                // later one, so that no vote comes to count again.
+                // A vote counts only if it has the proposal's expiry (R2). Keep the later of the
+                // two, so that neither vote can count again.
                 let until = expires[0].max(expires[1]).max(later);
                 (until, Some((proposal, name)))
             }

@@ -1,24 +1,22 @@
-//! Incidents that follow a playbook: which attempt was the last, and whether people were asked.
+//! Incidents that follow a playbook: their attempts and their escalation to operators.
 //!
-//! All of it is read off the leaves: decisions whose proposals name a [`Rung`], and the reports on
-//! them. So every coordinator and agent that has the same log answers the same, which attempt comes
-//! next, when it may, and that it is the people's turn. **An escalation is such an answer, not a
-//! message**: it is there from the leaf that recorded the last failure, exactly once for an
-//! incident, until an operator closes it, through every leader change and restart, and a lying
-//! leader can neither hide nor repeat it.
+//! The state derives from decisions that name a [`Rung`] and from their reports, so everyone with
+//! the same log agrees on which attempt is next and when. **An escalation is state, not a
+//! message.** It begins with the leaf that records the last failure and lasts until an operator
+//! closes the incident. Leader changes and restarts do not affect it, and a Byzantine leader can
+//! neither hide nor repeat it.
 //!
-//! Invariants (*budget*): the attempts of an incident follow each other one by one, each after the
-//! recorded end of the one before and its pause; none of automation follows an escalation; a target
-//! and playbook have at most one incident that is not over.
+//! Invariants (*budget*): each attempt follows the recorded end of the previous one and its pause;
+//! no automatic attempt follows an escalation; a target has at most one active incident per
+//! playbook.
 //!
-//! **A recovery without evidence is not closed.** Where an attempt worked and a report on it names no
-//! record, the incident is *unverified* until an operator closes it: no quiet and no reset ends that.
-//! Its ladder ends as always, so that a target that falls ill again is helped in a new incident; but
-//! not for ever: with [`UNVERIFIED_MAX`] of them people come first.
+//! If a successful attempt has a report without an execution record, the incident stays
+//! *unverified* until an operator closes it; neither a cooldown nor a reset ends that. Its
+//! escalation sequence still ends, so a new failure opens a new incident, until the target has
+//! [`UNVERIFIED_MAX`] unverified ones.
 //!
-//! Memory is bounded: an incident is forgotten when its last attempt worked and its quiet has
-//! passed, or when an operator closes it or resets its target's breaker. At most one per target and
-//! playbook is left, and beside it those that are unverified.
+//! Memory is bounded: an incident is dropped after a success and its cooldown, or when an operator
+//! closes it or resets the target's breaker. Only unverified incidents accumulate.
 
 mod not_due;
 mod unverified;
@@ -34,6 +32,7 @@ use super::cluster::Slot;
 use super::response::{Opener, Response};
 use crate::agent_statement::Effect;
 use crate::id::{ClusterId, Digest, IncidentId, PlaybookId, ProposalId, Word};
+use crate::ladder::terms::Terms;
 use crate::ladder::{OnFailure, Rto, Rung, Severity};
 use crate::leaf::{Decision, Leaf, Outcome};
 use crate::log_time::{LogTime, Span};
@@ -42,33 +41,32 @@ use crate::operator_statement::Subject;
 use crate::proposal::Proposal;
 use crate::remediation::Kind;
 use crate::shared::Shared;
-use crate::terms::Terms;
 
-/// How an attempt ended.
+/// The result of an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum AttemptEnd {
     /// Every executor verified the effect.
     Effective,
-    /// It was carried out and changed nothing.
+    /// It was executed and changed nothing.
     Ineffective,
     /// It failed, was refused by its own precondition, or did harm.
     Failed,
-    /// Nobody could tell in time: operators gave it up.
+    /// Operators abandoned it, because no result arrived in time.
     Deadline,
 }
 
 /// One attempt of an incident.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Attempt {
-    /// Where on the ladder.
+    /// Its position in the escalation sequence.
     pub rung: Rung,
-    /// What was decided.
+    /// The decided proposal.
     pub proposal: ProposalId,
     /// The number it was first decided under.
     pub number: DecisionNumber,
-    /// When it was decided.
+    /// The time of the decision.
     pub decided: LogTime,
-    /// When its slot was freed, and how; none while it runs.
+    /// The time and result when its slot was freed; `None` while it runs.
     pub ended: Option<(LogTime, AttemptEnd)>,
     /// The worst that its executors reported so far.
     worst: AttemptEnd,
@@ -78,25 +76,25 @@ pub struct Attempt {
     unrecorded: bool,
 }
 
-/// That people are asked, and since when.
+/// An escalation to operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Escalation {
     /// Log time of the leaf that recorded the last failure.
     pub since: LogTime,
-    /// How bad.
+    /// The severity.
     pub severity: Severity,
-    /// The decision whose failure it was.
+    /// The decision that failed.
     pub number: DecisionNumber,
 }
 
 /// An incident that follows a playbook.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Incident {
-    /// What is acted on.
+    /// The target.
     pub target: Word,
-    /// When its first attempt was decided.
+    /// The time of its first decision.
     pub since: LogTime,
-    /// How many attempts were decided.
+    /// The number of attempts decided.
     pub attempts: u32,
     /// The newest attempt.
     pub last: Attempt,
@@ -104,32 +102,32 @@ pub struct Incident {
     pub escalated: Option<Escalation>,
     /// Set once, and until an operator closes the incident.
     pub unverified: Option<Unverified>,
-    /// An operator let its target be tried anew: the ladder has ended.
+    /// Whether an operator reset the target's breaker, which ends the escalation sequence.
     pub(super) reset: bool,
-    /// What is promised to people, and whether one has looked.
+    /// The response targets, and whether an operator has responded.
     pub response: Response,
     /// The attempt before, while the newest may still be void (R14).
     before: Option<Box<Attempt>>,
 }
 
 impl Incident {
-    /// Which playbook it follows.
+    /// Returns the playbook's id.
     pub const fn playbook(&self) -> &PlaybookId {
         &self.last.rung.playbook
     }
 
-    /// What was promised for it.
+    /// Returns the recovery time objective.
     pub const fn rto(&self) -> Option<Rto> {
         self.last.rung.rto
     }
 
-    /// Whether it is over at `now`: its ladder has ended, and nothing of it is unverified.
+    /// Returns whether it has ended at `now` and is not unverified.
     pub fn is_over(&self, now: LogTime) -> bool {
         self.has_ended(now) && self.unverified.is_none()
     }
 
-    /// Whether its ladder has ended at `now`: its last attempt worked and the quiet has passed since,
-    /// or an operator let its target be tried anew. What happens to the target then is new.
+    /// Returns whether its escalation sequence has ended at `now`, by a success and its cooldown or
+    /// by a reset. A later failure of the target is a new incident.
     pub fn has_ended(&self, now: LogTime) -> bool {
         let worked = matches!(self.last.ended, Some((ended, AttemptEnd::Effective))
                 if ended.saturating_add(self.last.rung.quiet) <= now);
@@ -141,8 +139,8 @@ impl Incident {
         self.target == *target && rung.playbook == *playbook && rung.digest == *digest
     }
 
-    /// Whether `rung` follows the newest attempt at `now`. A person goes on where automation has
-    /// ended: once more, or with a later step.
+    /// Checks that `rung` may follow the newest attempt at `now`. After automation has ended, an
+    /// operator may repeat the step or go to a later one.
     fn admits(&self, (rung, by): (&Rung, Opener), now: LogTime) -> Result<(), RungNotDue> {
         if self.escalated.is_some() && by == Opener::Automation {
             return Err(RungNotDue::Escalated);
@@ -170,7 +168,7 @@ impl Incident {
         Ok(())
     }
 
-    /// Notes that the newest attempt is over, and asks people where that is what failure means.
+    /// Records the end of the newest attempt, and escalates if its failure requires that.
     fn end(&mut self, at: LogTime, end: AttemptEnd) {
         self.last.ended = Some((at, end));
         self.before = None;
@@ -220,7 +218,7 @@ impl Incidents {
         self.of.get(&(cluster.clone(), id.clone()))
     }
 
-    /// Whether a proposal may be decided at `now`, as far as its ladder goes.
+    /// Checks that a proposal's attempt is due at `now`.
     pub(super) fn admits(
         &self,
         proposal: &Proposal,
@@ -246,7 +244,7 @@ impl Incidents {
         }
     }
 
-    /// Takes a leaf that was judged. `slot` is the cluster's before it, `freed` whether it freed it.
+    /// Applies a validated leaf. `slot` is the slot before it, and `freed` whether it freed it.
     pub(super) fn take(&mut self, (leaf, by): (&Leaf, Opener), slot: Option<&Slot>, freed: bool) {
         match leaf {
             Leaf::Decision(decision) if decision.proposal.kind == Kind::Abandon => {
@@ -274,7 +272,7 @@ impl Incidents {
 
     fn begin(&mut self, decision: &Decision, by: Opener) {
         let proposal = &decision.proposal;
-        // A judged decision has a rung that reads, or none.
+        // A validated decision has valid attempt parameters, or none.
         let Ok(Some(rung)) = Rung::of(proposal) else { return };
         let last = Attempt {
             rung,
@@ -351,7 +349,7 @@ impl Incidents {
         }
     }
 
-    /// An operator has looked: the incident is closed, or its target may be tried anew.
+    /// Applies an operator's act that closes the incident or resets its target.
     fn act(&mut self, cluster: &ClusterId, subject: Option<Subject>) {
         match subject {
             Some(Subject::Incident(id)) => {
@@ -366,7 +364,7 @@ impl Incidents {
         }
     }
 
-    /// The incident whose newest attempt is this proposal and has not ended.
+    /// Returns the incident whose newest attempt is this proposal and has not ended.
     fn running(
         &mut self,
         cluster: &ClusterId,

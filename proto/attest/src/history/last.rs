@@ -1,12 +1,11 @@
-//! The newest decision of a target that a decision with a time to live touched.
+//! The newest decision on each target that has a pending undo.
 //!
-//! A decision with `param ttl-ms` arms an undo that runs outside the slot. Before it restores
-//! anything its agent asks here whether another decision has changed the target since
-//! (*single-effect*), also one that another agent carried out.
+//! A decision with `param ttl-ms` arms an undo that runs outside the slot. Before undoing, the
+//! agent checks here that no later decision changed the target, whichever agent executed it
+//! (*single-effect*).
 //!
-//! Memory is bounded: only targets of decisions with a time to live are kept, and each only until
-//! its undo has been overdue for [`KEPT`]. Forgotten is not "unchanged": an undo whose target has no
-//! entry here is not to be carried out.
+//! An entry is dropped once its undo is overdue by [`KEPT`]. A missing entry does not mean
+//! "unchanged": the undo must not run.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -24,11 +23,11 @@ const KEPT: Span = Span::from_secs(30 * 24 * 60 * 60);
 pub struct LastOn {
     /// Its number; a re-issue of the same action has a higher one.
     pub number: DecisionNumber,
-    /// What it carries out, equal across re-issues: compare this.
+    /// Its proposal, which is equal across re-issues. Compare this field.
     pub proposal: ProposalId,
 }
 
-/// What a judged leaf makes the newest decision of its target.
+/// An update of a target's newest decision.
 pub(super) struct Changed {
     pub(super) target: Word,
     pub(super) until: LogTime,
@@ -36,8 +35,8 @@ pub(super) struct Changed {
 }
 
 impl History {
-    /// The newest decision of a target, if a decision with a time to live touched it and its undo is
-    /// not overdue for more than 30 days. None: no undo of this target may be carried out.
+    /// Returns the newest decision on a target whose undo is pending or overdue by at most 30 days.
+    /// With `None`, no undo of this target may run.
     pub fn last_on(&self, cluster: &ClusterId, target: &Word) -> Option<LastOn> {
         self.last.get(&(cluster.clone(), target.clone())).copied()
     }
@@ -55,13 +54,13 @@ impl History {
         Some(Changed { target: decision.proposal.target.clone(), until, last })
     }
 
-    /// A refused decision was never carried out: the one before it is the newest again.
+    /// Restores the previous decision after a refused one, which never ran.
     pub(super) fn restored_by(void: &Void, before: Option<LastOn>) -> Option<Changed> {
         Self::restored(void.proposal.target.clone(), void.time, before)
     }
 
-    /// Nor was one that ended without any effect, by every executor's report: the undo of the one
-    /// before it is still due. Forgotten no sooner than that one.
+    /// Restores the previous decision, whose undo is still due, after one that had no effect on any
+    /// executor. The entry is kept at least as long as before.
     pub(super) fn restored(
         target: Word,
         until: LogTime,

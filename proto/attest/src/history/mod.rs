@@ -1,16 +1,14 @@
-//! The history: what the leaves of one log determine, and **the only code that judges a leaf**.
+//! The state that a log's leaves determine, and **the only code that validates a leaf**.
 //!
-//! The decision machine, cosigners, agents and auditors all append to a [`History`], so they cannot
-//! disagree about what may follow. [`History::append`] is all or nothing; it grows the Merkle
-//! frontier, so two equal histories have equal roots (*log-append-only*, *replay-equal*).
+//! The state machine, cosigners, agents and auditors all append to a [`History`], so they agree on
+//! which leaves are valid. [`History::append`] is atomic and extends the Merkle frontier, so equal
+//! histories have equal roots (*log-append-only*, *replay-equal*).
 //!
-//! What a leaf cannot prove is not judged here: that votes came after an override, that a dead member
-//! was silent, that no veto was withheld. Cosigners see to it
-//! (`docs/reference/formats.md` section 8).
+//! Cosigners check what a leaf cannot prove: that votes came after an override, that a dead member
+//! was silent, and that no veto was withheld (`docs/reference/formats.md`, section 8).
 //!
-//! Memory is bounded by what is open: ended proposals, operators' texts and equivocations are
-//! forgotten once the log's time has passed their expiry, after which they are refused for that
-//! reason anyway.
+//! Memory is bounded: ended proposals, operator statements and equivocations are dropped once log
+//! time passes their expiry, after which they are rejected as expired.
 
 mod aftermath;
 mod amend;
@@ -44,7 +42,8 @@ use borsh::{BorshDeserialize, BorshSerialize};
 pub use aftermath::LeftAlone;
 pub use amend::verify_amendment;
 pub use authority::{effect_of_veto, excludes, judge_authority, judge_proposal};
-pub use cluster::{ClusterHistory, Orders, Readmitted, Slot, Standing, Survivor};
+pub use cluster::ClusterStatus as Standing;
+pub use cluster::{ClusterHistory, ClusterStatus, Orders, Readmitted, Slot, Survivor};
 pub use incident::{
     Attempt, AttemptEnd, Escalation, Incident, RungNotDue, UNVERIFIED_MAX, Unverified,
 };
@@ -70,10 +69,10 @@ use crate::operator_statement::{IncarnationStatement, Override, Pause};
 use crate::shared::{Shared, Until};
 use crate::signed::{Signatures, Signed};
 
-/// How a proposal ended.
+/// A proposal that has ended.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Ended {
-    /// Whose it was.
+    /// Its cluster.
     pub cluster: ClusterId,
     /// Decision or void.
     pub end: End,
@@ -88,10 +87,10 @@ pub enum End {
     Void(VoidCause),
 }
 
-/// What the leaves of one log determine.
+/// The state that the leaves of one log determine.
 ///
-/// Invariants: at most one slot per cluster; numbers rise by one; a proposal is in `ended` once;
-/// `frontier` has exactly the leaves that were judged.
+/// Invariants: at most one slot per cluster; numbers increase by one; a proposal is in `ended`
+/// once; `frontier` holds exactly the validated leaves.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct History {
     frontier: Frontier,
@@ -104,15 +103,15 @@ pub struct History {
     ended: Until<ProposalId, Ended>,
     equivocators: Until<ProposalId, BTreeSet<KeyName>>,
     overrides: Until<Digest, Override>,
-    /// What evidence leaves answered: a key and a question.
+    /// The keys and subjects of evidence leaves.
     questions: Until<Digest, ()>,
     texts: Texts,
     pauses: Pauses,
     /// The newest decision of every target that an armed undo may still restore.
     last: Until<(ClusterId, Word), LastOn>,
-    /// What follows a playbook and is not over.
+    /// Active playbook incidents.
     incidents: Incidents,
-    /// How long anybody may act on what it knew, by any charter so far.
+    /// The longest time for which any charter so far allowed acting on cached state.
     outdated: Outdated,
     /// An incarnation whose charter must come next.
     incarnation: Option<Signed<IncarnationStatement>>,
@@ -132,7 +131,7 @@ pub struct Recorded {
     pub freed: Option<DecisionNumber>,
 }
 
-/// What a judged leaf does. Judging makes one and changes nothing.
+/// The effect of a validated leaf. Validation returns one and changes nothing.
 #[allow(clippy::large_enum_variant, reason = "lives for one append")]
 enum Change {
     Charter(Charter),
@@ -164,16 +163,16 @@ enum Change {
 }
 
 impl History {
-    /// Begins a log with its first charter, which its own operators signed.
+    /// Begins a log with its first charter.
     ///
     /// # Errors
-    /// The leaf is no charter of epoch 1, or its own threshold is not met.
+    /// The leaf is not a charter of epoch 1, or too few of its operators signed.
     pub fn found(leaf: &Leaf, signatures: Signatures) -> Result<(Self, Recorded), LeafRefused> {
         let leaf = CanonicalLeaf::of(leaf)?;
         let Leaf::Charter(signed) = &*leaf else {
             return Err(LeafRefused::NotFounding { found: leaf.kind() });
         };
-        let charter = amend::judge_founding(signed, signatures)?;
+        let charter = amend::validate_founding(signed, signatures)?;
         let mut frontier = Frontier::new();
         let mut nodes = append_leading_parts(&mut frontier, &leaf);
         let (index, hash) = (frontier.size().next_index(), leaf.last_hash());
@@ -200,7 +199,7 @@ impl History {
         Ok((history, Recorded { index, hash, nodes, freed: None }))
     }
 
-    /// Judges a leaf and appends it, or changes nothing.
+    /// Validates a leaf and appends it, or changes nothing.
     ///
     /// # Errors
     /// The first rule it breaks.
@@ -208,7 +207,7 @@ impl History {
         self.append_canonical(&CanonicalLeaf::of(leaf)?, signatures)
     }
 
-    /// Parses, judges and appends a leaf, or changes nothing.
+    /// Parses, validates and appends a leaf, or changes nothing.
     ///
     /// # Errors
     /// Not a canonical leaf, or the first rule it breaks.
@@ -222,7 +221,7 @@ impl History {
         Ok((leaf.into_leaf(), recorded))
     }
 
-    /// Judges a leaf as the next one, without appending it.
+    /// Validates a leaf as the next one, without appending it.
     ///
     /// # Errors
     /// The first rule it breaks.
@@ -231,7 +230,7 @@ impl History {
         self.change(&leaf, leaf.last_hash(), signatures).map(drop)
     }
 
-    /// The same as [`append`](Self::append) for a leaf whose bytes are known.
+    /// Like [`append`](Self::append) for a leaf whose bytes are known.
     ///
     /// # Errors
     /// The first rule it breaks.
@@ -289,38 +288,38 @@ impl History {
         }
         self.check_reasons(leaf)?;
         match leaf {
-            Leaf::Charter(signed) => self.judge_charter(signed, signatures),
-            Leaf::Incarnation(signed) => self.judge_incarnation(signed, signatures),
+            Leaf::Charter(signed) => self.validate_charter(signed, signatures),
+            Leaf::Incarnation(signed) => self.validate_incarnation(signed, signatures),
             Leaf::Decision(decision) => {
                 self.check_header(leaf)?;
-                self.judge_decision(decision, hash, signatures)
+                self.validate_decision(decision, hash, signatures)
             }
             Leaf::Void(void) => {
                 self.check_header(leaf)?;
-                self.judge_void(void, signatures)
+                self.validate_void(void, signatures)
             }
             Leaf::Outcome(outcome) => {
                 self.check_header(leaf)?;
-                self.judge_outcome(outcome, signatures)
+                self.validate_outcome(outcome, signatures)
             }
             Leaf::Evidence(evidence) => {
                 self.check_header(leaf)?;
-                self.judge_evidence(evidence)
+                self.validate_evidence(evidence)
             }
             Leaf::Override(signed) if self.is_permit(&signed.statement) => {
-                self.judge_permit(signed, signatures)
+                self.validate_permit(signed, signatures)
             }
             Leaf::Override(signed) => {
                 self.check_header(leaf)?;
-                self.judge_override(signed, signatures)
+                self.validate_override(signed, signatures)
             }
             Leaf::Pause(signed) => {
                 self.check_header(leaf)?;
-                self.judge_pause(signed, signatures)
+                self.validate_pause(signed, signatures)
             }
             Leaf::Act(signed) => {
                 self.check_header(leaf)?;
-                self.judge_act(signed, signatures)
+                self.validate_act(signed, signatures)
             }
         }
     }
@@ -342,7 +341,7 @@ impl History {
         Ok(())
     }
 
-    /// R1: origin and epoch in force, and time never falls.
+    /// R1: checks origin and epoch, and that time does not decrease.
     fn check_header(&self, leaf: &Leaf) -> Result<(), LeafRefused> {
         authority::check_in_force(&self.charter, leaf.origin(), leaf.epoch())?;
         match leaf.time() {

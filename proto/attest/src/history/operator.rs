@@ -4,14 +4,15 @@ use super::authority::check_in_force;
 use super::{Change, History, LeafRefused};
 use crate::id::{ClusterId, Digest};
 use crate::log_time::LogTime;
-use crate::offline_start::{PERMIT_OPERATORS, is_permit};
-use crate::operator_statement::{Act, Override, Pause, Scope, Subject};
+use crate::operator_statement::{
+    Act, Override, PERMIT_OPERATORS, Pause, Scope, Subject, is_permit,
+};
 use crate::signed::{Signatures, Signed};
 use crate::text::Statement;
 
 impl History {
-    /// R13, but for its order before the first counted vote, which only cosigners see.
-    pub(super) fn judge_override(
+    /// R13, except that the override must precede the first counted vote, which cosigners check.
+    pub(super) fn validate_override(
         &self,
         signed: &Signed<Override>,
         signatures: Signatures,
@@ -28,14 +29,14 @@ impl History {
         Ok(Change::Override { digest, statement: statement.clone() })
     }
 
-    /// Tells whether this log takes the override as the record of an emergency permit.
+    /// Returns whether this log treats the override as the record of an emergency permit.
     pub fn is_permit(&self, statement: &Override) -> bool {
         self.charter.is_v2() && is_permit(statement)
     }
 
-    /// Judges the record of an emergency permit. It lifts nothing any more, and may be of an
+    /// Validates the record of an emergency permit. It lifts nothing any more, and may be of an
     /// earlier epoch: its gate may have missed an amendment.
-    pub(super) fn judge_permit(
+    pub(super) fn validate_permit(
         &self,
         signed: &Signed<Override>,
         signatures: Signatures,
@@ -47,7 +48,7 @@ impl History {
         Ok(Change::Act { digest, expires: *expires })
     }
 
-    pub(super) fn judge_pause(
+    pub(super) fn validate_pause(
         &self,
         signed: &Signed<Pause>,
         signatures: Signatures,
@@ -62,7 +63,7 @@ impl History {
         Ok(Change::Pause { digest, statement: statement.clone(), signers })
     }
 
-    pub(super) fn judge_act(
+    pub(super) fn validate_act(
         &self,
         signed: &Signed<Act>,
         signatures: Signatures,
@@ -85,7 +86,7 @@ impl History {
         }
     }
 
-    /// In time, once, and by enough operators.
+    /// Checks that a statement is unexpired, new, and signed by enough operators.
     fn check_statement<S: Statement>(
         &self,
         signed: &Signed<S>,

@@ -9,7 +9,7 @@ use crate::remediation::Kind;
 use crate::signed::Signatures;
 
 impl History {
-    pub(super) fn judge_outcome(
+    pub(super) fn validate_outcome(
         &self,
         outcome: &Outcome,
         signatures: Signatures,
@@ -78,7 +78,7 @@ impl History {
             history.standing.slot = None;
             changed = Self::restored(target, outcome.time, history.untouched.take());
         }
-        // Somebody acted on a certificate, so the decision can no longer be void (R14).
+        // An executor acted on the certificate, so the decision can no longer be voided (R14).
         history.refusable = None;
         let cluster = outcome.cluster.clone();
         Ok(Change::Cluster { cluster, history, ended: None, changed })

@@ -1,10 +1,10 @@
-//! How long anybody may still act on what it knew before a leaf (*one-survivor*).
+//! The time for which a gate may still act on a cached head (*one-survivor*).
 //!
-//! A gate that is cut off judges its newest head by the charter *it* knows, which an amendment may
-//! have replaced since. Under version 1 a declaration therefore waits for the longest time that any
-//! charter of this log ever allowed its cluster. Under version 2 a longer former time counts from the
-//! certification of the amendment that ended it: no head of the former charter is signed after that.
-//! For a gate that was left open no time is long enough: the rule `once-open` asks people.
+//! A disconnected gate uses the charter that it knows, which may have been amended since. Under
+//! version 1, a declaration therefore waits for the longest time that any charter allowed its
+//! cluster. Under version 2, a longer former time counts from the certification of the amendment
+//! that ended it, since no head of the former charter is signed after that. No wait is enough for a
+//! gate that was configured open: the rule `once-open` refers that case to operators.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -19,16 +19,16 @@ use crate::number::LeafIndex;
 use crate::proposal::Proposal;
 use crate::shared::Shared;
 
-/// Of every cluster the longest time, through all charters.
+/// The longest such time for each cluster, over all charters.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(super) struct Outdated {
     of: Shared<BTreeMap<ClusterId, Span>>,
-    /// Those that some charter left open: a gate that knows only that one stays open for ever.
+    /// Clusters that some charter left open. A gate that knows only that charter stays open.
     open: Shared<BTreeSet<ClusterId>>,
 }
 
 impl Outdated {
-    /// A charter is in force from now on.
+    /// Records a charter that takes effect.
     pub(super) fn take(mut self, charter: &Charter) -> Self {
         for line in &charter.cluster {
             let longest = self.of.entry(line.name.clone()).or_insert(Span::ZERO);
@@ -76,18 +76,20 @@ impl History {
         self.v2.former_ages.get(cluster).map_or(&[], Vec::as_slice)
     }
 
-    /// How long a gate or a self-fencing member of a cluster may act on what it knew, by whichever
-    /// charter of this log it knew.
+    /// Returns how long a gate or self-fencing member may act on cached state, under any charter of
+    /// this log.
     pub fn outdated(&self, cluster: &ClusterId) -> Span {
         self.outdated.of.get(cluster).copied().unwrap_or_else(|| self.charter.outdated(cluster))
     }
 
-    /// Whether any charter of this log let the cluster's gates fail open (*dead-stays-dead*).
+    /// Returns whether any charter of this log let the cluster's gates fail open
+    /// (*dead-stays-dead*).
     pub fn was_open(&self, cluster: &ClusterId) -> bool {
         self.outdated.open.contains(cluster)
     }
 
-    /// The earliest not-before of a decision made at `time`. See [`Charter::earliest_start`].
+    /// Returns the earliest not-before of a decision made at `time`. See
+    /// [`Charter::earliest_start`].
     pub fn earliest_start(&self, proposal: &Proposal, time: LogTime) -> LogTime {
         if !Declaration::declares(proposal) {
             return time;

@@ -1,8 +1,8 @@
-//! Pauses: each is held by the operators who signed it, so that two people may each hold one.
+//! Pauses of automation, each held by the operators who signed it.
 //!
-//! `running` by one operator ends what that operator holds there. By two or more together it ends
-//! every pause of its scope: nobody lifts another's by accident, and nobody who is gone holds
-//! automation for ever.
+//! A `running` statement by one operator lifts only that operator's pause. Signed by two or more,
+//! it lifts every pause of its scope. No operator can therefore lift another's pause by accident,
+//! and an absent operator cannot block automation forever.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,17 +13,17 @@ use crate::log_time::LogTime;
 use crate::operator_statement::{Automation, Pause, Scope};
 use crate::shared::Shared;
 
-/// How many operators together lift what others hold.
+/// The number of operators needed to lift the pauses of others.
 const LIFT_OTHERS: usize = 2;
 
-/// The pauses that nobody has lifted. An operator holds at most one of each scope: the newest.
+/// The pauses not yet lifted: for each operator and scope, the newest.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Pauses {
     held: Shared<BTreeMap<(Scope, KeyName), Pause>>,
 }
 
 impl Pauses {
-    /// Takes a statement that `signers` signed.
+    /// Applies a statement that `signers` signed.
     pub(crate) fn take(&mut self, statement: &Pause, signers: &BTreeSet<KeyName>) {
         let scope = &statement.cluster;
         match statement.automation {
@@ -40,7 +40,7 @@ impl Pauses {
         }
     }
 
-    /// The pauses in force at `at`, each once.
+    /// Returns the pauses in force at `at`, each once.
     pub(crate) fn in_force(&self, at: LogTime) -> impl Iterator<Item = &Pause> {
         let first = |(key, pause): &(&(Scope, KeyName), &Pause)| {
             self.held.range(..*key).all(|(_, earlier)| earlier != *pause)
@@ -52,7 +52,7 @@ impl Pauses {
             .map(|(_, pause)| pause)
     }
 
-    /// Who holds a scope at `at`.
+    /// Returns the operators who hold a pause of this scope at `at`.
     pub(crate) fn holders<'a>(
         &'a self,
         scope: &'a Scope,
@@ -62,13 +62,13 @@ impl Pauses {
         held.filter(move |(_, pause)| is_in_force(pause, at)).map(|((_, name), _)| name)
     }
 
-    /// Who still holds this very pause: neither lifted it nor signed a newer one since.
+    /// Returns the operators who have neither lifted nor replaced this pause.
     pub(crate) fn holders_of<'a>(&'a self, pause: &'a Pause) -> impl Iterator<Item = &'a KeyName> {
         let held = self.held.iter().filter(move |(_, of)| *of == pause);
         held.map(|((_, name), _)| name)
     }
 
-    /// What has ended by itself is forgotten.
+    /// Drops expired pauses.
     pub(crate) fn forget(&mut self, now: LogTime) {
         self.held.keep(|_, pause| is_in_force(pause, now));
     }

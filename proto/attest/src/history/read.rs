@@ -1,4 +1,4 @@
-//! What a history says of its log.
+//! Queries on a [`History`].
 
 use std::collections::BTreeSet;
 
@@ -18,94 +18,95 @@ use crate::remediation::Class;
 use crate::signed::Signed;
 
 impl History {
-    /// The origin in force for the next leaf.
+    /// Returns the origin in force for the next leaf.
     pub fn origin(&self) -> &Origin {
         &self.charter.origin
     }
 
-    /// The epoch in force for the next leaf.
+    /// Returns the epoch in force for the next leaf.
     pub fn epoch(&self) -> Epoch {
         self.charter.epoch
     }
 
-    /// The charter in force for the next leaf.
+    /// Returns the charter in force for the next leaf.
     pub fn charter(&self) -> &Charter {
         &self.charter
     }
 
-    /// Its id.
+    /// Returns the current charter's id.
     pub const fn charter_id(&self) -> CharterId {
         self.charter_id
     }
 
-    /// The charter before it.
+    /// Returns the previous charter.
     pub fn previous_charter(&self) -> Option<&Charter> {
         self.previous.as_deref()
     }
 
-    /// The charter of an epoch: the one in force or the one before it. Older ones are forgotten.
+    /// Returns the charter of an epoch: the one in force or the one before it. Older ones are
+    /// forgotten.
     pub fn charter_of_epoch(&self, epoch: Epoch) -> Option<&Charter> {
         let known = [Some(self.charter()), self.previous_charter()];
         known.into_iter().flatten().find(|charter| charter.epoch == epoch)
     }
 
-    /// The largest log time of any leaf; [`LogTime::MIN`] while no leaf carried one.
+    /// Returns the largest log time of any leaf; [`LogTime::MIN`] while no leaf carried one.
     pub const fn time(&self) -> LogTime {
         self.time
     }
 
-    /// How many leaves there are.
+    /// Returns the number of leaves.
     pub const fn size(&self) -> TreeSize {
         self.frontier.size()
     }
 
-    /// The root over them.
+    /// Returns the Merkle root.
     pub fn root(&self) -> Hash {
         self.frontier.root()
     }
 
-    /// Size and root.
+    /// Returns the size and root.
     pub fn head(&self) -> Head {
         self.frontier.head()
     }
 
-    /// The Merkle frontier.
+    /// Returns the Merkle frontier.
     pub const fn frontier(&self) -> &Frontier {
         &self.frontier
     }
 
-    /// What the leaves say of a cluster; none before its first decision.
+    /// Returns a cluster's state; `None` before its first decision.
     pub fn cluster(&self, cluster: &ClusterId) -> Option<&ClusterHistory> {
         self.clusters.get(cluster)
     }
 
-    /// Every cluster that ever had a decision.
+    /// Returns every cluster that ever had a decision.
     pub fn clusters(&self) -> impl Iterator<Item = (&ClusterId, &ClusterHistory)> {
         self.clusters.iter()
     }
 
-    /// The members of a cluster that are tombstoned.
+    /// Returns the members of a cluster that are tombstoned.
     pub fn tombstoned(&self, cluster: &ClusterId) -> BTreeSet<MemberId> {
         self.clusters.get(cluster).map(ClusterHistory::tombstoned).unwrap_or_default()
     }
 
-    /// How a proposal ended; none if it did not, or is past its expiry.
+    /// Returns how a proposal ended; `None` if it has not ended or is past its expiry.
     pub fn ended(&self, proposal: &ProposalId) -> Option<&Ended> {
         self.ended.get(proposal)
     }
 
-    /// The incidents that follow a playbook and are not over, as far as leaves tell.
+    /// Lists the playbook incidents that no leaf has ended.
     pub fn incidents(&self) -> impl Iterator<Item = (&ClusterId, &IncidentId, &Incident)> {
         self.incidents.iter()
     }
 
-    /// One of them.
+    /// Returns one such incident.
     pub fn incident(&self, cluster: &ClusterId, incident: &IncidentId) -> Option<&Incident> {
         self.incidents.get(cluster, incident)
     }
 
-    /// How many unverified incidents a target has under a playbook: with
-    /// [`UNVERIFIED_MAX`](super::UNVERIFIED_MAX) no new one begins.
+    /// Counts a target's unverified incidents under a playbook.
+    /// [`UNVERIFIED_MAX`](super::UNVERIFIED_MAX) of them block new ones.
     pub fn unverified(
         &self,
         cluster: &ClusterId,
@@ -115,11 +116,11 @@ impl History {
         self.incidents.unverified((cluster, target, playbook, digest))
     }
 
-    /// Whether a proposal may be decided at `now`, as far as its ladder goes. One without a rung may.
+    /// Checks that a proposal's playbook attempt, if it names one, is due at `now`.
     ///
     /// # Errors
-    /// Another attempt comes next, or this one comes later: [`RungNotDue::Pause`] says when. Or
-    /// people were asked about the target, and automation asks, with or without a rung.
+    /// Another attempt is next, or this one must wait ([`RungNotDue::Pause`]). Any automatic
+    /// proposal also fails if its target was escalated to operators.
     pub fn rung_due(&self, proposal: &Proposal, now: LogTime) -> Result<(), RungNotDue> {
         let asked = |(cluster, _, incident): (&ClusterId, &IncidentId, &Incident)| {
             *cluster == proposal.cluster
@@ -137,13 +138,13 @@ impl History {
                 }
                 self.incidents.admits(proposal, (&rung, by), now)
             }
-            // What does not read is refused for that reason.
+            // Malformed parameters are rejected elsewhere.
             Ok(None) | Err(_) => Ok(()),
         }
     }
 
-    /// The newest decision of the same playbook at another member, while it goes on there. What one member
-    /// is cured of may have been the cluster's: automation of the class cluster waits to see that.
+    /// Returns the newest decision of the same playbook that is still active on another member.
+    /// Automation of the class `cluster` waits for it, since it may fix the whole cluster.
     fn elsewhere(
         &self,
         proposal: &Proposal,
@@ -161,7 +162,7 @@ impl History {
         others.next().map(|(_, _, incident)| incident.last.number)
     }
 
-    /// Who opened a proposal: an agent of the charter in force, or a person.
+    /// Returns whether an agent of the current charter or an operator opened the proposal.
     pub(super) fn opener(&self, proposal: &Proposal) -> Opener {
         match self.charter.agent(&proposal.proposer) {
             Some(_) => Opener::Automation,
@@ -169,12 +170,12 @@ impl History {
         }
     }
 
-    /// How many ended proposals are remembered.
+    /// Returns how many ended proposals are remembered.
     pub fn remembered(&self) -> usize {
         self.ended.len()
     }
 
-    /// The overrides of one proposal that are in force at `at`.
+    /// Returns the overrides of one proposal that are in force at `at`.
     pub fn overrides_for(
         &self,
         proposal: &ProposalId,
@@ -185,12 +186,12 @@ impl History {
         in_force.filter(move |found| self.covers(&found.scope, &proposal))
     }
 
-    /// The pauses in force at `at`.
+    /// Returns the pauses in force at `at`.
     pub fn pauses(&self, at: LogTime) -> impl Iterator<Item = &Pause> {
         self.pauses.in_force(at)
     }
 
-    /// The operators who hold a pause of exactly this scope at `at`.
+    /// Returns the operators who hold a pause of exactly this scope at `at`.
     pub fn pause_holders<'a>(
         &'a self,
         scope: &'a Scope,
@@ -199,13 +200,12 @@ impl History {
         self.pauses.holders(scope, at)
     }
 
-    /// The operators who still hold this very pause; who has lifted it or signed a newer one of its
-    /// scope does not.
+    /// Returns the operators who have neither lifted nor replaced this pause.
     pub fn holders_of<'a>(&'a self, pause: &'a Pause) -> impl Iterator<Item = &'a KeyName> {
         self.pauses.holders_of(pause)
     }
 
-    /// The pause that stops a cluster at `at`: its own, or the one for all.
+    /// Returns the pause that stops a cluster at `at`: its own, or the one for all.
     pub fn paused(&self, cluster: &ClusterId, at: LogTime) -> Option<&Pause> {
         self.pauses(at).find(|pause| match &pause.cluster {
             Scope::All => true,
@@ -213,20 +213,21 @@ impl History {
         })
     }
 
-    /// Whose votes on a proposal do not count, because they said both.
+    /// Returns the keys whose votes on a proposal do not count, because they equivocated.
     pub fn equivocators(&self, proposal: &ProposalId) -> BTreeSet<KeyName> {
         self.equivocators.get(proposal).cloned().unwrap_or_default()
     }
 
-    /// The incarnation whose charter must come next.
+    /// Returns the incarnation whose charter must come next.
     pub const fn incarnation(&self) -> Option<&Signed<IncarnationStatement>> {
         self.incarnation.as_ref()
     }
 
-    /// The digest of all of it: equal on every machine that read the same leaves (*replay-equal*).
+    /// Returns the digest of the whole state, which is equal wherever the same leaves were read
+    /// (*replay-equal*).
     ///
     /// # Panics
-    /// Never: borsh into memory cannot fail for these types.
+    /// Never: serializing these types to memory cannot fail.
     pub fn hash(&self) -> Digest {
         Digest::of(&borsh::to_vec(self).expect("borsh into memory"))
     }

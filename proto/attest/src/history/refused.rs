@@ -1,4 +1,4 @@
-//! Why a leaf is refused. A variant per reason, with the facts in it.
+//! The reasons for rejecting a leaf.
 
 use thiserror::Error;
 
@@ -18,196 +18,200 @@ use crate::remediation::{Class, Kind};
 use crate::signed::LinesRefused;
 use crate::vote::Verdict;
 
-/// Why a leaf may not follow the log. The comments name the rule of `docs/reference/formats.md`,
+/// The reason why a leaf cannot be appended. The rule numbers refer to `docs/reference/formats.md`,
 /// section 8.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "the fields are the facts that the message shows")]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum LeafRefused {
     /// R1: not a canonical leaf.
     #[error(transparent)]
     Form(#[from] LeafError),
-    /// R1: the log begins with its first charter, and with nothing else.
-    #[error("a log begins with the charter of epoch 1, not with this {found:?} leaf")]
+    /// R1: the first leaf is not the first charter.
+    #[error("a log must begin with the charter of epoch 1, not with a leaf of kind {found:?}")]
     NotFounding { found: LeafKind },
-    /// R1: another log, or another life of it.
-    #[error("the origin in force is {expected}, not {found}")]
+    /// R1: another log or incarnation.
+    #[error("the current origin is {expected}, not {found}")]
     OtherOrigin { expected: Origin, found: Origin },
-    /// R1: another charter's time.
-    #[error("the epoch in force is {expected}, not {found}")]
+    /// R1: another epoch.
+    #[error("the current epoch is {expected}, not {found}")]
     OtherEpoch { expected: Epoch, found: Epoch },
     /// R1: another charter of the same epoch.
-    #[error("the proposal was made under the charter {found}, in force is {expected}")]
+    #[error("the proposal names the charter {found}, but the current one is {expected}")]
     OtherCharter { expected: CharterId, found: CharterId },
-    /// R1: time falls.
+    /// R1: time decreases.
     #[error("the leaf's time {} is before {}", found.utc(), last.utc())]
     TimeFell { last: LogTime, found: LogTime },
-    /// R1: a statement in the leaf is about another cluster than the leaf.
-    #[error("the leaf is about {leaf}, what it holds is about {inner}")]
+    /// R1: the leaf and a statement in it name different clusters.
+    #[error("the leaf names the cluster {leaf}, but its statement names {inner}")]
     OtherCluster { leaf: ClusterId, inner: ClusterId },
     /// The charter in force has no such cluster.
     #[error("the charter has no cluster {cluster}")]
     UnknownCluster { cluster: ClusterId },
-    /// After an incarnation comes the charter it names.
-    #[error("after an incarnation comes the charter {expected}")]
+    /// An incarnation must be followed by the charter that it names.
+    #[error("the incarnation must be followed by the charter {expected}")]
     CharterExpected { expected: CharterId },
-    /// R15: its parameters name a rung of a playbook, and do not fit together.
+    /// R15: invalid playbook parameters.
     #[error(transparent)]
     Rung(#[from] RungRefused),
     /// R15: the charter pins another file under that name, or none.
     #[error("the charter does not pin playbook {playbook} as {digest}")]
     PlaybookNotPinned { playbook: PlaybookId, digest: Digest },
-    /// R15: another attempt comes next, or this one comes later.
+    /// R15: the attempt is not due.
     #[error(transparent)]
     RungNotDue(#[from] RungNotDue),
     /// R2: the votes are on another text.
-    #[error("the {verdict} note is not the one text that this proposal's voters sign")]
+    #[error("the {verdict} note is not the vote text of this proposal")]
     OtherVote { verdict: Verdict },
-    /// R2: the veto is of another proposal.
-    #[error("the veto is of {found}, not of {expected}")]
+    /// R2: the veto is for another proposal.
+    #[error("the veto is for {found}, not for {expected}")]
     OtherVeto { expected: ProposalId, found: ProposalId },
-    /// R3.
+    /// R3: invalid signatures.
     #[error("{what}: {source}")]
     Lines {
         what: &'static str,
         #[source]
         source: LinesRefused,
     },
-    /// R4.
+    /// R4: too few approvals.
     #[error(
         "{kind} has {have} of {need} approvals and {operators_have} of {operators_need} operators"
     )]
     TooFewApprovals { kind: Kind, have: u32, need: u32, operators_have: u32, operators_need: u32 },
-    /// R5.
+    /// R5: not the next decision number.
     #[error("the next decision of {cluster} is number {expected}, not {found}")]
     WrongNumber { cluster: ClusterId, expected: DecisionNumber, found: DecisionNumber },
     /// R5: no number is left.
     #[error("{cluster} has no decision number left")]
     NoNumberLeft { cluster: ClusterId },
-    /// R6: approved, time, not-before, expires do not rise.
+    /// R6: approved, time, not-before and expires are out of order.
     #[error(
-        "approved {}, time {}, not-before {}, expires {} do not rise",
+        "times out of order: approved {}, time {}, not-before {}, expires {}",
         approved.utc(), time.utc(), not_before.utc(), expires.utc()
     )]
     TimesOutOfOrder { approved: LogTime, time: LogTime, not_before: LogTime, expires: LogTime },
     /// R6: the veto window is open.
-    #[error("the veto window ends at {}, the decision is of {}", ends.utc(), time.utc())]
+    #[error("the veto window ends at {}, after the decision's time {}", ends.utc(), time.utc())]
     VetoWindowOpen { ends: LogTime, time: LogTime },
     /// R6: the decision outlives its proposal.
-    #[error("the decision expires at {}, its proposal at {}", found.utc(), max.utc())]
+    #[error("the decision expires at {}, after its proposal does at {}", found.utc(), max.utc())]
     OutlivesProposal { max: LogTime, found: LogTime },
     /// R6: the decision outlives the start window of its class.
-    #[error("the decision expires at {}, the start window of {class} ends at {}", found.utc(), max.utc())]
+    #[error("the decision expires at {}, but the start window of {class} ends at {}", found.utc(), max.utc())]
     OutlivesWindow { class: Class, max: LogTime, found: LogTime },
     /// A declaration may not start before every gate knows of it.
-    #[error("the decision may start at {}, a declaration not before {}", found.utc(), min.utc())]
+    #[error("the decision would start at {}, but a declaration must wait until {}", found.utc(), min.utc())]
     StartsTooEarly { min: LogTime, found: LogTime },
-    /// R7.
+    /// R7: another decision holds the slot.
     #[error("decision {holder} of {cluster} holds the slot")]
     SlotTaken { cluster: ClusterId, holder: DecisionNumber },
     /// R7: an abandon of something that does not hold the slot.
-    #[error("an abandon names the decision that holds the slot{}", holder.map_or_else(String::new, |holder| format!(", which is {holder}")))]
+    #[error("an abandon must name the decision that holds the slot{}", holder.map_or_else(String::new, |holder| format!(", which is {holder}")))]
     NothingToAbandon { holder: Option<DecisionNumber> },
-    /// R7: somebody could still start what is abandoned.
+    /// R7: an executor could still start the abandoned decision.
     #[error("decision {number} can be abandoned after {}", after.utc())]
     AbandonTooEarly { number: DecisionNumber, after: LogTime },
     /// An abandon does not say how the executor was stopped.
     #[error("an abandon needs `param stopped` exactly once")]
     AbandonWithoutStop,
-    /// A parameter that a rule reads, on a kind that the rule is not about.
-    #[error("`param {param}` does not belong to {kind}")]
+    /// A parameter that is reserved for other kinds.
+    #[error("`param {param}` is not allowed for {kind}")]
     ParamElsewhere { kind: Kind, param: &'static str },
-    /// A time to live that cannot be read, or none where there must be one.
-    #[error("the time to live of {kind} is one `param ttl-ms <milliseconds>` above 0")]
+    /// An invalid or missing time to live.
+    #[error("the time to live of {kind} must be one `param ttl-ms <milliseconds>` above 0")]
     TimeToLive { kind: Kind },
-    /// R8: what is continued does not hold the slot.
+    /// R8: the continued decision does not hold the slot.
     #[error("decision {found} does not hold the slot and cannot be continued")]
     NotContinuable { found: DecisionNumber },
     /// R8: another proposal.
-    #[error("decision {number} carries out {expected}, not {found}")]
+    #[error("decision {number} executes {expected}, not {found}")]
     ContinuesOther { number: DecisionNumber, expected: ProposalId, found: ProposalId },
     /// R8: an older epoch.
-    #[error("decision {number} is of epoch {epoch}: it can only be abandoned")]
+    #[error("decision {number} is from epoch {epoch} and can only be abandoned")]
     ContinuesOldEpoch { number: DecisionNumber, epoch: Epoch },
-    /// R8: somebody could still start what is continued.
+    /// R8: an executor could still start the continued decision.
     #[error("decision {number} can be re-issued after {}", after.utc())]
     ContinuesTooEarly { number: DecisionNumber, after: LogTime },
-    /// R9.
-    #[error("{proposal} has ended already")]
+    /// R9: the proposal has ended.
+    #[error("{proposal} has already ended")]
     AlreadyEnded { proposal: ProposalId },
     /// A proposal without executors, or an abandon with some.
-    #[error("{kind} has {found} executors")]
+    #[error("{kind} cannot have {found} executors")]
     Executors { kind: Kind, found: usize },
-    /// A target that names no member of the roster as `member:<id>`, where a member is acted on.
-    #[error("{target} is no target of {kind}: a member of the roster is named `member:<id>`")]
+    /// The kind acts on a member, and the target is not `member:<id>` of the roster.
+    #[error(
+        "{target} is not a valid target for {kind}: name a member of the roster as `member:<id>`"
+    )]
     TargetNoMember { kind: Kind, target: Word },
-    /// An executor that is no agent of the cluster.
-    #[error("{executor} is no agent of {cluster}")]
+    /// An executor that is not an agent of the cluster.
+    #[error("{executor} is not an agent of {cluster}")]
     ExecutorUnknown { executor: KeyName, cluster: ClusterId },
-    /// R12, and re-admissions.
+    /// R12: an invalid declaration or readmission.
     #[error(transparent)]
     Declaration(#[from] DeclarationRefused),
-    /// R12: two operators vouch for an attestation.
-    #[error("an attestation needs the approvals of 2 operators, there are {found}")]
+    /// R12: an attestation needs two operators.
+    #[error("an attestation needs the approvals of 2 operators, and has {found}")]
     AttestationUnsupported { found: u32 },
-    /// R12: the former survivor could still be alone.
-    #[error("{member} survived decision {number}: a new declaration lists it as dead")]
+    /// R12: the former survivor could still run as a single-node cluster.
+    #[error(
+        "{member} is the survivor of decision {number}: a new declaration must list it as dead"
+    )]
     FormerSurvivor { member: MemberId, number: DecisionNumber },
     /// R12: a tombstoned member as the survivor.
     #[error("{member} is declared dead and cannot be the survivor")]
     SurvivorDead { member: MemberId },
-    /// A re-admission of a member that is not dead.
+    /// A readmission of a member that is not dead.
     #[error("{member} is not declared dead")]
     NotDead { member: MemberId },
-    /// The void's cause is not shown by what it carries.
+    /// The void's content does not prove its cause.
     #[error("nothing in the void shows that the proposal was {cause}")]
     CauseNotShown { cause: VoidCause },
-    /// R14: not the newest decision of that cluster, or somebody started it.
-    #[error("decision {number} cannot be void")]
+    /// R14: not the cluster's newest decision, or it was started.
+    #[error("decision {number} cannot be voided")]
     NotRefusable { number: DecisionNumber },
-    /// An outcome that its own report does not say.
+    /// An outcome that differs from its report.
     #[error("the report differs from the outcome in `{what}`")]
     ReportDiffers { what: &'static str },
     /// An outcome of a decision that does not hold the slot.
     #[error("decision {found} does not hold the slot")]
     OutcomeStale { found: DecisionNumber },
     /// An outcome of an agent that is not awaited.
-    #[error("{agent} is not awaited by decision {number}")]
+    #[error("decision {number} expects no report from {agent}")]
     NotAwaited { agent: KeyName, number: DecisionNumber },
     /// R10: neither terminal nor harmful.
     #[error("the report of {agent} on decision {number} is not terminal")]
     NotTerminal { agent: KeyName, number: DecisionNumber },
-    /// R11.
+    /// R11: invalid evidence.
     #[error(transparent)]
     Evidence(#[from] EvidenceRefused),
     /// R11: the key has no such role.
-    #[error("{name} is no key whose equivocation of this kind is evidence")]
+    #[error("{name} does not have the role that this kind of evidence requires")]
     EvidenceKey { name: KeyName },
-    /// R11: once per key and question.
-    #[error("there is a leaf with this evidence already")]
+    /// R11: duplicate evidence for one key and subject.
+    #[error("the log already has this evidence")]
     EvidenceKnown,
     /// R13: that rule cannot be overridden.
-    #[error("no override lifts {rule}")]
+    #[error("the rule {rule} cannot be overridden")]
     NoOverride { rule: RuleName },
-    /// Too few operators under an operators' statement.
+    /// Too few operators signed the statement.
     #[error("{found} operators signed, {need} are needed")]
     TooFewOperators { need: u32, found: u32 },
-    /// The statement's time to be appended is over.
-    #[error("the statement could be appended until {}, the log is at {}", expires.utc(), time.utc())]
+    /// The statement has expired.
+    #[error("the statement expired at {}, and log time is {}", expires.utc(), time.utc())]
     StatementExpired { expires: LogTime, time: LogTime },
-    /// One text makes one leaf.
-    #[error("there is a leaf with this text already")]
+    /// A duplicate statement.
+    #[error("the log already has this statement")]
     StatementKnown,
-    /// An act about something of another cluster, or unknown.
-    #[error("the subject {subject} is not of {cluster}")]
+    /// An act whose subject is unknown or belongs to another cluster.
+    #[error("the subject {subject} does not belong to {cluster}")]
     SubjectElsewhere { subject: String, cluster: ClusterId },
     /// R16: a close names one evidence file, no other act names any.
-    #[error("{act} names {} evidence files, this one {found}", act.evidence_files())]
+    #[error("{act} must name {} evidence files, this one names {found}", act.evidence_files())]
     EvidenceFiles { act: ActKind, found: usize },
     /// A charter that does not follow the one in force.
-    #[error("the charter in force is {expected}, not {}", found.map_or_else(|| "none".to_owned(), |found| found.to_string()))]
+    #[error("the current charter is {expected}, not {}", found.map_or_else(|| "none".to_owned(), |found| found.to_string()))]
     PreviousCharter { expected: CharterId, found: Option<CharterId> },
-    /// The operators of one of both charters did not agree.
-    #[error("the {which} charter asks for {need} of its operators, {have} signed")]
+    /// Too few operators of the old or the new charter signed.
+    #[error("the {which} charter requires {need} of its operators, {have} signed")]
     CharterThreshold { which: &'static str, have: u32, need: u32 },
     /// An amendment that opens the gates of a cluster with dead members (*dead-stays-dead*).
     #[error(
@@ -218,7 +222,9 @@ pub enum LeafRefused {
     #[error("the incarnation names the charter {expected}, not {found}")]
     IncarnationCharter { expected: CharterId, found: CharterId },
     /// An incarnation that does not continue this log's origin.
-    #[error("{found} does not follow {old}: same network, counter + 1, another salt")]
+    #[error(
+        "{found} cannot follow {old}: it needs the same network, the next counter and a new salt"
+    )]
     IncarnationOrigin { old: Origin, found: Origin },
     /// An incarnation of another head.
     #[error(

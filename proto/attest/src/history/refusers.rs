@@ -1,9 +1,8 @@
-//! Whose refusals of a decision count, and how many there must be (R14).
+//! The coordinators whose refusals of a decision count, and how many are needed (R14).
 //!
-//! A refusal is of the epoch in which the decision was made, whatever charter came since: each
-//! coordinator signs one for a decision and no second. A head that holds the decision alone could
-//! be certified by the coordinators of that charter, and once it holds an amendment by those of the
-//! charter in force. So enough of both must refuse; mostly they are the same.
+//! A refusal names the decision's epoch, even after an amendment, so each coordinator signs at most
+//! one per decision. The decision could be certified under its own charter or, together with an
+//! amendment, under the current one. Enough coordinators of both must therefore refuse.
 
 use super::History;
 use crate::charter::Charter;
@@ -28,25 +27,25 @@ struct Coordinators {
     need: u32,
 }
 
-/// How far refusals have come to a void.
+/// The count of refusals towards a void.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct RefusalTally {
     /// Coordinators that refuse, under the charter that lacks more of them.
     pub have: u64,
-    /// How many must, under that charter.
+    /// The number needed under that charter.
     pub need: u64,
 }
 
 impl RefusalTally {
-    /// Whether no head with the decision alone can be certified any more.
+    /// Returns whether no head with the decision alone can be certified any more.
     pub const fn is_enough(self) -> bool {
         self.have >= self.need
     }
 }
 
 impl History {
-    /// Whose refusals of a decision made in `epoch` count: that of the charter in force or of the
-    /// one before it. An older decision can only be abandoned.
+    /// Returns the coordinators that can refuse a decision of the current or previous epoch. An
+    /// older decision can only be abandoned.
     pub fn refusers(&self, epoch: Epoch) -> Option<Refusers> {
         let made = self.charter_of_epoch(epoch)?;
         Some(Refusers { made: Coordinators::of(made), in_force: Coordinators::of(&self.charter) })
@@ -54,14 +53,14 @@ impl History {
 }
 
 impl Refusers {
-    /// The coordinator a line names. A name that both charters give is the older one's.
+    /// Returns the coordinator a line names. A name that both charters give is the older one's.
     pub fn of_line(&self, line: &SignatureLine) -> Option<&VerifierKey> {
         let (made, since) = (self.made.keys.iter(), self.in_force.keys.iter());
         let named = made.chain(since).find(|key| key.name().as_str() == line.name)?;
         (named.id() == line.key_id).then_some(named)
     }
 
-    /// How far it is, if exactly the coordinators refuse of which `refuses` holds.
+    /// Counts the coordinators for which `refuses` returns true.
     pub fn tally(&self, refuses: impl Fn(&KeyName) -> bool) -> RefusalTally {
         let tally = |coordinators: &Coordinators| {
             // A name that both give to different keys is two coordinators: the older one refused.

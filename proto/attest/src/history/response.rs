@@ -1,8 +1,7 @@
-//! How people respond to an incident: what is due, what is overdue, how bad it has become and who is
-//! asked, as functions of the leaves and a time.
+//! Response timers, severity and escalation contacts of an incident.
 //!
-//! Nothing here is a clock or a message. Whoever has the log and a time gets the same answer, so a
-//! timer survives every leader change and no coordinator can hide that it is over.
+//! All are pure functions of the leaves and a time, so a timer survives leader changes and no
+//! coordinator can hide that it has expired.
 
 use std::collections::BTreeSet;
 
@@ -11,16 +10,16 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use super::{AttemptEnd, Incident};
 use crate::id::ParamKey;
 use crate::ladder::Severity;
+use crate::ladder::terms::Terms;
 use crate::log_time::LogTime;
 use crate::number::DecisionNumber;
-use crate::terms::Terms;
 
-/// What the log says of people and an incident.
+/// The operators' response to an incident.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Response {
-    /// What its playbook promises; none where its proposals do not say it.
+    /// The playbook's response targets, if its proposals state them.
     pub terms: Option<Terms>,
-    /// Whether an operator has looked: acknowledged one of its decisions, or opened one.
+    /// Whether an operator has acknowledged or opened one of its decisions.
     pub answered: bool,
     /// Its decisions.
     numbers: BTreeSet<DecisionNumber>,
@@ -38,17 +37,17 @@ impl Response {
     }
 }
 
-/// Who opened a step.
+/// The opener of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Opener {
-    /// An agent: the ladder binds it to what is due.
+    /// An agent, which must follow the escalation sequence.
     Automation,
-    /// A person, who may go on where the ladder of automation has ended.
+    /// An operator, who may continue after automation has ended.
     Person,
 }
 
 impl AttemptEnd {
-    /// The word for it, as playbooks write it.
+    /// Returns the name used in playbooks.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Effective => "effective",
@@ -59,16 +58,16 @@ impl AttemptEnd {
     }
 }
 
-/// A time that was promised.
+/// A deadline of an incident.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Timer {
-    /// Somebody has looked.
+    /// The first response by an operator.
     FirstResponse,
-    /// The recovery time aimed at.
+    /// The target recovery time.
     RtoTarget,
-    /// The recovery time promised.
+    /// The maximum recovery time.
     RtoMax,
-    /// It is over.
+    /// The resolution of the incident.
     Resolution,
 }
 
@@ -77,7 +76,7 @@ impl Timer {
     pub const ALL: [Self; 4] =
         [Self::FirstResponse, Self::RtoTarget, Self::RtoMax, Self::Resolution];
 
-    /// Its name in lists and metrics.
+    /// Returns the name used in lists and metrics.
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::FirstResponse => "first-response",
@@ -89,7 +88,7 @@ impl Timer {
 }
 
 impl Incident {
-    /// When a timer is over; none where nothing was promised.
+    /// Returns when a timer expires; `None` if the playbook does not set it.
     pub fn due(&self, timer: Timer) -> Option<LogTime> {
         let terms = self.response.terms.as_ref();
         let span = match timer {
@@ -101,8 +100,8 @@ impl Incident {
         span.map(|span| self.since.saturating_add(span))
     }
 
-    /// Whether a timer was missed: it is over, and what it waits for had not happened by then. An
-    /// operator who reset its target has ended what was promised, also where it stays unverified.
+    /// Returns whether a timer expired before its event happened. A reset of the target stops the
+    /// timers, even if the incident stays unverified.
     pub fn is_overdue(&self, timer: Timer, now: LogTime) -> bool {
         if self.reset {
             return false;
@@ -113,8 +112,8 @@ impl Incident {
         self.due(timer).is_some_and(|due| due < self.recovered().unwrap_or(now))
     }
 
-    /// How bad it is at `now`: what its playbook says for its age, and one step worse once it should
-    /// have been over.
+    /// Returns the severity at `now`: the playbook's for this age, raised by one level once the
+    /// resolution is overdue.
     pub fn severity(&self, now: LogTime) -> Severity {
         let until = self.recovered().unwrap_or(now);
         let rises = self.response.terms.iter().flat_map(|terms| &terms.rise);
@@ -124,8 +123,8 @@ impl Incident {
         if self.is_overdue(Timer::Resolution, now) { worse(worst) } else { worst }
     }
 
-    /// Who is asked at `now`: the nearest person, and one more for each promise to people that was
-    /// missed. Empty where its proposals name nobody.
+    /// Returns the contacts at `now`: the first, and one more for each missed deadline. Empty if
+    /// the proposals name none.
     pub fn asked(&self, now: LogTime) -> &[ParamKey] {
         let people = self.response.terms.as_ref().map_or(&[][..], |terms| &terms.people);
         let promises = [Timer::FirstResponse, Timer::RtoMax, Timer::Resolution];
@@ -133,7 +132,7 @@ impl Incident {
         people.get(..=missed).unwrap_or(people)
     }
 
-    /// When its last attempt had its effect, where that is how it stands.
+    /// Returns when the last attempt succeeded, if it did.
     fn recovered(&self) -> Option<LogTime> {
         match self.last.ended {
             Some((at, AttemptEnd::Effective)) if self.escalated.is_none() => Some(at),

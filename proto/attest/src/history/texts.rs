@@ -1,7 +1,7 @@
-//! Operators' texts that made their one leaf, until they expire.
+//! Operator statements that are already in the log, kept until they expire.
 //!
-//! Their leaves carry no time: while nothing else happens, none of them can be forgotten. So each takes as little as it can,
-//! and they are found by the expiry that every text has.
+//! Their leaves carry no time, so in an otherwise idle log none expires. Entries are therefore
+//! small and indexed by expiry.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -9,10 +9,10 @@ use crate::id::Digest;
 use crate::log_time::LogTime;
 use crate::shared::SharedMap;
 
-/// So many at most are forgotten at once: a copy that only answers a question does not tidy up for everybody.
+/// The most entries dropped at once, which bounds the work of a query on a copy.
 const SOME: usize = 64;
 
-/// Texts by expiry.
+/// Statements by expiry.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(super) struct Texts {
     by_expiry: SharedMap<(LogTime, Digest), ()>,
@@ -27,7 +27,7 @@ impl Texts {
         self.by_expiry.contains_key(&(expires, digest))
     }
 
-    /// Forgets some of what expired before `now`: whoever brings it again hears that it has expired.
+    /// Drops some statements that expired before `now`. They are rejected as expired from then on.
     pub(super) fn forget_some(&mut self, now: LogTime) {
         for _ in 0..SOME {
             if self.by_expiry.first().is_none_or(|((expires, _), ())| *expires >= now) {

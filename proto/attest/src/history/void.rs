@@ -1,9 +1,9 @@
-//! Voids: a proposal that ended without effect, a decision that nobody will certify (R14), or one that
-//! nobody claimed (R17).
+//! Validation of voids: a proposal that ended without effect, or a decision that was refused (R14)
+//! or never claimed (R17).
 
 use std::collections::BTreeSet;
 
-use super::authority::{check_in_force, effect_of_veto, judge_votes};
+use super::authority::{check_in_force, effect_of_veto, validate_votes};
 use super::{Change, End, History, LeafRefused, Orders};
 use crate::charter::Charter;
 use crate::id::{ClusterId, KeyName, ProposalId};
@@ -16,15 +16,15 @@ use crate::quorum::{Electorate, Silenced};
 use crate::signed::Signatures;
 use crate::vote::Verdict;
 
-/// Who said what in a void.
-struct Said {
+/// The signers of a void's notes.
+struct VoidSigners {
     approvers: BTreeSet<KeyName>,
     rejecters: BTreeSet<KeyName>,
     vetoers: BTreeSet<KeyName>,
 }
 
 impl History {
-    pub(super) fn judge_void(
+    pub(super) fn validate_void(
         &self,
         void: &Void,
         signatures: Signatures,
@@ -35,7 +35,7 @@ impl History {
             return Err(LeafRefused::OtherCluster { leaf, inner });
         }
         let charter = self.charter_of(void)?;
-        let said = Self::judge_notes(charter, void, signatures)?;
+        let said = Self::validate_notes(charter, void, signatures)?;
         let id = proposal.id();
         let mut history = self.clusters.get(&void.cluster).cloned().unwrap_or_default();
         if let Some(number) = self.cancelled_by(void) {
@@ -71,10 +71,11 @@ impl History {
                 if holds || self.ended.contains(&id) {
                     return Err(LeafRefused::AlreadyEnded { proposal: id });
                 }
-                self.judge_cause(charter, void, id, &said)?;
+                self.validate_cause(charter, void, id, &said)?;
             }
         }
-        // What a refused continuation continued runs again: its proposal's end stays its decision.
+        // After a refused continuation the original decision resumes, and its proposal stays
+        // decided.
         let runs_again = history.slot().is_some_and(|slot| slot.proposal == id);
         let ended = (!runs_again).then_some((id, proposal.expires, End::Void(void.cause)));
         Ok(Change::Cluster { cluster: void.cluster.clone(), history, ended, changed })
@@ -98,8 +99,8 @@ impl History {
         void.cancelled().filter(|_| self.charter.is_v2()).map(|(number, _)| number)
     }
 
-    /// The charter the proposal was made under: the one in force, or the one before for proposals
-    /// that its end left open, and for decisions of then that are refused or cancelled.
+    /// Returns the proposal's charter: the current one, or the previous one for proposals that the
+    /// amendment left open and for its refused or cancelled decisions.
     fn charter_of(&self, void: &Void) -> Result<&Charter, LeafRefused> {
         let proposal = &void.proposal;
         let charter = match &self.previous {
@@ -124,26 +125,26 @@ impl History {
         Ok(charter)
     }
 
-    fn judge_notes(
+    fn validate_notes(
         charter: &Charter,
         void: &Void,
         signatures: Signatures,
-    ) -> Result<Said, LeafRefused> {
+    ) -> Result<VoidSigners, LeafRefused> {
         let proposal = &void.proposal;
         let votes = |votes: &Option<_>, verdict| match votes {
             Some(votes) => {
-                judge_votes(charter, (proposal, proposal.id()), votes, verdict, signatures)
+                validate_votes(charter, (proposal, proposal.id()), votes, verdict, signatures)
             }
             None => Ok(BTreeSet::new()),
         };
         let approvers = votes(&void.approve, Verdict::Approve)?;
         let rejecters = votes(&void.reject, Verdict::Reject)?;
-        let vetoers = Self::judge_veto(charter, proposal, void, signatures)?;
-        Ok(Said { approvers, rejecters, vetoers })
+        let vetoers = Self::validate_veto(charter, proposal, void, signatures)?;
+        Ok(VoidSigners { approvers, rejecters, vetoers })
     }
 
-    /// The veto note: by operators, or by the proposer's key.
-    fn judge_veto(
+    /// Validates the veto note, signed by operators or by the proposer.
+    fn validate_veto(
         charter: &Charter,
         proposal: &Proposal,
         void: &Void,
@@ -167,12 +168,12 @@ impl History {
         Ok(signers.into_iter().map(|key| key.name().clone()).collect())
     }
 
-    fn judge_cause(
+    fn validate_cause(
         &self,
         charter: &Charter,
         void: &Void,
         id: ProposalId,
-        said: &Said,
+        said: &VoidSigners,
     ) -> Result<(), LeafRefused> {
         let proposal = &void.proposal;
         let shown = match void.cause {
@@ -190,7 +191,7 @@ impl History {
                 .iter()
                 .any(|name| effect_of_veto(charter, proposal, name) == Some(cause)),
             VoidCause::Expired => void.time >= proposal.expires,
-            // What the machine saw, and the charter's end, are not in the leaf.
+            // The leaf cannot prove these two causes.
             VoidCause::Superseded | VoidCause::Epoch => true,
         };
         if shown { Ok(()) } else { Err(LeafRefused::CauseNotShown { cause: void.cause }) }

@@ -1,5 +1,5 @@
-//! SHA-256 digests of texts. An id is the digest of a *text*, never of signatures, because one
-//! statement can have many good signatures by one key.
+//! SHA-256 digests of statements. An id never covers signatures, because one key can produce many
+//! valid signatures for one statement.
 
 use std::fmt;
 use std::str::FromStr;
@@ -17,19 +17,19 @@ const PREFIX: &str = "sha256:";
 pub struct Digest([u8; 32]);
 
 impl Digest {
-    /// The digest of `bytes`.
+    /// Returns the digest of `bytes`.
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         Self(Sha256::digest(bytes).into())
     }
 
-    /// A digest that was computed elsewhere.
+    /// Wraps a digest that was computed elsewhere.
     #[must_use]
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// The 32 bytes.
+    /// Returns the 32 bytes.
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
@@ -70,13 +70,14 @@ macro_rules! digest_of_a_text {
         pub struct $name(pub Digest);
 
         impl $name {
-            /// The id of a text: its digest, through the last line feed, without signatures.
+            /// Returns the id of a text: its digest, through the last line feed, without
+            /// signatures.
             #[must_use]
             pub fn of_text(text: &str) -> Self {
                 Self(Digest::of(text.as_bytes()))
             }
 
-            /// The digest itself.
+            /// Returns the digest itself.
             #[must_use]
             pub const fn digest(&self) -> Digest {
                 self.0

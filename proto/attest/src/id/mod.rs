@@ -1,13 +1,13 @@
-//! Names of things: what a text may call a cluster, a member, a key, a decision.
+//! Identifiers of clusters, members, keys and decisions.
 //!
-//! Each kind of name is its own type, validated once when it is made, so that a member is never
-//! passed for a cluster and no text with a line break or a blank in a name can be built.
+//! Each kind has its own type, validated on construction, so kinds cannot be confused and no name
+//! can put a space or line break into a statement.
 //!
-//! * label: `[a-z0-9][a-z0-9._-]{0,62}`, what operators choose;
-//! * name: `[a-z0-9./:_-]{1,200}`, of keys and networks;
-//! * word and sentence: printable ASCII without and with blanks;
-//! * [`Digest`]: what a text commits to; [`Nonce`], [`JournalInstance`]: 16 random bytes;
-//! * [`Origin`]: the name of one life of one decision log.
+//! * label: `[a-z0-9][a-z0-9._-]{0,62}`, chosen by operators;
+//! * name: `[a-z0-9./:_-]{1,200}`, for keys and networks;
+//! * word and sentence: printable ASCII without and with spaces;
+//! * [`Digest`]: SHA-256; [`Nonce`], [`JournalInstance`]: 16 random bytes;
+//! * [`Origin`]: one incarnation of one log.
 
 mod digest;
 mod origin;
@@ -26,55 +26,32 @@ use thiserror::Error;
 
 use crate::number::NumberError;
 
-/// Why a name, digest or origin was refused.
+/// An invalid name, digest or origin.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum IdError {
-    /// Nothing at all.
+    /// An empty string.
     #[error("{what} is empty")]
-    Empty {
-        /// The kind of name.
-        what: &'static str,
-    },
+    Empty { what: &'static str },
     /// More bytes than the type allows.
     #[error("{what} has {len} bytes, at most {max} are allowed")]
-    TooLong {
-        /// The kind of name.
-        what: &'static str,
-        /// Bytes given.
-        len: usize,
-        /// Bytes allowed.
-        max: usize,
-    },
-    /// A character outside the alphabet of the type, or not allowed where it stands.
-    #[error("{what} may not have {character:?} at byte {at}")]
-    BadCharacter {
-        /// The kind of name.
-        what: &'static str,
-        /// The character.
-        character: char,
-        /// Its byte offset.
-        at: usize,
-    },
-    /// Not the one hexadecimal spelling of the right number of bytes.
+    TooLong { what: &'static str, len: usize, max: usize },
+    /// A character that is not allowed in this type or at this position.
+    #[error("{what} has the invalid character {character:?} at byte {at}")]
+    BadCharacter { what: &'static str, character: char, at: usize },
+    /// Not lower-case hexadecimal of the right length.
     #[error("{what} must be {prefix}{digits} lower-case hexadecimal digits")]
-    BadHex {
-        /// The kind of value.
-        what: &'static str,
-        /// What stands before the digits.
-        prefix: &'static str,
-        /// How many digits there must be.
-        digits: usize,
-    },
+    BadHex { what: &'static str, prefix: &'static str, digits: usize },
     /// Not `<network>/<counter>-<32 hex>`.
     #[error(
-        "an origin is <network>/<counter>-<32 lower-case hexadecimal digits>, not {:?}",
+        "an origin must be <network>/<counter>-<32 lower-case hexadecimal digits>, not {:?}",
         crate::redact::value(text)
     )]
     OriginShape {
-        /// What was given, cut at 256 characters.
+        /// The input, cut at 256 characters.
         text: String,
     },
-    /// The counter of an origin is no incarnation.
-    #[error("the counter of an origin is no incarnation")]
+    /// The origin's counter is not an incarnation number.
+    #[error("the origin's counter is not a valid incarnation number")]
     OriginCounter(#[source] NumberError),
 }

@@ -1,4 +1,4 @@
-//! The origin: the name of one life of one decision log.
+//! The origin, which names one incarnation of one log.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,22 +9,22 @@ use super::{IdError, KeyName, NetworkName};
 use crate::encoding::{from_hex, write_hex};
 use crate::number::Incarnation;
 
-/// `<network>/<incarnation>-<32 hex>`, the first line of every checkpoint and in every text.
+/// `<network>/<incarnation>-<32 hex>`: the first line of a checkpoint, and part of every statement.
 ///
-/// The random part makes two logs of one name two logs. No origin is ever the first line of a
-/// statement: it ends in `counter-hex`, they end in `/v1`.
+/// The random part distinguishes logs with the same name. An origin cannot be mistaken for a
+/// statement's first line, which ends in `/v1`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize)]
 pub struct Origin {
     /// The deployment.
     pub network: NetworkName,
-    /// Which life of its log.
+    /// The incarnation of its log.
     pub incarnation: Incarnation,
-    /// Random, drawn when this life began.
+    /// Random bytes, chosen when the incarnation began.
     pub salt: [u8; 16],
 }
 
 impl Origin {
-    /// The name that a `log` key of this origin must have.
+    /// Returns the name that a `log` key of this origin must have.
     #[must_use]
     pub fn key_name(&self) -> KeyName {
         // Bounded by the type: at most 120 + 1 + 19 + 1 + 32 bytes of the same alphabet.

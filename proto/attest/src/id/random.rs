@@ -1,5 +1,4 @@
-//! Sixteen random bytes that make two otherwise equal things different. The crate makes none: the
-//! caller draws them.
+//! Identifiers of sixteen random bytes. The caller supplies the randomness.
 
 use std::fmt;
 use std::str::FromStr;
@@ -16,13 +15,13 @@ macro_rules! random_type {
         pub struct $name([u8; 16]);
 
         impl $name {
-            /// From bytes the caller drew at random.
+            /// Wraps random bytes.
             #[must_use]
             pub const fn from_bytes(bytes: [u8; 16]) -> Self {
                 Self(bytes)
             }
 
-            /// The 16 bytes.
+            /// Returns the 16 bytes.
             #[must_use]
             pub const fn as_bytes(&self) -> &[u8; 16] {
                 &self.0
@@ -56,12 +55,12 @@ macro_rules! random_type {
 }
 
 random_type! {
-    /// Makes two statements of equal content two statements.
+    /// A random value that distinguishes otherwise equal statements.
     Nonce, "nonce"
 }
 random_type! {
-    /// Which life of an agent's journal this is: drawn at enrolment, renewed only by an operator's
-    /// `enrol` act. Guarantee *no-double-execution*: a cloned or restored disk cannot claim.
+    /// The id of an agent's journal, chosen at enrolment and renewed only by an operator's `enrol`
+    /// act, so that a cloned or restored disk cannot claim (*no-double-execution*).
     JournalInstance, "journal instance"
 }
 

@@ -1,4 +1,4 @@
-//! The validated string types. A value of one of these can be put into any text of ours as it is.
+//! Validated string types, which are safe to put into any statement.
 
 use std::sync::Arc;
 
@@ -78,7 +78,7 @@ macro_rules! text_type {
                 text.into().parse()
             }
 
-            /// The text as it was given.
+            /// Returns the text as it was given.
             #[must_use]
             pub fn as_str(&self) -> &str {
                 &self.0
@@ -168,11 +168,11 @@ text_type! {
     RuleName, "rule", check_label
 }
 text_type! {
-    /// What knows how to probe and act on one kind of system.
+    /// The name of an adapter, which probes and acts on one kind of system.
     AdapterName, "adapter", check_label
 }
 text_type! {
-    /// A failure domain: its observers are one voice. A domain of its own is no `Domain` at all.
+    /// A failure domain, whose observers share one vote. A member without one has no `Domain`.
     Domain, "domain", check_label
 }
 text_type! {
@@ -192,17 +192,17 @@ text_type! {
     KeyName, "key name", |what, text| check_name(what, text, 200)
 }
 text_type! {
-    /// What all names of one deployment begin with, such as `quorate.example/testnet`.
+    /// The prefix of all names in a deployment, such as `quorate.example/testnet`.
     ///
     /// At most 120 bytes, so that its origins and every `<network>/<role>/<id>` fit a [`KeyName`].
     NetworkName, "network", |what, text| check_name(what, text, 120)
 }
 text_type! {
-    /// One printable ASCII word without a blank.
+    /// Printable ASCII without spaces.
     Word, "word", check_word
 }
 text_type! {
-    /// Printable ASCII without a blank at either end; `-` says that there is nothing to say.
+    /// Printable ASCII without a space at either end; `-` means empty.
     ///
     /// It has at most 256 bytes, unless it is a [reason](crate::reason).
     Sentence, "sentence", |what, text| check_sentence(what, text, Sentence::BYTES_MAX),
@@ -225,7 +225,7 @@ impl Sentence {
         Ok(Self(signed.into()))
     }
 
-    /// The sentence that says nothing, `-`.
+    /// Returns the empty sentence, `-`.
     #[must_use]
     pub fn none() -> Self {
         Self("-".into())

@@ -1,9 +1,9 @@
-//! Keys: which public keys are fit to be trusted, what they are called, and who may sign with one.
+//! Ed25519 keys, their names, and signers.
 //!
-//! A key is its public key, not its name. It is loaded only if every verifier in the world agrees on
-//! what it signed: canonical encoding, not weak, free of torsion. Verification is `verify_strict`
-//! and nothing else. Signing takes typed statements only; no function that signs bytes leaves this
-//! crate, so that a key can never be made to sign a text of another purpose.
+//! A signer is identified by its public key, not its name. A key loads only if it is canonical, not
+//! weak and torsion-free, so that all implementations agree on what it signed. Verification always
+//! uses `verify_strict`. The public API signs only typed statements, never raw bytes, so a key
+//! cannot be tricked into signing for another purpose.
 
 mod public;
 mod secret;
@@ -19,41 +19,29 @@ use thiserror::Error;
 
 use crate::id::{IdError, KeyName};
 
-/// Why a key or the text of one was refused. Never holds key bytes of a secret.
+/// An invalid key or key text. It never contains secret bytes.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum KeyError {
-    /// The bytes are no point of the curve.
-    #[error("public key {public} is no point of the curve")]
-    NoPoint {
-        /// The bytes, in hex.
-        public: String,
-    },
+    /// The bytes are not a point on the curve.
+    #[error("public key {public} is not a point on the curve")]
+    NoPoint { public: String },
     /// A second encoding of a point that has a canonical one.
     #[error("public key {public} is not in its canonical encoding")]
-    NotCanonical {
-        /// The bytes, in hex.
-        public: String,
-    },
-    /// A point of small order: signatures under it say nothing.
+    NotCanonical { public: String },
+    /// A point of small order, whose signatures prove nothing.
     #[error("public key {public} is weak: it is of small order")]
-    Weak {
-        /// The bytes, in hex.
-        public: String,
-    },
+    Weak { public: String },
     /// A point with a small-order part: verifiers would disagree.
     #[error("public key {public} is not free of torsion")]
-    Torsion {
-        /// The bytes, in hex.
-        public: String,
-    },
+    Torsion { public: String },
     /// Not `name+hash+key`.
-    #[error("a verifier key is <name>+<key id>+<key>, and this has {parts} of the three parts")]
-    VkeyShape {
-        /// How many parts there are.
-        parts: usize,
-    },
+    #[error(
+        "a verifier key must be <name>+<key id>+<key>, and this has {parts} of the three parts"
+    )]
+    VkeyShape { parts: usize },
     /// The name of a verifier key.
-    #[error("the name of the verifier key was refused")]
+    #[error("the name of the verifier key is invalid")]
     Name(#[from] IdError),
     /// The key id is not eight lower-case hexadecimal digits.
     #[error(
@@ -61,47 +49,27 @@ pub enum KeyError {
         crate::redact::value(text)
     )]
     KeyIdText {
-        /// What was given, cut at 16 characters.
+        /// The input, cut at 16 characters.
         text: String,
     },
-    /// The key is no canonical base64.
-    #[error("the key of {name} is no canonical base64")]
-    Base64 {
-        /// Name of the key.
-        name: KeyName,
-    },
+    /// The key is not canonical base64.
+    #[error("the key of {name} is not canonical base64")]
+    Base64 { name: KeyName },
     /// Not one type byte and 32 key bytes.
-    #[error("the key of {name} has {len} bytes, a type and a public key have 33")]
-    Length {
-        /// Name of the key.
-        name: KeyName,
-        /// Bytes given.
-        len: usize,
-    },
+    #[error("the key of {name} has {len} bytes, expected 33 (type and public key)")]
+    Length { name: KeyName, len: usize },
     /// A signature type that Quorate does not use.
-    #[error("the key of {name} is of type {found:#04x}, only 0x01 and 0x04 are used")]
-    UnsupportedType {
-        /// Name of the key.
-        name: KeyName,
-        /// The type byte.
-        found: u8,
-    },
-    /// The key id is not the one that name, type and key give.
+    #[error("the key of {name} is of type {found:#04x}, only 0x01 and 0x04 are supported")]
+    UnsupportedType { name: KeyName, found: u8 },
+    /// The key id does not match the name, type and key.
     #[error("the key id of {name} is {computed}, the text says {written}")]
-    KeyIdMismatch {
-        /// Name of the key.
-        name: KeyName,
-        /// The id in the text.
-        written: KeyId,
-        /// The id of the key.
-        computed: KeyId,
-    },
+    KeyIdMismatch { name: KeyName, written: KeyId, computed: KeyId },
     /// The PEM text holds no Ed25519 private key, or one whose public key is not its own.
-    #[error("the text is no PKCS#8 Ed25519 private key")]
+    #[error("the text is not a PKCS#8 Ed25519 private key")]
     PrivateKey,
 }
 
-/// What a key signs, the type byte of C2SP signed notes. Others exist; Quorate uses these.
+/// The signature type of a key in C2SP signed notes. Quorate uses only these two.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum KeyType {
     /// 0x01: Ed25519 over the text of a note. Validators, agents, and the log's own lines.
@@ -111,7 +79,7 @@ pub enum KeyType {
 }
 
 impl KeyType {
-    /// The byte that stands before the key.
+    /// Returns the type byte.
     #[must_use]
     pub const fn byte(self) -> u8 {
         match self {

@@ -1,4 +1,4 @@
-//! Public keys: the only place where one is loaded, and the only place where a signature is checked.
+//! Public keys: the only code that loads one or verifies a signature.
 
 use std::cmp::Ordering;
 use std::fmt;
@@ -19,7 +19,7 @@ const PROBES: usize = 8;
 /// table changes no result: a key that finds no slot is checked every time.
 static LOADED: [OnceLock<Box<PublicKey>>; SLOTS] = [const { OnceLock::new() }; SLOTS];
 
-/// An Ed25519 public key that is fit to be trusted.
+/// A validated Ed25519 public key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct PublicKey(VerifyingKey);
 
@@ -27,7 +27,7 @@ impl PublicKey {
     /// Loads a key, once per process and key: the torsion check costs a scalar multiplication.
     ///
     /// # Errors
-    /// No point of the curve, weak, not canonical, or not free of torsion.
+    /// Not a point on the curve, weak, not canonical, or not free of torsion.
     pub fn load(bytes: &[u8; 32]) -> Result<Self, KeyError> {
         let first = usize::from(u16::from_le_bytes([bytes[0], bytes[1]]));
         let mut slots = (first..first + PROBES).map(|at| &LOADED[at % SLOTS]);
@@ -60,19 +60,19 @@ impl PublicKey {
         Ok(Self(key))
     }
 
-    /// The public half of a private key, which needs no check: a clamped scalar times the base point
-    /// is canonical, strong and free of torsion.
+    /// Returns the public half of a private key, which needs no check: a clamped scalar times the
+    /// base point is canonical, strong and free of torsion.
     pub(super) fn of_secret(secret: &SigningKey) -> Self {
         Self(secret.verifying_key())
     }
 
-    /// The 32 bytes.
+    /// Returns the 32 bytes.
     #[must_use]
     pub fn as_bytes(&self) -> &[u8; 32] {
         self.0.as_bytes()
     }
 
-    /// Whether this key signed exactly `message`, by the strict rules.
+    /// Returns whether this key signed exactly `message`, by the strict rules.
     #[must_use]
     pub fn has_signed(&self, message: &[u8], signature: &[u8; 64]) -> bool {
         self.0.verify_strict(message, &Signature::from_bytes(signature)).is_ok()

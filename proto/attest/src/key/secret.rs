@@ -8,28 +8,28 @@ use zeroize::Zeroizing;
 
 use super::{KeyError, PublicKey};
 
-/// A private key. No `Clone`, no `Debug`; its bytes are wiped when it is dropped.
+/// A private key, wiped when dropped. It has no `Clone` or `Debug`.
 pub struct SecretKey(SigningKey);
 
 impl SecretKey {
-    /// From 32 bytes that the caller drew at random.
+    /// Creates a key from 32 random bytes.
     #[must_use]
     #[allow(clippy::needless_pass_by_value, reason = "the caller's copy is to be wiped")]
     pub fn from_seed(seed: Zeroizing<[u8; 32]>) -> Self {
         Self(SigningKey::from_bytes(&seed))
     }
 
-    /// From a PKCS#8 PEM text, version 1 or 2.
+    /// Parses PKCS#8 PEM, version 1 or 2.
     ///
     /// # Errors
-    /// [`KeyError::PrivateKey`], which says nothing about the text.
+    /// [`KeyError::PrivateKey`], which does not quote the input.
     pub fn from_pem(pem: &str) -> Result<Self, KeyError> {
         let pair = KeypairBytes::from_pkcs8_pem(pem).map_err(|_| KeyError::PrivateKey)?;
         // Version 2 carries the public key too; the conversion refuses one that is not its own.
         SigningKey::try_from(pair).map(Self).map_err(|_| KeyError::PrivateKey)
     }
 
-    /// The PKCS#8 **version 1** PEM text, 119 bytes: OpenSSL 3.0 cannot read version 2.
+    /// Returns the PKCS#8 **version 1** PEM text, 119 bytes: OpenSSL 3.0 cannot read version 2.
     #[must_use]
     pub fn to_pem(&self) -> Zeroizing<String> {
         KeypairBytes { secret_key: self.0.to_bytes(), public_key: None }
@@ -37,7 +37,7 @@ impl SecretKey {
             .expect("32 bytes always encode")
     }
 
-    /// The public half.
+    /// Returns the public half.
     #[must_use]
     pub fn public(&self) -> PublicKey {
         PublicKey::of_secret(&self.0)
@@ -82,7 +82,7 @@ mod tests {
         let public = pem.replace("PRIVATE", "PUBLIC");
         for text in ["", "secret", &pem[1..], &pem[..100], &public, &pem.replace("MC4C", "MC4D")] {
             let refused = SecretKey::from_pem(text).err().unwrap();
-            assert_eq!(refused.to_string(), "the text is no PKCS#8 Ed25519 private key");
+            assert_eq!(refused.to_string(), "the text is not a PKCS#8 Ed25519 private key");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Names of public keys: the four-byte id, and the C2SP `vkey` text that a charter lists.
+//! Key ids, and the C2SP `vkey` form in which a charter lists keys.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,12 +9,12 @@ use super::{KeyError, KeyType, PublicKey};
 use crate::encoding::{base64, from_base64, from_hex};
 use crate::id::KeyName;
 
-/// The four bytes that stand before a signature. A hint which key to try, no authority.
+/// The four bytes before a signature. They only hint at which key to try.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct KeyId(u32);
 
 impl KeyId {
-    /// The id of a key: the first four bytes of SHA-256(name, line feed, type, public key).
+    /// Returns the id of a key: the first four bytes of SHA-256(name, line feed, type, public key).
     #[must_use]
     pub fn of(name: &KeyName, key_type: KeyType, public: &PublicKey) -> Self {
         let mut hash = Sha256::new();
@@ -25,13 +25,13 @@ impl KeyId {
         Self::from_bytes([hash[0], hash[1], hash[2], hash[3]])
     }
 
-    /// From the bytes before a signature.
+    /// Wraps the bytes before a signature.
     #[must_use]
     pub const fn from_bytes(bytes: [u8; 4]) -> Self {
         Self(u32::from_be_bytes(bytes))
     }
 
-    /// The bytes before a signature, big-endian.
+    /// Returns the bytes before a signature, big-endian.
     #[must_use]
     pub const fn to_bytes(self) -> [u8; 4] {
         self.0.to_be_bytes()
@@ -77,25 +77,25 @@ impl VerifierKey {
         Self { name, key_type, public, id }
     }
 
-    /// What lines signed by this key are called.
+    /// Returns the name in its signature lines.
     #[must_use]
     pub const fn name(&self) -> &KeyName {
         &self.name
     }
 
-    /// What this key signs.
+    /// Returns its signature type.
     #[must_use]
     pub const fn key_type(&self) -> KeyType {
         self.key_type
     }
 
-    /// The key itself: what counts as one signer.
+    /// Returns the public key, which identifies the signer.
     #[must_use]
     pub const fn public(&self) -> &PublicKey {
         &self.public
     }
 
-    /// The id that stands before its signatures.
+    /// Returns the key id.
     #[must_use]
     pub const fn id(&self) -> KeyId {
         self.id

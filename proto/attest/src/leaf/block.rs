@@ -13,7 +13,7 @@ use crate::text::{Statement, parse_any_spelling};
 /// compares the whole.
 pub(crate) struct Blocks<'a> {
     text: &'a str,
-    /// Where the blocks stand that are still to be read, each with its last line feed.
+    /// The ranges of the unread blocks, each with its last line feed.
     blocks: std::vec::IntoIter<Range<usize>>,
 }
 
@@ -34,23 +34,23 @@ impl<'a> Blocks<'a> {
         Ok(Self { text, blocks: blocks.into_iter() })
     }
 
-    /// The next block, with its last line feed.
+    /// Returns the next block, with its last line feed.
     pub(crate) fn next(&mut self, expected: &'static str) -> Result<&'a str, LeafError> {
         Ok(&self.text[self.next_range(expected)?])
     }
 
-    /// The first line of the next block.
+    /// Returns the first line of the next block.
     pub(crate) fn peek(&self) -> Option<&'a str> {
         let block = self.blocks.as_slice().first()?;
         self.text[block.start..].split('\n').next()
     }
 
-    /// The next two blocks as a note: text, then lines.
+    /// Returns the next two blocks as a note: text, then lines.
     pub(crate) fn note(&mut self, expected: &'static str) -> Result<Note, LeafError> {
         Ok(Note::parse(self.next_two(expected)?)?)
     }
 
-    /// The next block as a statement.
+    /// Returns the next block as a statement.
     pub(crate) fn statement<S: Statement>(
         &mut self,
         expected: &'static str,
@@ -58,7 +58,7 @@ impl<'a> Blocks<'a> {
         Ok(parse_any_spelling(self.next(expected)?)?)
     }
 
-    /// The next two blocks as a signed statement.
+    /// Returns the next two blocks as a signed statement.
     pub(crate) fn signed<S: Statement>(
         &mut self,
         expected: &'static str,

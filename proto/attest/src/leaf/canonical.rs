@@ -5,7 +5,7 @@ use std::ops::Deref;
 use super::{Leaf, LeafError, parts};
 use crate::merkle::{Hash, leaf_hash};
 
-/// A leaf with the canonical bytes that the log hashes: made once, checked once.
+/// A leaf with its canonical bytes, encoded and checked once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CanonicalLeaf {
     leaf: Leaf,
@@ -15,18 +15,19 @@ pub struct CanonicalLeaf {
 }
 
 impl CanonicalLeaf {
-    /// A leaf built by hand, as it reads back. It must parse, or it would poison the log for everybody else.
+    /// Encodes a leaf and parses it back, since an unparsable leaf would corrupt the log for every
+    /// reader.
     ///
     /// # Errors
-    /// It holds what its text cannot say.
+    /// The leaf holds a value that its text cannot express.
     pub fn of(leaf: &Leaf) -> Result<Self, LeafError> {
         Self::parse(&leaf.to_bytes())
     }
 
-    /// Reads bytes; any other spelling is refused.
+    /// Parses canonical bytes.
     ///
     /// # Errors
-    /// The first thing that is not of the grammar.
+    /// The first violation of the grammar.
     pub fn parse(bytes: &[u8]) -> Result<Self, LeafError> {
         let leaf = Leaf::parse(bytes)?;
         Ok(Self { parts: parts::split(&leaf, bytes), leaf, bytes: bytes.to_vec() })
@@ -42,17 +43,17 @@ impl CanonicalLeaf {
         leaf_hash(self.entries().next_back().unwrap_or_default())
     }
 
-    /// The bytes.
+    /// Returns the bytes.
     pub fn bytes(&self) -> &[u8] {
         &self.bytes
     }
 
-    /// Only the leaf.
+    /// Returns the leaf.
     pub fn into_leaf(self) -> Leaf {
         self.leaf
     }
 
-    /// Only the bytes.
+    /// Returns the bytes.
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }

@@ -19,12 +19,12 @@ pub struct Decision {
     pub time: LogTime,
     pub cluster: ClusterId,
     pub number: DecisionNumber,
-    /// The decision whose action goes on under this higher token (R8).
+    /// The decision that this one continues under a higher token (R8).
     pub continues: Option<DecisionNumber>,
-    /// When enough votes were counted; the veto span begins here.
+    /// The time of approval, when the veto window begins.
     pub approved: LogTime,
     pub not_before: LogTime,
-    /// After it nobody may *start*; it frees nothing.
+    /// The last time at which it may start. Expiry does not free the slot.
     pub expires: LogTime,
     pub proposal: Proposal,
     /// The one text that all approving validators signed.
@@ -35,7 +35,7 @@ impl Decision {
     /// The first line.
     pub const FIRST_LINE: &'static str = "quorate-decision/v1";
 
-    /// The fencing token.
+    /// Returns the fencing token.
     pub fn token(&self) -> FencingToken {
         FencingToken { incarnation: self.origin.incarnation, number: self.number }
     }

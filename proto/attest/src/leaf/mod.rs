@@ -1,13 +1,14 @@
-//! Leaves: what the coordinators append to the log.
+//! Leaves: the entries of the log.
 //!
-//! Charter, override, pause, act and incarnation leaves are the signed note itself, byte for byte.
-//! The others are records: a header block by the coordinators, then statements verbatim. Blocks are
-//! separated by exactly one empty line and contain none. Parsing judges nothing but the form;
-//! [`History`](crate::history::History) is the only code that judges a leaf.
+//! Charter, override, pause, act and incarnation leaves are the signed note itself. The others are
+//! records: a header block written by the coordinators, then statements verbatim. Exactly one empty
+//! line separates blocks, and blocks contain none. Parsing checks only the form;
+//! [`History`](crate::history::History) validates the content.
 
 mod block;
 mod canonical;
 mod decision;
+mod evidence;
 mod outcome;
 mod parts;
 mod void;
@@ -15,7 +16,6 @@ mod void;
 use borsh::{BorshDeserialize, BorshSerialize};
 use thiserror::Error;
 
-pub(crate) use block::Blocks;
 pub use canonical::CanonicalLeaf;
 pub use decision::Decision;
 pub use outcome::Outcome;
@@ -40,11 +40,11 @@ use crate::text::{Statement, TextError};
 pub enum Leaf {
     /// Leaf 0, and every amendment.
     Charter(Signed<Charter>),
-    /// A proposal that may be carried out, with its votes.
+    /// An approved proposal, with its votes.
     Decision(Decision),
     /// A proposal that ended without effect.
     Void(Void),
-    /// What an executor did.
+    /// An executor's report.
     Outcome(Outcome),
     /// Two conflicting signatures of one key.
     Evidence(Evidence),
@@ -52,9 +52,9 @@ pub enum Leaf {
     Override(Signed<Override>),
     /// Automation paused or running.
     Pause(Signed<Pause>),
-    /// Something one operator did alone.
+    /// An act of a single operator.
     Act(Signed<Act>),
-    /// The log goes on under a new origin.
+    /// The log's continuation under a new origin.
     Incarnation(Signed<IncarnationStatement>),
 }
 
@@ -96,7 +96,7 @@ impl LeafKind {
         Self::ALL.into_iter().find(|kind| kind.first_line().as_bytes() == first)
     }
 
-    /// The first line of a leaf of this kind.
+    /// Returns the first line of a leaf of this kind.
     pub const fn first_line(self) -> &'static str {
         match self {
             Self::Charter => Charter::FIRST_LINE,
@@ -112,23 +112,18 @@ impl LeafKind {
     }
 }
 
-/// Why bytes are no leaf.
+/// A failure to parse a leaf.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum LeafError {
     /// Over [`MAX_ENTRY_BYTES`].
     #[error("the leaf has {length} bytes, more than {MAX_ENTRY_BYTES}")]
-    TooLong {
-        /// Bytes of the leaf.
-        length: usize,
-    },
+    TooLong { length: usize },
     /// Not UTF-8.
-    #[error("the leaf is not UTF-8 from byte {at} on")]
-    NotUtf8 {
-        /// Where it stops being UTF-8.
-        at: usize,
-    },
-    /// A first line that begins no leaf.
-    #[error("no leaf begins with {}", crate::redact::first_line(found))]
+    #[error("the leaf is not valid UTF-8 at byte {at}")]
+    NotUtf8 { at: usize },
+    /// An unknown first line.
+    #[error("unknown kind of leaf: it begins with {}", crate::redact::first_line(found))]
     UnknownKind {
         /// The line found, cut to 64 characters.
         found: String,
@@ -139,37 +134,28 @@ pub enum LeafError {
     /// An empty line that separates nothing.
     #[error("block {block} of the leaf is empty")]
     EmptyBlock {
-        /// Which block, from 1.
+        /// The block's number, from 1.
         block: usize,
     },
-    /// A block too few.
-    #[error("the leaf ends where {expected} belongs")]
-    MissingBlock {
-        /// What the grammar wants.
-        expected: &'static str,
-    },
-    /// A block too many, or one out of place.
-    #[error(
-        "the leaf holds {} where nothing, or something else, belongs",
-        crate::redact::first_line(found)
-    )]
+    /// A block is missing.
+    #[error("the leaf ends before {expected}")]
+    MissingBlock { expected: &'static str },
+    /// An extra or misplaced block.
+    #[error("the leaf has an unexpected block: {}", crate::redact::first_line(found))]
     ExtraBlock {
         /// Its first line, cut to 64 characters.
         found: String,
     },
     /// An outcome is reported by one agent.
-    #[error("the report in an outcome has {lines} lines, it must have one")]
-    ReportLines {
-        /// Lines found.
-        lines: usize,
-    },
+    #[error("the report in an outcome has {lines} signatures, it must have one")]
+    ReportLines { lines: usize },
     /// The header or a statement.
     #[error(transparent)]
     Text(#[from] TextError),
     /// A note.
     #[error(transparent)]
     Note(#[from] NoteError),
-    /// The same meaning, spelt differently.
+    /// A non-canonical encoding.
     #[error("the leaf is not in its canonical form")]
     NotCanonical,
 }
@@ -184,10 +170,10 @@ impl From<SignedError> for LeafError {
 }
 
 impl Leaf {
-    /// Parses a canonical leaf; any other spelling is refused.
+    /// Parses a canonical leaf.
     ///
     /// # Errors
-    /// The first thing that is not of the grammar.
+    /// The first violation of the grammar.
     pub fn parse(bytes: &[u8]) -> Result<Self, LeafError> {
         if bytes.len() > MAX_ENTRY_BYTES && !parts::may_be_split(bytes) {
             return Err(LeafError::TooLong { length: bytes.len() });
@@ -216,7 +202,7 @@ impl Leaf {
         Ok(leaf)
     }
 
-    /// The canonical bytes, which the log hashes.
+    /// Returns the canonical bytes, which the log hashes.
     pub fn to_bytes(&self) -> Vec<u8> {
         match self {
             Self::Charter(signed) => signed.to_bytes(),
@@ -237,7 +223,7 @@ impl Leaf {
         leaf_hash(&parts::split(self, &bytes).and_then(|mut parts| parts.pop()).unwrap_or(bytes))
     }
 
-    /// The kind.
+    /// Returns the kind.
     pub const fn kind(&self) -> LeafKind {
         match self {
             Self::Charter(_) => LeafKind::Charter,
@@ -252,7 +238,7 @@ impl Leaf {
         }
     }
 
-    /// The origin it names.
+    /// Returns the origin it names.
     pub const fn origin(&self) -> &Origin {
         match self {
             Self::Charter(signed) => &signed.statement.origin,
@@ -267,7 +253,7 @@ impl Leaf {
         }
     }
 
-    /// The epoch it names.
+    /// Returns the epoch it names.
     pub const fn epoch(&self) -> Epoch {
         match self {
             Self::Charter(signed) => signed.statement.epoch,
@@ -282,7 +268,7 @@ impl Leaf {
         }
     }
 
-    /// The log time it carries. Leaves that are a signed note carry none.
+    /// Returns the log time it carries. Leaves that are a signed note carry none.
     pub const fn time(&self) -> Option<LogTime> {
         match self {
             Self::Decision(decision) => Some(decision.time),
@@ -297,7 +283,7 @@ impl Leaf {
         }
     }
 
-    /// The one cluster it is about, if it is about one.
+    /// Returns the one cluster it is about, if it is about one.
     pub const fn cluster(&self) -> Option<&ClusterId> {
         match self {
             Self::Decision(decision) => Some(&decision.cluster),

@@ -1,4 +1,4 @@
-//! The outcome leaf: one executor's signed report, put on record.
+//! The outcome leaf, which records one executor's signed report.
 
 use super::LeafError;
 use super::block::Blocks;

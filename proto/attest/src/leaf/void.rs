@@ -12,20 +12,21 @@ use crate::signed::Signed;
 use crate::text::{Statement, TextReader, TextWriter, words};
 use crate::vote::{Verdict, Veto, Vote};
 
-/// Why a proposal ended.
+/// The reason why a proposal ended.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
 pub enum VoidCause {
-    /// No vote still to come could win it.
+    /// The remaining votes could no longer approve it.
     Rejected,
     /// An operator vetoed it.
     Vetoed,
-    /// Its proposer took it back.
+    /// Its proposer withdrew it.
     Withdrawn,
-    /// Its time ran out.
+    /// It expired.
     Expired,
-    /// It was no longer needed, or coordinators refused to cosign it for a fresher fact or a clock.
+    /// It was no longer needed, or coordinators refused to cosign it because of a newer fact or
+    /// clock skew.
     Superseded,
     /// The charter changed.
     Epoch,
@@ -103,13 +104,13 @@ impl Void {
     /// The first line.
     pub const FIRST_LINE: &'static str = "quorate-void/v1";
 
-    /// The detail of a void that names a refused decision.
+    /// Returns the detail of a void that names a refused decision.
     pub fn refused_detail(number: DecisionNumber) -> Sentence {
         let detail = format!("refused {number}");
         Sentence::new(detail).unwrap_or_else(|_| Sentence::none())
     }
 
-    /// The refused decision that this void names.
+    /// Returns the refused decision that this void names.
     pub fn refused(&self) -> Option<DecisionNumber> {
         self.detail.as_str().strip_prefix("refused ").and_then(|number| number.parse().ok())
     }
@@ -159,7 +160,7 @@ impl Void {
         Ok(void)
     }
 
-    /// The approve note and the reject note, in this order, each at most once.
+    /// Returns the approve note and the reject note, in this order, each at most once.
     #[allow(clippy::type_complexity, reason = "two notes, named by the caller")]
     fn parse_votes(
         blocks: &mut Blocks<'_>,

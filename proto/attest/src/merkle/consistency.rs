@@ -5,58 +5,31 @@ use thiserror::Error;
 use super::{Hash, Head, node_hash};
 use crate::number::TreeSize;
 
-/// Why a consistency proof was refused.
+/// A failure to verify a consistency proof.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ConsistencyError {
-    /// Nothing is consistent with nothing: who holds no head has nothing to ask.
-    #[error("the older head is empty, every log begins like it")]
+    /// The older head is empty, so there is nothing to prove.
+    #[error("there is no consistency proof from an empty head")]
     SizeZero,
     /// The older head is larger than the newer one.
     #[error("the older head has {older} leaves, the newer one only {newer}")]
-    SizesReversed {
-        /// Size called older.
-        older: TreeSize,
-        /// Size called newer.
-        newer: TreeSize,
-    },
+    SizesReversed { older: TreeSize, newer: TreeSize },
     /// Equal sizes, unequal roots: two signed heads like these are evidence of a fork.
     #[error("two heads of {size} leaves have different roots, {older} and {newer}")]
-    Fork {
-        /// The size of both.
-        size: TreeSize,
-        /// Root of one.
-        older: Hash,
-        /// Root of the other.
-        newer: Hash,
-    },
+    Fork { size: TreeSize, older: Hash, newer: Hash },
     /// The proof ends too early.
     #[error("the consistency proof is too short: it has {found} hashes")]
-    TooShort {
-        /// Hashes given.
-        found: usize,
-    },
+    TooShort { found: usize },
     /// Hashes are left over.
     #[error("the consistency proof is too long: it has {found} hashes")]
-    TooLong {
-        /// Hashes given.
-        found: usize,
-    },
+    TooLong { found: usize },
     /// The proof does not lead to the older root.
     #[error("the consistency proof leads to the older root {computed}, the head says {root}")]
-    OlderRootMismatch {
-        /// Where it leads.
-        computed: Hash,
-        /// What the older head says.
-        root: Hash,
-    },
+    OlderRootMismatch { computed: Hash, root: Hash },
     /// The proof does not lead to the newer root.
     #[error("the consistency proof leads to the newer root {computed}, the head says {root}")]
-    NewerRootMismatch {
-        /// Where it leads.
-        computed: Hash,
-        /// What the newer head says.
-        root: Hash,
-    },
+    NewerRootMismatch { computed: Hash, root: Hash },
 }
 
 /// Verifies that the log of `older` is a prefix of the log of `newer`.

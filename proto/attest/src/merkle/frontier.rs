@@ -1,4 +1,4 @@
-//! The frontier: all that a log keeper needs to append and to know the root.
+//! The Merkle frontier: the hashes needed to append leaves and compute the root.
 
 use std::io::{Read, Result as IoResult};
 
@@ -7,8 +7,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use super::{Hash, Head, empty_root, node_hash};
 use crate::number::{TreeSize, invalid_data};
 
-/// Sizes a stored frontier may claim. The upper half of the u63 stays free, so that no sequence of
-/// appends in this universe runs over.
+/// The largest stored size accepted. It leaves room for 2^62 appends without overflow.
 const MAX_STORED_SIZE: u64 = 1 << 62;
 
 /// A full subtree that an append completed, for a store to persist.
@@ -33,13 +32,13 @@ pub struct Frontier {
 }
 
 impl Frontier {
-    /// The frontier of the log without leaves.
+    /// Creates the frontier of an empty log.
     #[must_use]
     pub const fn new() -> Self {
         Self { size: TreeSize::MIN, hashes: Vec::new() }
     }
 
-    /// Number of leaves appended.
+    /// Returns the number of leaves.
     #[must_use]
     pub const fn size(&self) -> TreeSize {
         self.size
@@ -66,7 +65,7 @@ impl Frontier {
         completed
     }
 
-    /// The root over all leaves: folded from the right.
+    /// Returns the root over all leaves: folded from the right.
     #[must_use]
     pub fn root(&self) -> Hash {
         let mut hashes = self.hashes.iter().rev().copied();
@@ -74,7 +73,7 @@ impl Frontier {
         hashes.fold(last, |right, left| node_hash(&left, &right))
     }
 
-    /// Size and root.
+    /// Returns the size and root.
     #[must_use]
     pub fn head(&self) -> Head {
         Head { size: self.size, root: self.root() }
@@ -92,10 +91,10 @@ impl BorshDeserialize for Frontier {
         let size = TreeSize::deserialize_reader(reader)?;
         let hashes = Vec::<Hash>::deserialize_reader(reader)?;
         if size.get() > MAX_STORED_SIZE {
-            return Err(invalid_data("a frontier claims more leaves than a log can have"));
+            return Err(invalid_data("the frontier's size is too large"));
         }
         if hashes.len() != size.get().count_ones() as usize {
-            return Err(invalid_data("a frontier has one hash per set bit of its size"));
+            return Err(invalid_data("the frontier must have one hash per set bit of its size"));
         }
         Ok(Self { size, hashes })
     }

@@ -1,4 +1,4 @@
-//! The three hashes of RFC 6962. Leaves and nodes are hashed apart, so that none passes for another.
+//! The three hashes of RFC 6962, with domain separation between leaves and nodes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,17 +9,17 @@ use thiserror::Error;
 
 use crate::encoding::{base64, from_base64, hex};
 
-/// A hash must be 32 bytes of canonical base64.
+/// A hash that is not 32 bytes of canonical base64.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 pub enum HashLength {
     /// Another number of bytes.
-    #[error("a hash has 32 bytes, not {len}")]
+    #[error("a hash must have 32 bytes, not {len}")]
     WrongLength {
         /// Bytes given.
         len: usize,
     },
-    /// No canonical base64.
-    #[error("a hash is written as canonical base64")]
+    /// Not canonical base64.
+    #[error("a hash must be canonical base64")]
     BadBase64,
 }
 
@@ -28,13 +28,13 @@ pub enum HashLength {
 pub struct Hash([u8; 32]);
 
 impl Hash {
-    /// A hash that was computed elsewhere.
+    /// Wraps a hash that was computed elsewhere.
     #[must_use]
     pub const fn from_bytes(bytes: [u8; 32]) -> Self {
         Self(bytes)
     }
 
-    /// Exactly 32 bytes.
+    /// Converts exactly 32 bytes.
     ///
     /// # Errors
     /// Any other length.
@@ -42,7 +42,7 @@ impl Hash {
         bytes.try_into().map(Self).map_err(|_| HashLength::WrongLength { len: bytes.len() })
     }
 
-    /// The 32 bytes.
+    /// Returns the 32 bytes.
     #[must_use]
     pub const fn as_bytes(&self) -> &[u8; 32] {
         &self.0
@@ -69,13 +69,13 @@ impl FromStr for Hash {
     }
 }
 
-/// The root of the log without leaves.
+/// Returns the root of the log without leaves.
 #[must_use]
 pub fn empty_root() -> Hash {
     Hash(Sha256::digest([]).into())
 }
 
-/// The hash of a leaf with this entry.
+/// Returns the hash of a leaf with this entry.
 #[must_use]
 pub fn leaf_hash(entry: &[u8]) -> Hash {
     let mut hash = Sha256::new();
@@ -84,7 +84,7 @@ pub fn leaf_hash(entry: &[u8]) -> Hash {
     Hash(hash.finalize().into())
 }
 
-/// The hash of an inner node.
+/// Returns the hash of an inner node.
 #[must_use]
 pub fn node_hash(left: &Hash, right: &Hash) -> Hash {
     let mut hash = Sha256::new();

@@ -5,41 +5,22 @@ use thiserror::Error;
 use super::{Hash, Head, leaf_hash, node_hash};
 use crate::number::{LeafIndex, TreeSize};
 
-/// Why an inclusion proof was refused.
+/// A failure to verify an inclusion proof.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum InclusionError {
     /// The tree has no such leaf.
     #[error("leaf {index} does not exist in a log of {size} leaves")]
-    IndexOutOfRange {
-        /// The leaf asked for.
-        index: LeafIndex,
-        /// The size of the head.
-        size: TreeSize,
-    },
+    IndexOutOfRange { index: LeafIndex, size: TreeSize },
     /// Fewer hashes than index and size need.
     #[error("the inclusion proof has {found} hashes, {needed} are needed")]
-    TooShort {
-        /// Hashes given.
-        found: usize,
-        /// Hashes of every such proof.
-        needed: usize,
-    },
+    TooShort { found: usize, needed: usize },
     /// More hashes than index and size need.
     #[error("the inclusion proof has {found} hashes, {needed} are needed")]
-    TooLong {
-        /// Hashes given.
-        found: usize,
-        /// Hashes of every such proof.
-        needed: usize,
-    },
+    TooLong { found: usize, needed: usize },
     /// The path leads to another root: other entry, other place, or other log.
     #[error("the inclusion proof leads to the root {computed}, the head says {root}")]
-    RootMismatch {
-        /// Where the path leads.
-        computed: Hash,
-        /// What the head says.
-        root: Hash,
-    },
+    RootMismatch { computed: Hash, root: Hash },
 }
 
 /// Verifies that `entry` is the leaf at `index` under `head`.
@@ -55,7 +36,7 @@ pub fn verify_inclusion(
     verify_path(index, leaf_hash(entry), proof, head)
 }
 
-/// The arithmetic alone. Private to the tree: a leaf hash from outside could be an inner node.
+/// Verifies a path from a leaf hash. Not public: a supplied hash could be an inner node.
 fn verify_path(
     index: LeafIndex,
     leaf: Hash,

@@ -12,7 +12,7 @@ pub struct MemoryHashes {
 }
 
 impl MemoryHashes {
-    /// No leaves yet.
+    /// Creates an empty tree.
     #[must_use]
     pub fn new() -> Self {
         Self::default()
@@ -24,7 +24,7 @@ impl MemoryHashes {
         self.nodes.extend(completed.into_iter().map(|node| ((node.level, node.index), node.hash)));
     }
 
-    /// Size and root of what was appended.
+    /// Returns the size and root.
     #[must_use]
     pub fn head(&self) -> Head {
         self.frontier.head()

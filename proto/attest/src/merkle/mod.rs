@@ -1,4 +1,4 @@
-//! The decision log as an RFC 6962 Merkle tree with SHA-256 (proofs as in RFC 9162).
+//! The log as an RFC 6962 Merkle tree with SHA-256, and RFC 9162 proofs.
 //!
 //! ```text
 //! MTH({})    = SHA-256("")
@@ -6,12 +6,12 @@
 //! node hash  = SHA-256(0x01 || left || right)      n leaves split at the largest power of two < n
 //! ```
 //!
-//! Guarantee *log-append-only*: every two heads of one log are consistent. Who tails the log keeps a
-//! [`Frontier`] and compares roots; who does not asks for a consistency proof.
+//! Any two heads of one log are consistent (*log-append-only*). A reader that follows the log keeps
+//! a [`Frontier`] and compares roots; others request a consistency proof.
 //!
-//! **The arithmetic of a proof binds neither size nor leaf**: a path of the right shape verifies
-//! under a false size, and an inner node verifies as a leaf. So verification takes the entry's
-//! *bytes* and a [`Head`] whose signatures were checked, never a leaf hash or a bare size.
+//! **A path alone binds neither size nor leaf**: it can verify under a wrong size, and an inner
+//! node can verify as a leaf. Verification therefore takes the entry's *bytes* and a [`Head`] whose
+//! signatures were checked.
 
 mod consistency;
 mod frontier;
@@ -34,7 +34,7 @@ use crate::number::TreeSize;
 /// The most hashes a proof can have: one per level of a tree of 2^63 - 1 leaves.
 pub const MAX_PROOF: usize = 63;
 
-/// Size and root of a log at one moment. Whether it is to be believed is said elsewhere.
+/// The size and root of a log at one moment, without signatures.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
 pub struct Head {
     /// Number of leaves.

@@ -5,10 +5,10 @@ use thiserror::Error;
 use super::{Hash, empty_root, node_hash};
 use crate::number::{LeafIndex, TreeSize};
 
-/// Where the hashes of full subtrees are kept. They never change once written.
+/// A store of the hashes of full subtrees, which never change once written.
 pub trait HashReader {
-    /// The hash of the full subtree of height `level` over leaves `index << level` and following,
-    /// or `None` if it is not stored (yet).
+    /// Returns the hash of the full subtree of height `level` over leaves `index << level` and
+    /// following, or `None` if it is not stored (yet).
     fn hash(&self, level: u8, index: u64) -> Option<Hash>;
 }
 
@@ -18,36 +18,22 @@ impl<R: HashReader + ?Sized> HashReader for &R {
     }
 }
 
-/// Why a proof could not be made.
+/// A failure to build a proof.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ProveError {
     /// The tree has no such leaf.
     #[error("leaf {index} does not exist in a log of {size} leaves")]
-    IndexOutOfRange {
-        /// The leaf asked for.
-        index: LeafIndex,
-        /// The size asked for.
-        size: TreeSize,
-    },
+    IndexOutOfRange { index: LeafIndex, size: TreeSize },
     /// A consistency proof starts at one leaf or more.
     #[error("there is no consistency proof from an empty log")]
     SizeZero,
     /// The older size is larger than the newer one.
     #[error("the older size is {older}, the newer one only {newer}")]
-    SizesReversed {
-        /// Size called older.
-        older: TreeSize,
-        /// Size called newer.
-        newer: TreeSize,
-    },
+    SizesReversed { older: TreeSize, newer: TreeSize },
     /// The store is shorter than the size asked for, or damaged.
     #[error("the hash of subtree {index} at level {level} is not stored")]
-    MissingHash {
-        /// Height of the subtree.
-        level: u8,
-        /// Its position within the level.
-        index: u64,
-    },
+    MissingHash { level: u8, index: u64 },
 }
 
 /// The leaves `start..end`. Invariant of every range here: `start` is a multiple of the smallest
@@ -69,7 +55,7 @@ impl Range {
         (Self { end: middle, ..self }, Self { start: middle, ..self })
     }
 
-    /// The root over the range: full subtrees from the left, folded from the right.
+    /// Returns the root over the range: full subtrees from the left, folded from the right.
     fn root(self, reader: &impl HashReader) -> Result<Hash, ProveError> {
         let mut full = Vec::new();
         let mut start = self.start;
@@ -88,7 +74,7 @@ impl Range {
     }
 }
 
-/// The root of the first `size` leaves.
+/// Returns the root of the first `size` leaves.
 ///
 /// # Errors
 /// A hash is not stored.
@@ -96,7 +82,8 @@ pub fn root_at(reader: &impl HashReader, size: TreeSize) -> Result<Hash, ProveEr
     Range { start: 0, end: size.get() }.root(reader)
 }
 
-/// The inclusion proof of leaf `index` in the first `size` leaves, the leaf's sibling first.
+/// Returns the inclusion proof of leaf `index` in the first `size` leaves, the leaf's sibling
+/// first.
 ///
 /// # Errors
 /// No such leaf, or a hash is not stored.
@@ -120,7 +107,7 @@ pub fn prove_inclusion(
     Ok(proof)
 }
 
-/// The proof that the first `older` leaves are a prefix of the first `newer` ones.
+/// Returns the proof that the first `older` leaves are a prefix of the first `newer` ones.
 ///
 /// # Errors
 /// `older` is zero or above `newer`, or a hash is not stored.

@@ -5,20 +5,20 @@ use std::str::FromStr;
 
 use super::{NoteError, check_characters};
 use crate::encoding::{base64, from_base64};
-use crate::key::{KeyId, KeyType, VerifierKey};
+use crate::key::{KeyId, KeyType, NoteSigner, VerifierKey};
 use crate::scan::first_bad;
 
-/// What every signature line begins with.
+/// The prefix of every signature line.
 const DASH: &str = "\u{2014} ";
 
 /// One line under a note. The payload is what follows the key id, so 64 bytes for type 0x01.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SignatureLine {
-    /// Name of the key; of an unknown key, any name without blanks and plus signs.
+    /// The key's name. An unknown key may have any name without spaces or plus signs.
     pub name: String,
     /// Id of the key.
     pub key_id: KeyId,
-    /// What follows the key id: never empty.
+    /// The bytes after the key id. Never empty.
     pub payload: Vec<u8>,
 }
 
@@ -48,7 +48,7 @@ impl SignatureLine {
         }
     }
 
-    /// Whether `key` signed exactly `text` with this line, as type 0x01.
+    /// Returns whether `key` signed exactly `text` with this line, as type 0x01.
     #[must_use]
     pub fn signs_text(&self, key: &VerifierKey, text: &str) -> bool {
         key.key_type() == KeyType::Note
@@ -60,7 +60,7 @@ impl SignatureLine {
 }
 
 impl fmt::Display for SignatureLine {
-    /// The line without its line feed.
+    /// Returns the line without its line feed.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let bytes = [&self.key_id.to_bytes(), self.payload.as_slice()].concat();
         write!(f, "{DASH}{} {}", self.name, base64(&bytes))
@@ -77,5 +77,16 @@ impl FromStr for SignatureLine {
             return Err(NoteError::BadLine { line: 1 });
         }
         Self::parse(1, text)
+    }
+}
+
+impl NoteSigner {
+    /// Signs the text of a statement, which the caller formatted itself.
+    pub(crate) fn sign_text(&self, text: &str) -> SignatureLine {
+        SignatureLine {
+            name: self.vkey().name().as_str().to_owned(),
+            key_id: self.vkey().id(),
+            payload: self.secret.sign_bytes(text.as_bytes()).to_vec(),
+        }
     }
 }

@@ -5,9 +5,9 @@
 //! sigline = U+2014 SP name SP base64(key id || signature) "\n"
 //! ```
 //!
-//! A note that was parsed re-encodes to the same bytes. Opening one says that *some* known key
-//! signed; thresholds are the caller's, counted over distinct public keys. Lines of unknown keys are
-//! ignored but must be well formed; **one false line of a known key refuses the whole note**.
+//! A parsed note re-encodes to the same bytes. Opening one shows that *some* known key signed; the
+//! caller applies thresholds over distinct public keys. Lines of unknown keys are ignored but must
+//! be well formed. **One invalid signature by a known key rejects the whole note.**
 
 mod line;
 mod ring;
@@ -30,34 +30,24 @@ pub const MAX_LINES: usize = 64;
 /// Signature lines under a vote, from rules version 2 on.
 pub const MAX_VOTE_LINES: usize = 512;
 
-/// Bytes a note may have: what one entry of a tile bundle can hold.
+/// The maximum size of a note, which is that of an entry in a tile bundle.
 pub const MAX_NOTE_BYTES: usize = 65_535;
 
-/// Why a note was refused.
+/// A failure to parse or verify a note.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum NoteError {
-    /// More bytes than any note of ours has.
+    /// More than [`MAX_NOTE_BYTES`].
     #[error("the note has {len} bytes, at most {MAX_NOTE_BYTES} are allowed")]
-    TooLarge {
-        /// Bytes given.
-        len: usize,
-    },
+    TooLarge { len: usize },
     /// Not UTF-8.
-    #[error("the note is not UTF-8 from byte {at} on")]
-    BadUtf8 {
-        /// Offset of the first bad byte.
-        at: usize,
-    },
-    /// A byte below 0x20 that is no line feed.
+    #[error("the note is not valid UTF-8 at byte {at}")]
+    BadUtf8 { at: usize },
+    /// A byte below 0x20 other than a line feed.
     #[error("the note has the control character {byte:#04x} at byte {at}")]
-    ControlCharacter {
-        /// The byte.
-        byte: u8,
-        /// Its offset.
-        at: usize,
-    },
-    /// The last line is not ended.
-    #[error("the last line of the note is not ended")]
+    ControlCharacter { byte: u8, at: usize },
+    /// The final line feed is missing.
+    #[error("the note does not end in a line feed")]
     NoFinalNewline,
     /// Nothing separates text and signatures.
     #[error("no empty line separates the text of the note from its signatures")]
@@ -70,54 +60,40 @@ pub enum NoteError {
         "the note has {count} signature lines, at most {MAX_LINES} are allowed ({MAX_VOTE_LINES} \
          votes under rules version 2)"
     )]
-    TooManyLines {
-        /// Lines given.
-        count: usize,
-    },
+    TooManyLines { count: usize },
     /// Not dash, name and signature, separated by single blanks.
-    #[error("signature line {line} is not an em dash, a name and a signature")]
+    #[error("signature line {line} must be an em dash, a name and a signature")]
     BadLine {
-        /// Number of the line, from 1.
+        /// The line's number, from 1.
         line: usize,
     },
-    /// A name with a plus sign or a blank of any kind.
-    #[error("the name in signature line {line} has a blank or a plus sign")]
+    /// A name with a plus sign or white space.
+    #[error("the name in signature line {line} contains white space or a plus sign")]
     BadName {
-        /// Number of the line, from 1.
+        /// The line's number, from 1.
         line: usize,
     },
-    /// No canonical base64.
-    #[error("the signature in line {line} is no canonical base64")]
+    /// Not canonical base64.
+    #[error("the signature in line {line} is not canonical base64")]
     BadBase64 {
-        /// Number of the line, from 1.
+        /// The line's number, from 1.
         line: usize,
     },
-    /// A key id and nothing behind it.
-    #[error("the signature in line {line} has {len} bytes, a key id alone has 4")]
+    /// A key id without a signature.
+    #[error(
+        "the signature in line {line} is too short: {len} bytes, including the 4 of the key id"
+    )]
     ShortSignature {
-        /// Number of the line, from 1.
+        /// The line's number, from 1.
         line: usize,
-        /// Bytes given.
         len: usize,
     },
     /// A line of a known key does not verify.
-    #[error("the signature of {name}+{key_id} is false")]
-    BadSignature {
-        /// Name in the line.
-        name: String,
-        /// Key id in the line.
-        key_id: KeyId,
-    },
-    /// A line of a known key that signs no texts: a cosignature under a plain note.
-    #[error("{name}+{key_id} is a {found:?} key, it does not sign plain notes")]
-    WrongKeyType {
-        /// Name in the line.
-        name: String,
-        /// Key id in the line.
-        key_id: KeyId,
-        /// What the key signs.
-        found: KeyType,
-    },
+    #[error("the signature of {name}+{key_id} is invalid")]
+    BadSignature { name: String, key_id: KeyId },
+    /// A cosigning key's signature on a plain note.
+    #[error("{name}+{key_id} is a {found:?} key and cannot sign plain notes")]
+    WrongKeyType { name: String, key_id: KeyId, found: KeyType },
     /// No line of a known key.
     #[error("no known key signed the note")]
     NoKnownSignature,
@@ -142,17 +118,16 @@ impl Note {
         Ok(Self { text: text.to_owned(), lines })
     }
 
-    /// The bytes it was parsed from.
+    /// Returns the bytes it was parsed from.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         self.to_string().into_bytes()
     }
 
-    /// Verifies every line of a known key over the text, and returns the keys that signed: each
-    /// once, in the order of the lines.
+    /// Verifies every signature by a known key, and returns those keys once each, in line order.
     ///
     /// # Errors
-    /// A line of a known key is false, or of a key that signs no texts; or no line is known.
+    /// A known key's signature is invalid or of the wrong type, or no key is known.
     pub fn open<'k>(&self, keys: &'k KeyRing) -> Result<Vec<&'k VerifierKey>, NoteError> {
         open(&self.text, &self.lines, keys)
     }
@@ -204,7 +179,7 @@ pub(crate) fn split_any_length(
     Ok((text, lines))
 }
 
-/// [`Note::open`] for who has text and lines apart.
+/// [`Note::open`] for a separate text and lines.
 pub(crate) fn open<'k>(
     text: &str,
     lines: &[SignatureLine],

@@ -7,25 +7,16 @@ use thiserror::Error;
 use super::SignatureLine;
 use crate::key::{KeyId, PublicKey, VerifierKey};
 
-/// Why a set of keys was refused.
+/// A conflict between two keys of a ring.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum KeyRingError {
     /// One public key twice, under whatever names: it would count as two signers.
-    #[error("{first} and {second} are one public key")]
-    SamePublicKey {
-        /// Name it is known under.
-        first: String,
-        /// Name it was given again.
-        second: String,
-    },
-    /// Two keys with one name and one key id: a line could not say which.
+    #[error("{first} and {second} have the same public key")]
+    SamePublicKey { first: String, second: String },
+    /// Two keys with the same name and key id.
     #[error("two keys are called {name}+{key_id}")]
-    SameNameAndId {
-        /// The name.
-        name: String,
-        /// The id.
-        key_id: KeyId,
-    },
+    SameNameAndId { name: String, key_id: KeyId },
 }
 
 /// The keys a verifier knows. Each public key occurs once.
@@ -52,13 +43,13 @@ impl KeyRing {
         Ok(ring)
     }
 
-    /// The key with this name and id.
+    /// Returns the key with this name and id.
     #[must_use]
     pub fn lookup(&self, name: &str, key_id: KeyId) -> Option<&VerifierKey> {
         self.0.get(name)?.get(&key_id)
     }
 
-    /// The key that a line names.
+    /// Returns the key that a line names.
     #[must_use]
     pub fn of_line(&self, line: &SignatureLine) -> Option<&VerifierKey> {
         self.lookup(&line.name, line.key_id)
@@ -69,13 +60,13 @@ impl KeyRing {
         self.0.values().flat_map(BTreeMap::values)
     }
 
-    /// How many keys there are.
+    /// Returns the number of keys.
     #[must_use]
     pub fn len(&self) -> usize {
         self.iter().count()
     }
 
-    /// Whether there is no key at all.
+    /// Returns whether there is no key at all.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()

@@ -175,26 +175,17 @@ pub struct Preflight {
 /// The reason why a preflight does not permit a decision.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum PreflightFailure {
     /// A precondition does not hold, or could not be measured.
     #[error("{name}: {fact}")]
-    Check {
-        /// The check's name.
-        name: String,
-        /// The measurement.
-        fact: String,
-    },
+    Check { name: String, fact: String },
     /// The adapter checked nothing.
     #[error("the adapter measured no precondition")]
     NoCheck,
     /// The action would lose more than the proposal accepts.
     #[error("the data loss would be {loss}, and the proposal accepts {accepted}")]
-    Loss {
-        /// The measured loss.
-        loss: Loss,
-        /// The voted limit.
-        accepted: AcceptedLoss,
-    },
+    Loss { loss: Loss, accepted: AcceptedLoss },
 }
 
 impl Preflight {

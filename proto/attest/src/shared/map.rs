@@ -1,4 +1,4 @@
-//! A sorted map in pieces: a change copies the piece it falls into, however large the map is.
+//! A copy-on-write sorted map, split into pieces so that a write copies only one piece.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -28,46 +28,46 @@ impl<K, V> Default for SharedMap<K, V> {
 }
 
 impl<K, V> SharedMap<K, V> {
-    /// How many entries there are.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.len
     }
 
-    /// Whether there is none.
+    /// Returns whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.len == 0
     }
 
-    /// The entries, in the order of their keys.
+    /// Returns the entries, in the order of their keys.
     pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.pieces.iter().flat_map(|piece| piece.iter()).map(|(key, value)| (key, value))
     }
 
-    /// The keys, in their order.
+    /// Returns the keys, in their order.
     pub fn keys(&self) -> impl Iterator<Item = &K> {
         self.iter().map(|(key, _)| key)
     }
 
-    /// The values, in the order of their keys.
+    /// Returns the values, in the order of their keys.
     pub fn values(&self) -> impl Iterator<Item = &V> {
         self.iter().map(|(_, value)| value)
     }
 
-    /// The entry with the smallest key.
+    /// Returns the entry with the smallest key.
     pub fn first(&self) -> Option<(&K, &V)> {
         self.pieces.first()?.first().map(|(key, value)| (key, value))
     }
 }
 
 impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
-    /// The piece in which `key` is or belongs; 0 if there is none.
+    /// Returns the piece in which `key` is or belongs; 0 if there is none.
     fn piece_of(&self, key: &K) -> usize {
         let begins_after =
             |piece: &Piece<K, V>| piece.first().is_some_and(|(first, _)| first <= key);
         self.pieces.partition_point(begins_after).saturating_sub(1)
     }
 
-    /// Where `key` is, or where it would have to be inserted.
+    /// Returns the position of `key`, or where to insert it.
     fn find(&self, key: &K) -> (usize, Result<usize, usize>) {
         let at = self.piece_of(key);
         let place = match self.pieces.get(at) {
@@ -77,20 +77,20 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         (at, place)
     }
 
-    /// The value of `key`.
+    /// Returns the value of `key`.
     pub fn get(&self, key: &K) -> Option<&V> {
         let (at, place) = self.find(key);
         self.pieces.get(at)?.get(place.ok()?).map(|(_, value)| value)
     }
 
-    /// The entries whose keys are not below `key`, in their order.
+    /// Returns the entries whose keys are not below `key`, in their order.
     pub fn iter_from(&self, key: &K) -> impl Iterator<Item = (&K, &V)> + use<'_, K, V> {
         let (at, Ok(place) | Err(place)) = self.find(key);
         let entries = self.pieces.iter().skip(at).flat_map(|piece| piece.iter());
         entries.skip(place).map(|(key, value)| (key, value))
     }
 
-    /// The value of `key`, to be changed: copies its piece if somebody else holds it.
+    /// Returns the value of `key` for writing, copying its piece if it is shared.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         let (at, place) = self.find(key);
         let place = place.ok()?;
@@ -98,12 +98,12 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         Arc::make_mut(piece).get_mut(place).map(|(_, value)| value)
     }
 
-    /// Whether `key` has a value.
+    /// Returns whether `key` has a value.
     pub fn contains_key(&self, key: &K) -> bool {
         self.find(key).1.is_ok()
     }
 
-    /// Gives `key` a value; answers the one before.
+    /// Inserts a value and returns the previous one.
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let (at, place) = self.find(&key);
         let pieces = Arc::make_mut(&mut self.pieces);
@@ -141,13 +141,13 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         None
     }
 
-    /// Takes `key` out; answers its value.
+    /// Removes `key` and returns its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
         let (at, place) = self.find(key);
         self.take(at, place.ok()?).map(|(_, value)| value)
     }
 
-    /// Takes the entry with the smallest key out.
+    /// Removes and returns the entry with the smallest key.
     pub fn pop_first(&mut self) -> Option<(K, V)> {
         if self.is_empty() { None } else { self.take(0, 0) }
     }
@@ -166,7 +166,7 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
     }
 }
 
-/// Two small neighbours become one piece: keys that come and go would leave ever more and ever smaller ones.
+/// Merges two small neighbours, so that removals do not leave many tiny pieces.
 fn join<K: Clone, V: Clone>(pieces: &mut Vec<Piece<K, V>>, shrunk: usize) {
     let before = shrunk.saturating_sub(1);
     let mut around = pieces.get(before..).unwrap_or_default().windows(2).take(2);
@@ -177,7 +177,7 @@ fn join<K: Clone, V: Clone>(pieces: &mut Vec<Piece<K, V>>, shrunk: usize) {
     }
 }
 
-/// Whether neighbours together fill no more than half a piece.
+/// Returns whether neighbours together fill no more than half a piece.
 fn are_small<K, V>(neighbours: &[Piece<K, V>]) -> bool {
     neighbours.iter().map(|piece| piece.len()).sum::<usize>() <= PIECE_MAX / 2
 }

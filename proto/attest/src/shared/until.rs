@@ -1,18 +1,18 @@
-//! A map that forgets by log time, so that what is remembered stays bounded however long the log.
+//! A map whose entries expire by log time, which bounds its size.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::SharedMap;
 use crate::log_time::LogTime;
 
-/// So many at most are forgotten a few at a time.
+/// The most entries that [`Until::forget_some`] drops at once.
 const SOME: usize = 4;
 
-/// Entries that each have a last log time at which they matter.
+/// A map whose entries each expire at a log time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Until<K, V> {
     entries: SharedMap<K, (LogTime, V)>,
-    /// The same keys by time: forgetting does not look at what stays.
+    /// The same keys by expiry, so that dropping entries does not scan the rest.
     by_time: SharedMap<(LogTime, K), ()>,
 }
 
@@ -23,7 +23,7 @@ impl<K, V> Default for Until<K, V> {
 }
 
 impl<K: Ord + Clone, V: Clone> Until<K, V> {
-    /// Remembers `value` through `until`, or longer if it is already remembered longer.
+    /// Keeps `value` through `until`, or through the key's current expiry if that is later.
     pub fn insert(&mut self, key: K, until: LogTime, value: V) {
         let until = match self.entries.get(&key) {
             Some((old, _)) => until.max(*old),
@@ -35,39 +35,38 @@ impl<K: Ord + Clone, V: Clone> Until<K, V> {
         self.by_time.insert((until, key), ());
     }
 
-    /// What is remembered of `key`.
+    /// Returns the value of `key`.
     pub fn get(&self, key: &K) -> Option<&V> {
         self.entries.get(key).map(|(_, value)| value)
     }
 
-    /// Whether `key` is remembered.
+    /// Returns whether `key` is remembered.
     pub fn contains(&self, key: &K) -> bool {
         self.entries.contains_key(key)
     }
 
-    /// Every value, in the order of the keys.
+    /// Returns every value, in the order of the keys.
     pub fn values(&self) -> impl Iterator<Item = &V> {
         self.entries.values().map(|(_, value)| value)
     }
 
-    /// How many entries are remembered.
+    /// Returns the number of entries.
     pub fn len(&self) -> usize {
         self.entries.len()
     }
 
-    /// Whether none is.
+    /// Returns whether the map is empty.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
     }
 
-    /// Forgets what no longer matters at `now`.
+    /// Drops the entries that have expired at `now`.
     pub fn forget(&mut self, now: LogTime) {
         while self.forget_one(now) {}
     }
 
-    /// Forgets some of what no longer matters at `now`: for memory alone, where a refusal of what has
-    /// expired does not depend on it. Called before each [`insert`](Self::insert) it keeps up, and a copy
-    /// that only answers a question does not do everybody's tidying first.
+    /// Drops a few expired entries, for callers that do not depend on their removal. Calling it
+    /// before each [`insert`](Self::insert) bounds both memory and the work per call.
     pub fn forget_some(&mut self, now: LogTime) {
         for _ in 0..SOME {
             if !self.forget_one(now) {

@@ -1,10 +1,9 @@
-//! The line grammar of everything that is signed (or named by a digest).
+//! The line grammar of all statements that are signed or named by a digest.
 //!
-//! A statement is `quorate-<kind>/v1`, then lines `key value`. There is exactly one way to write a
-//! statement: [`Statement::parse`] reads the fields in their fixed order, and refuses the text
-//! unless encoding the result gives the same bytes. So an id, which is the digest of a text, has
-//! one pre-image of each meaning (*authority*), and a parser that differs from ours in a detail
-//! cannot be made to see another decision.
+//! A statement is `quorate-<kind>/v1`, then `key value` lines in a fixed order.
+//! [`Statement::parse`] rejects a text unless it re-encodes to the same bytes. Each meaning
+//! therefore has exactly one digest (*authority*), and slightly different parsers cannot be made to
+//! see different decisions.
 
 mod reader;
 mod writer;
@@ -28,7 +27,7 @@ pub const STATEMENT_BYTES_MAX: usize = 8_192;
 /// Longest veto, override, act or pause. Only a long reason takes one past [`STATEMENT_BYTES_MAX`].
 pub(crate) const WITH_REASON_BYTES_MAX: usize = STATEMENT_BYTES_MAX + Sentence::REASON_BYTES_MAX;
 
-/// Something a person or an agent signs, or whose digest names it.
+/// A canonical text that is signed or named by its digest.
 pub trait Statement: Sized {
     /// The first line, without its line feed. No first line serves two purposes.
     const FIRST_LINE: &'static str;
@@ -48,7 +47,8 @@ pub trait Statement: Sized {
         None
     }
 
-    /// The canonical text, through its last line feed. Repeated lines come out sorted and once.
+    /// Returns the canonical text, through its last line feed. Repeated lines come out sorted and
+    /// once.
     fn text(&self) -> String {
         let mut writer = TextWriter::start(Self::FIRST_LINE);
         self.write(&mut writer);
@@ -86,113 +86,56 @@ pub(crate) fn parse_any_spelling<S: Statement>(text: &str) -> Result<S, TextErro
     Ok(statement)
 }
 
-/// Why a text is refused. Lines are counted from 1.
+/// A failure to parse a statement. Lines are counted from 1.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum TextError {
     /// Over the limit of its kind.
     #[error("the text has {length} bytes, more than {max}")]
-    TooLong {
-        /// Bytes of the text.
-        length: usize,
-        /// Bytes allowed.
-        max: usize,
-    },
+    TooLong { length: usize, max: usize },
     /// Another kind of statement, or none.
     #[error("the first line is {}, not {expected:?}", redact::first_line(found))]
     FirstLine {
-        /// The line of the kind asked for.
         expected: &'static str,
         /// The line found, cut to 64 characters.
         found: String,
     },
-    /// A line without an end, or a text without lines.
+    /// The final line feed is missing, or the text is empty.
     #[error("the text does not end in a line feed")]
     NoFinalLineFeed,
     /// A line over [`LINE_BYTES_MAX`].
     #[error("line {line} has {length} bytes, more than 1024")]
-    LineTooLong {
-        /// Which line.
-        line: usize,
-        /// Its bytes.
-        length: usize,
-    },
+    LineTooLong { line: usize, length: usize },
     /// A byte outside `0x20..=0x7e`.
-    #[error("line {line} holds the byte {byte:#04x}, which no statement may hold")]
-    ForeignByte {
-        /// Which line.
-        line: usize,
-        /// The byte.
-        byte: u8,
-    },
+    #[error("line {line} contains the byte {byte:#04x}, which is not allowed in a statement")]
+    ForeignByte { line: usize, byte: u8 },
     /// The next line has another key: a line is missing, unknown or out of order.
-    #[error("line {line} has the key {:?} where {expected:?} belongs", redact::value(found))]
-    WrongKey {
-        /// Which line.
-        line: usize,
-        /// The key the grammar wants.
-        expected: &'static str,
-        /// The key found.
-        found: String,
-    },
+    #[error("line {line} has the key {:?}, expected {expected:?}", redact::value(found))]
+    WrongKey { line: usize, expected: &'static str, found: String },
     /// The text ends too early.
     #[error("the line {expected:?} is missing at the end")]
-    MissingLine {
-        /// The key the grammar wants.
-        expected: &'static str,
-    },
+    MissingLine { expected: &'static str },
     /// More lines than the grammar has.
-    #[error("line {line} follows the last line of the grammar")]
-    ExtraLine {
-        /// The first line too many.
-        line: usize,
-    },
+    #[error("line {line} is unexpected: the statement has already ended")]
+    ExtraLine { line: usize },
     /// A value that is not of its type.
-    #[error("line {line}: {:?} is no valid value of {key:?}", redact::value(value))]
-    BadValue {
-        /// Which line.
-        line: usize,
-        /// Its key.
-        key: &'static str,
-        /// The value refused.
-        value: String,
-    },
+    #[error("line {line}: {:?} is not a valid value of {key:?}", redact::value(value))]
+    BadValue { line: usize, key: &'static str, value: String },
     /// Repeated lines out of order, or one of them twice.
-    #[error("line {line}: the values of {key:?} do not rise strictly")]
-    NotAscending {
-        /// Which line.
-        line: usize,
-        /// Its key.
-        key: &'static str,
-    },
+    #[error("line {line}: the values of {key:?} must be sorted and distinct")]
+    NotAscending { line: usize, key: &'static str },
     /// More repeated lines than allowed.
-    #[error("line {line}: more than {max} lines {key:?}")]
-    TooMany {
-        /// The first line too many.
-        line: usize,
-        /// Its key.
-        key: &'static str,
-        /// Lines allowed.
-        max: usize,
-    },
-    /// Each line is good and the whole is not.
-    #[error("the text says {found:?} in {key:?}, which does not fit the rest: {why}")]
-    Contradiction {
-        /// The key at fault.
-        key: &'static str,
-        /// Its value.
-        found: String,
-        /// What does not fit.
-        why: &'static str,
-    },
-    /// A charter that nobody may trust.
+    #[error("line {line}: more than {max} {key:?} lines")]
+    TooMany { line: usize, key: &'static str, max: usize },
+    /// Valid lines that contradict each other.
+    #[error("invalid value {found:?} of {key:?}: {why}")]
+    Contradiction { key: &'static str, found: String, why: &'static str },
+    /// An invalid charter.
     #[error(transparent)]
     Charter(#[from] crate::charter::CharterError),
-    /// The same meaning, spelt differently.
+    /// A non-canonical encoding.
     #[error("the text of {first_line:?} is not in its canonical form")]
-    NotCanonical {
-        /// The kind of the text.
-        first_line: &'static str,
-    },
+    NotCanonical { first_line: &'static str },
 }
 
 /// Reads `0` as "none", anything else as a value: `continues 0`, `until 0`, `started 0`.
@@ -224,7 +167,7 @@ pub(crate) fn borsh_text<W: borsh::io::Write>(text: &str, writer: &mut W) -> bor
     BorshSerialize::serialize(text, writer)
 }
 
-/// The counterpart of [`borsh_text`].
+/// Returns the counterpart of [`borsh_text`].
 pub(crate) fn unborsh_text<S: Statement, R: borsh::io::Read>(
     reader: &mut R,
 ) -> borsh::io::Result<S> {
@@ -257,7 +200,7 @@ macro_rules! words {
             /// Every value, in the order of the grammar.
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
 
-            /// The word of the grammar.
+            /// Returns the word of the grammar.
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $word),+ }
             }
@@ -286,11 +229,11 @@ macro_rules! words {
 }
 pub(crate) use words;
 
-/// A word that the grammar does not know in this place.
+/// A word that is not allowed in this position.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{:?} is no {kind}", redact::value(word))]
+#[error("{:?} is not a valid {kind}", redact::value(word))]
 pub struct UnknownWord {
-    /// What was asked for.
+    /// The expected type.
     pub kind: &'static str,
     /// The word, cut to 64 characters.
     pub word: String,

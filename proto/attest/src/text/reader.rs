@@ -1,4 +1,4 @@
-//! Reading the lines of a text in the order of its grammar, and in no other.
+//! A reader of a statement's lines, in the order of its grammar.
 
 use std::str::FromStr;
 
@@ -9,7 +9,7 @@ use crate::scan::{ended_lines, first_bad};
 /// The start of the one line that may exceed [`LINE_BYTES_MAX`].
 const REASON: &str = "reason ";
 
-/// How often a line may be repeated.
+/// The allowed number of repetitions of a line.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Repeat {
     min: usize,

@@ -1,4 +1,4 @@
-//! Writing the lines of a text.
+//! A writer of a statement's lines.
 
 use std::fmt::{Display, Result, Write as _};
 
@@ -68,7 +68,7 @@ impl TextWriter {
         self
     }
 
-    /// The text.
+    /// Returns the text.
     pub fn finish(self) -> String {
         self.text
     }

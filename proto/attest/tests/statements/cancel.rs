@@ -2,7 +2,7 @@
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::charter::Version;
-use quorate_attest::history::{LeafRefused, Standing};
+use quorate_attest::history::{ClusterStatus, LeafRefused};
 use quorate_attest::id::Digest;
 use quorate_attest::leaf::{CancelCause, Decision, Leaf, Void, VoidCause};
 use quorate_attest::log_time::Span;
@@ -25,7 +25,7 @@ fn cancel(world: &World, decision: &Decision) -> Leaf {
     void(world, decision, Void::cancelled_detail(decision.number, CancelCause::ExecutorSilent))
 }
 
-fn standing(world: &World) -> Standing {
+fn standing(world: &World) -> ClusterStatus {
     world.history.clusters().next().unwrap().1.standing.clone()
 }
 

@@ -1,4 +1,4 @@
-//! Recoveries whose evidence is missing: not closed by time, and not for ever tolerated.
+//! Recoveries without an execution record, which only an operator can close.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -7,10 +7,10 @@ use crate::id::{ClusterId, Digest, PlaybookId, Word};
 use crate::log_time::LogTime;
 use crate::number::DecisionNumber;
 
-/// How many unverified incidents a target and playbook may have before a new one begins.
+/// The number of unverified incidents, per target and playbook, that blocks new ones.
 pub const UNVERIFIED_MAX: usize = 16;
 
-/// That an attempt worked and its evidence is missing.
+/// A successful attempt whose execution record is missing.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Unverified {
     /// Log time of the leaf that recorded the success.
@@ -33,7 +33,7 @@ impl Incidents {
         self.iter().filter(|(of, _, incident)| counts(of, incident)).count()
     }
 
-    /// What has ended of the target's ladders is forgotten, but for what is unverified.
+    /// Drops the target's ended incidents, except unverified ones.
     pub(super) fn reset(&mut self, cluster: &ClusterId, target: &Word) {
         self.of.retain(|(of, _), incident| {
             let ends = of == cluster && incident.target == *target && incident.last.ended.is_some();

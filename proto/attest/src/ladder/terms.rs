@@ -1,9 +1,8 @@
-//! Terms: what a playbook promises of an incident, and to whom: how soon somebody looks, how soon it
-//! is over, when it counts as worse, who is asked, and which checks close it.
+//! A playbook's response targets: deadlines, severity increases, contacts and closing checks.
 //!
-//! Like the [rung](crate::ladder) they are parameters of the proposal, computed by every observer from
-//! the pinned file and voted on, so that the log alone says what is overdue (*replay-equal*). They are
-//! no part of a plan: they say who looks at an action, not what it does.
+//! Like the [attempt](crate::ladder), they are proposal parameters that each observer computes from
+//! the pinned file and votes on, so the log alone shows what is overdue (*replay-equal*). They do
+//! not affect what the action does, so they are not part of a plan.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
@@ -16,7 +15,7 @@ use crate::proposal::{Param, Proposal};
 pub const TIMERS_PARAM: &str = "timers";
 /// `param rise p1|p2|p3|p4 <after ms>`, up to four.
 pub const RISE_PARAM: &str = "rise";
-/// `param people <place> <name>`: who is asked, nearest first, counted from 1, up to nine.
+/// `param people <place> <name>`: up to nine contacts, in escalation order from 1.
 pub const PEOPLE_PARAM: &str = "people";
 /// `param closing <check>`, as many as the playbook has.
 pub const CLOSING_PARAM: &str = "closing";
@@ -26,32 +25,32 @@ pub const PARAMS: [&str; 4] = [TIMERS_PARAM, RISE_PARAM, PEOPLE_PARAM, CLOSING_P
 
 /// Most timed rises of severity.
 pub const RISES_MAX: usize = 4;
-/// Most people.
+/// Most contacts.
 pub const PEOPLE_MAX: usize = 9;
 
-/// What was promised.
+/// The response targets of an incident.
 ///
-/// Invariants of one that was read: the first response is not due after the resolution; one to nine
-/// people; at most four rises.
+/// Invariants of a parsed value: the first response is not due after the resolution; one to nine
+/// contacts; at most four severity increases.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Terms {
-    /// Until somebody has looked.
+    /// The deadline for an operator's first response.
     pub first_response: Span,
-    /// Until it is over.
+    /// The deadline for resolution.
     pub resolution: Span,
-    /// From when on it is at least that bad.
+    /// Minimum severities, each with the incident's age from which it applies.
     pub rise: Vec<(Severity, Span)>,
-    /// Who is asked, nearest first.
+    /// The contacts, in escalation order.
     pub people: Vec<ParamKey>,
-    /// What must pass before it is closed, in the order of the names.
+    /// The checks that must pass before closing, sorted by name.
     pub closing: Vec<ParamKey>,
 }
 
 impl Terms {
-    /// The terms a proposal says; none if it says none.
+    /// Parses a proposal's terms; `None` if it has none.
     ///
     /// # Errors
-    /// One of the parameters is there, and together they are no terms.
+    /// The parameters are incomplete or invalid.
     pub fn of(proposal: &Proposal) -> Result<Option<Self>, RungRefused> {
         if PARAMS.iter().all(|key| proposal.params(key).next().is_none()) {
             return Ok(None);
@@ -72,7 +71,7 @@ impl Terms {
         Ok(Some(terms))
     }
 
-    /// The parameters that say this.
+    /// Encodes them as proposal parameters.
     pub fn params(&self) -> Vec<Param> {
         let ms = |span: Span| span.get().to_string();
         let mut lines = vec![(TIMERS_PARAM, ms(self.first_response), Some(ms(self.resolution)))];
@@ -106,28 +105,28 @@ fn people(proposal: &Proposal) -> Result<Vec<ParamKey>, RungRefused> {
     for param in proposal.params(PEOPLE_PARAM) {
         let place = people.len() + 1;
         if place > PEOPLE_MAX || param.value.as_str() != place.to_string() {
-            return refused("the places are 1 to 9 at most, each once and in order");
+            return refused("the positions must count up from 1, to at most 9");
         }
         people.push(read(PEOPLE_PARAM, extra(PEOPLE_PARAM, param)?)?);
     }
-    if people.is_empty() { refused("nobody is named") } else { Ok(people) }
+    if people.is_empty() { refused("no contact is named") } else { Ok(people) }
 }
 
 fn closing(proposal: &Proposal) -> Result<Vec<ParamKey>, RungRefused> {
     let check = |param: &Param| match &param.extra {
         None => read(CLOSING_PARAM, param.value.as_str()),
-        Some(_) => Err(RungRefused { param: CLOSING_PARAM, why: "it has one word" }),
+        Some(_) => Err(RungRefused { param: CLOSING_PARAM, why: "it must have one word" }),
     };
     proposal.params(CLOSING_PARAM).map(check).collect()
 }
 
 fn extra<'p>(key: &'static str, param: &'p Param) -> Result<&'p str, RungRefused> {
     let extra = param.extra.as_ref().map(crate::id::Word::as_str);
-    extra.ok_or(RungRefused { param: key, why: "it has two words" })
+    extra.ok_or(RungRefused { param: key, why: "it must have two words" })
 }
 
 fn read<T: std::str::FromStr>(param: &'static str, word: &str) -> Result<T, RungRefused> {
-    word.parse().map_err(|_| RungRefused { param, why: "a word of it does not read" })
+    word.parse().map_err(|_| RungRefused { param, why: "one of its words is invalid" })
 }
 
 fn param(key: &str, value: &str, extra: Option<String>) -> Option<Param> {
