@@ -1,4 +1,4 @@
-//! Compiles the `.proto` files with protox: nobody installs protoc.
+//! Compiles the `.proto` files with protox, so that protoc is not needed.
 
 use std::error::Error;
 use std::path::PathBuf;
@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use prost::Message;
 
-/// One file for each service, and what they share.
+/// One file per service, and the shared types.
 const FILES: [&str; 12] = [
     "quorate/raft/v1/raft.proto",
     "quorate/v1/agent.proto",
@@ -22,7 +22,7 @@ const FILES: [&str; 12] = [
     "quorate/v1/vote.proto",
 ];
 
-/// What adapters speak to guarded systems: no part of our own API or its descriptors.
+/// APIs of guarded systems, for adapters. They are not in Quorate's descriptors.
 const FOREIGN: [&str; 2] = ["foreign/etcd.proto", "foreign/ledger.proto"];
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -31,6 +31,9 @@ fn main() -> Result<(), Box<dyn Error>> {
     }
     let out = PathBuf::from(env::var("OUT_DIR")?);
     let documented = protox::compile(FILES, ["."])?;
+
+    // With comments, for the test that generates the API reference.
+    fs::write(out.join("documented.bin"), documented.encode_to_vec())?;
 
     // Reflection and the JSON mapping need the structure only: a third of the size.
     let mut bare = documented.clone();

@@ -1,6 +1,6 @@
-//! The certificate authority of one deployment: what `init`, the demo and the tests make.
+//! The certificate authority that `init`, the demo and the tests create for a deployment.
 //!
-//! A real deployment may use any other authority, if its certificates carry the same names.
+//! A deployment may use any other authority whose certificates carry the same names.
 
 use std::time::{Duration, SystemTime};
 
@@ -18,25 +18,26 @@ use zeroize::Zeroizing;
 use crate::identity::Identity;
 use crate::tls::{TlsError, TlsMaterial, coordinator_dns_name};
 
-/// Clocks may differ by this much when a new certificate is first shown.
+/// The clock skew tolerated when a new certificate is first used.
 const BACKDATED: Duration = Duration::from_secs(3_600);
 
-/// How long an authority is valid.
+/// The validity of an authority.
 const AUTHORITY_VALIDITY: Duration = Duration::from_secs(10 * 365 * 86_400);
 
-/// How long a certificate is valid unless said otherwise: `QuorateTlsCertificateExpiry` warns.
+/// The default validity of a certificate. The metric
+/// `quorate_tls_certificate_not_after_timestamp_seconds` shows when a coordinator's expires.
 pub const VALIDITY_DEFAULT: Duration = Duration::from_secs(365 * 86_400);
 
 const COMMON_NAME: &str = "Quorate authority of ";
 
-/// Why a certificate could not be made.
+/// A failure to create a certificate.
 #[derive(Debug, Error)]
 pub enum AuthorityError {
-    /// rcgen refused.
-    #[error("the certificate cannot be made")]
+    /// rcgen failed.
+    #[error("cannot create the certificate")]
     Rcgen(#[from] rcgen::Error),
-    /// The stored authority is not one of ours.
-    #[error("this is no certificate of a Quorate authority")]
+    /// The stored certificate is not a Quorate authority's.
+    #[error("this is not the certificate of a Quorate authority")]
     NotAnAuthority,
 }
 
@@ -55,11 +56,11 @@ pub struct Issued {
 }
 
 impl Authority {
-    /// A new authority. Its subject is its own name: OpenSSL and curl refuse a chain in which
-    /// authority and leaf are called the same.
+    /// Creates an authority with a subject of its own, because OpenSSL and curl reject a chain
+    /// whose authority and leaf have the same name.
     ///
     /// # Errors
-    /// The key or certificate cannot be made.
+    /// The key or certificate cannot be created.
     pub fn new(network: &NetworkName) -> Result<Self, AuthorityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
         let params = authority_params(&format!("{COMMON_NAME}{network}"));
@@ -71,10 +72,10 @@ impl Authority {
         })
     }
 
-    /// An authority that was stored before.
+    /// Loads a stored authority.
     ///
     /// # Errors
-    /// The texts are no certificate of ours and its key.
+    /// The texts are not a Quorate authority's certificate and key.
     pub fn from_pem(certificate: &str, key: &str) -> Result<Self, AuthorityError> {
         // The parser's own error may quote the key.
         let key = KeyPair::from_pem(key).map_err(|_| rcgen::Error::CouldNotParseKeyPair)?;
@@ -100,28 +101,28 @@ impl Authority {
         })
     }
 
-    /// The authority's certificate, PEM: what everybody gets as `ca.pem`.
+    /// Returns the authority's certificate in PEM, the content of `ca.pem`.
     #[must_use]
     pub fn certificate_pem(&self) -> &str {
         &self.certificate_pem
     }
 
-    /// The authority's key, PEM.
+    /// Returns the authority's key, PEM.
     #[must_use]
     pub fn key_pem(&self) -> Zeroizing<String> {
         Zeroizing::new(self.issuer.key().serialize_pem())
     }
 
-    /// The authority's certificate, DER.
+    /// Returns the authority's certificate, DER.
     #[must_use]
     pub const fn certificate(&self) -> &CertificateDer<'static> {
         &self.certificate
     }
 
-    /// A new key and a certificate of `identity` for it, valid from now for `validity`.
+    /// Issues a key and a certificate for `identity`, valid from now for `validity`.
     ///
     /// # Errors
-    /// The key or certificate cannot be made.
+    /// The key or certificate cannot be created.
     pub fn issue(&self, identity: &Identity, validity: Duration) -> Result<Issued, AuthorityError> {
         let mut names = vec![SanType::URI(identity.uri().try_into()?)];
         let mut usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
@@ -133,10 +134,10 @@ impl Authority {
         self.issue_names(&identity.to_string(), names, usages, until)
     }
 
-    /// A certificate with any names and any end: how the tests make the ones that must be refused.
+    /// Issues a certificate with arbitrary names and expiry, for tests of rejection.
     ///
     /// # Errors
-    /// The key or certificate cannot be made.
+    /// The key or certificate cannot be created.
     pub fn issue_names(
         &self,
         common_name: &str,
@@ -158,10 +159,10 @@ impl Authority {
         })
     }
 
-    /// Issues a certificate and puts it to use at once: demo and tests.
+    /// Issues a certificate and returns it as TLS material, for the demo and tests.
     ///
     /// # Errors
-    /// The certificate cannot be made.
+    /// The certificate cannot be created.
     pub fn material(&self, identity: &Identity) -> Result<TlsMaterial, TlsError> {
         let issued = self
             .issue(identity, VALIDITY_DEFAULT)
@@ -171,19 +172,19 @@ impl Authority {
 }
 
 impl Issued {
-    /// The certificate, PEM.
+    /// Returns the certificate, PEM.
     #[must_use]
     pub fn certificate_pem(&self) -> &str {
         &self.certificate_pem
     }
 
-    /// The key, PKCS#8 PEM.
+    /// Returns the key, PKCS#8 PEM.
     #[must_use]
     pub fn key_pem(&self) -> &str {
         &self.key_pem
     }
 
-    /// Puts it to use, trusting `authority`.
+    /// Converts it to TLS material that trusts `authority`.
     ///
     /// # Errors
     /// The certificate names no identity.

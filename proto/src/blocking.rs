@@ -1,13 +1,13 @@
-//! Work that holds up a thread: files, signatures, long searches.
+//! Blocking work: files, signatures and long searches.
 //!
-//! A service runs on several threads and gives such work one of its own, so that nobody's heartbeat
-//! waits for it. A runtime of one thread has nobody to spare: a short command of the CLI, or a
-//! simulation, where an operating-system thread would end in another order in each run.
+//! A multi-threaded runtime runs it on a separate thread, so that it delays no heartbeat. A
+//! single-threaded runtime runs it inline. That suits short CLI commands, and keeps simulations
+//! deterministic.
 
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::task::{JoinError, spawn_blocking};
 
-/// Runs `work` and waits for what it returns.
+/// Runs `work` and returns its result.
 ///
 /// # Errors
 /// It panicked on its thread, or the runtime is shutting down.

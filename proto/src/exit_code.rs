@@ -1,20 +1,20 @@
 //! The exit codes of the command line: one meaning each.
 
-/// What a process of ours ends with.
+/// The exit code of a `quorate` process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum ExitCode {
     /// Done.
     Ok = 0,
-    /// Anything without a meaning of its own.
+    /// Any other error.
     Error = 1,
     /// The command line or an input is malformed.
     Usage = 2,
     /// The answer is no, or a verification failed.
     Negative = 3,
-    /// No quorum, or nobody could be reached; the outcome may be unknown.
+    /// No quorum, or no coordinator was reachable. The outcome may be unknown.
     NoQuorum = 4,
-    /// Rate-limited: later is fine.
+    /// Rate-limited; retry later.
     RateLimited = 5,
     /// A confirmation is missing.
     NotConfirmed = 6,
@@ -41,7 +41,7 @@ impl ExitCode {
         Self::WaitTimedOut,
     ];
 
-    /// The number.
+    /// Returns the number.
     #[must_use]
     pub const fn code(self) -> u8 {
         self as u8

@@ -1,9 +1,9 @@
-//! The interfaces of guarded systems: minimal `.proto` files of our own under `foreign/`, for adapters.
+//! Minimal APIs of guarded systems, generated from `foreign/*.proto`, for adapters.
 //!
-//! They belong to those systems: nothing here is promised, reflected or served by us, and the
-//! compatibility tests of `quorate.v1` do not read them. Servers are generated for stand-ins in tests.
+//! Quorate does not serve them, and its compatibility promise does not cover them. The generated
+//! servers are for fakes in tests.
 
-/// What adapters use of etcd's API v3.
+/// The subset of etcd's API v3 that adapters use.
 #[allow(
     clippy::all,
     clippy::allow_attributes_without_reason,
@@ -17,7 +17,7 @@ pub mod etcd {
     include!(concat!(env!("OUT_DIR"), "/etcdserverpb.rs"));
 }
 
-/// What adapters use of InferaDB Ledger's API, package `ledger.v1`.
+/// The subset of InferaDB Ledger's API, package `ledger.v1`, that adapters use.
 #[allow(
     clippy::all,
     clippy::allow_attributes_without_reason,

@@ -1,14 +1,14 @@
-//! The gRPC codes that our refusals use, known also where tonic is not compiled in.
+//! The gRPC codes of the error table, available without tonic.
 
 /// A gRPC status code of the error table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub enum GrpcCode {
-    /// The request can never be right.
+    /// The request is invalid in any state.
     InvalidArgument = 3,
-    /// It names something that is not there.
+    /// The object does not exist.
     NotFound = 5,
-    /// The caller may not.
+    /// The caller lacks permission.
     PermissionDenied = 7,
     /// A limit is reached.
     ResourceExhausted = 8,
@@ -16,18 +16,18 @@ pub enum GrpcCode {
     FailedPrecondition = 9,
     /// The state is not the expected one.
     Aborted = 10,
-    /// Beyond the end.
+    /// An index is beyond the end.
     OutOfRange = 11,
-    /// Nobody can answer now.
+    /// The service cannot answer now.
     Unavailable = 14,
     /// The log contradicts itself.
     DataLoss = 15,
-    /// Who are you?
+    /// The caller has no valid identity.
     Unauthenticated = 16,
 }
 
 impl GrpcCode {
-    /// The number on the wire.
+    /// Returns the number on the wire.
     #[must_use]
     pub const fn number(self) -> i32 {
         self as i32
@@ -50,7 +50,7 @@ impl GrpcCode {
         }
     }
 
-    /// The HTTP status of the standard mapping.
+    /// Returns the HTTP status of the standard mapping.
     #[must_use]
     pub const fn http_status(self) -> u16 {
         match self {

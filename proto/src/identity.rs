@@ -1,7 +1,7 @@
-//! Who is at the other end: the one URI name of a verified TLS certificate.
+//! TLS identities: the single URI name of a verified certificate.
 //!
-//! `spiffe://<network>/quorate/<role>/<id>`; the common name is ignored. A certificate only
-//! *admits* its holder to methods, authority is in the signed texts.
+//! The form is `spiffe://<network>/quorate/<role>/<id>`; the common name is ignored. A certificate
+//! only grants access to methods. Authority comes from signed statements.
 
 use std::fmt;
 use std::str::FromStr;
@@ -13,14 +13,14 @@ use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 const SCHEME: &str = "spiffe://";
 const PRODUCT: &str = "quorate";
 
-/// What a TLS identity is admitted as.
+/// The role of a TLS identity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Role {
     /// A replica of the decision state: Raft and the exchange of cosignatures.
     Coordinator,
     /// The process beside a guarded member.
     Agent,
-    /// A person.
+    /// A human operator.
     Operator,
     /// Reads only.
     Reader,
@@ -33,7 +33,7 @@ impl Role {
     pub const ALL: [Self; 5] =
         [Self::Coordinator, Self::Agent, Self::Operator, Self::Reader, Self::Alertmanager];
 
-    /// The word in names.
+    /// Returns the role as it appears in names.
     #[must_use]
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -63,8 +63,9 @@ impl FromStr for Role {
     }
 }
 
-/// A certificate or URI that names no identity of ours.
+/// A certificate or URI without a valid Quorate identity.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum IdentityError {
     /// Not an X.509 certificate.
     #[error("the certificate is not X.509")]
@@ -72,41 +73,24 @@ pub enum IdentityError {
     /// No URI among its names; the common name does not count.
     #[error("the certificate has no URI name")]
     NoUriName,
-    /// More than one, so it is not clear who it is.
+    /// More than one URI name.
     #[error("the certificate has {count} URI names, exactly one is allowed")]
-    SeveralUriNames {
-        /// How many.
-        count: usize,
-    },
+    SeveralUriNames { count: usize },
     /// Not of the form `spiffe://<network>/quorate/<role>/<id>`.
     #[error("`{uri}` is not spiffe://NETWORK/quorate/ROLE/ID")]
-    Shape {
-        /// The name.
-        uri: String,
-    },
+    Shape { uri: String },
     /// A role that this version does not know.
-    #[error("`{role}` is no role")]
-    UnknownRole {
-        /// The word.
-        role: String,
-    },
+    #[error("`{role}` is not a role")]
+    UnknownRole { role: String },
     /// A coordinator's id is its Raft node id.
-    #[error("`{id}` is no Raft node id: a decimal number from 1")]
-    NotANodeId {
-        /// The id.
-        id: String,
-    },
+    #[error("`{id}` is not a Raft node id: expected a decimal number from 1")]
+    NotANodeId { id: String },
     /// The network or id has characters that no key name may have.
     #[error("the name is not allowed: {0}")]
     Name(#[from] IdError),
-    /// Another deployment's.
+    /// An identity of another deployment.
     #[error("the certificate belongs to network `{have}`, not `{want}`")]
-    ForeignNetwork {
-        /// Its network.
-        have: NetworkName,
-        /// Ours.
-        want: NetworkName,
-    },
+    ForeignNetwork { have: NetworkName, want: NetworkName },
 }
 
 /// A TLS identity.
@@ -118,17 +102,17 @@ pub struct Identity {
 }
 
 impl Identity {
-    /// An identity of `network`.
+    /// Creates an identity.
     ///
     /// # Errors
-    /// The id is no label, or a coordinator's id is no Raft node id.
+    /// The id is not a label, or a coordinator's id is not a Raft node id.
     pub fn new(
         network: NetworkName,
         role: Role,
         id: impl Into<String>,
     ) -> Result<Self, IdentityError> {
         let id = id.into();
-        // A label is what every id of a name is; a key name bounds the whole.
+        // Every id is a label, and the whole must fit a key name.
         quorate_attest::id::MemberId::new(id.as_str())?;
         KeyName::new(format!("{network}/{role}/{id}"))?;
         if role == Role::Coordinator && node_id(&id).is_none() {
@@ -137,7 +121,7 @@ impl Identity {
         Ok(Self { network, role, id })
     }
 
-    /// A coordinator's identity.
+    /// Creates a coordinator's identity.
     ///
     /// # Errors
     /// `node_id` is 0.
@@ -145,13 +129,13 @@ impl Identity {
         Self::new(network, Role::Coordinator, node_id.to_string())
     }
 
-    /// The deployment.
+    /// Returns the deployment.
     #[must_use]
     pub const fn network(&self) -> &NetworkName {
         &self.network
     }
 
-    /// What it is admitted as.
+    /// Returns the role.
     #[must_use]
     pub const fn role(&self) -> Role {
         self.role
@@ -163,7 +147,7 @@ impl Identity {
         &self.id
     }
 
-    /// Raft node id; `None` if it is no coordinator.
+    /// Returns the Raft node id; `None` for other roles than coordinator.
     #[must_use]
     pub fn node_id(&self) -> Option<u64> {
         match self.role {
@@ -172,23 +156,23 @@ impl Identity {
         }
     }
 
-    /// The name of its signing key in the charter.
+    /// Returns the name of its signing key in the charter.
     #[must_use]
     pub fn key_name(&self) -> KeyName {
         KeyName::new(format!("{}/{}/{}", self.network, self.role, self.id))
             .expect("checked when the identity was made")
     }
 
-    /// The URI name of its certificate.
+    /// Returns the URI name of its certificate.
     #[must_use]
     pub fn uri(&self) -> String {
         format!("{SCHEME}{}/{PRODUCT}/{}/{}", self.network, self.role, self.id)
     }
 
-    /// From the one URI name of a DER certificate. The certificate must have been verified before.
+    /// Reads the identity of a DER certificate, which the caller must have verified.
     ///
     /// # Errors
-    /// No URI name or several, or one that is not ours.
+    /// It does not have exactly one URI name, or that name is not a Quorate identity.
     pub fn of_certificate(der: &[u8]) -> Result<Self, IdentityError> {
         let (rest, certificate) =
             X509Certificate::from_der(der).map_err(|_| IdentityError::NotX509)?;

@@ -25,87 +25,44 @@ pub const SECRET_BYTES_MAX: u64 = 16 * 1024;
 /// data directories. Kubernetes grants both to a pod's `fsGroup`.
 pub const TRUST_GROUP: &str = "QUORATE_TRUST_GROUP";
 
-/// Why a secret file was not read or written. Never holds key bytes.
+/// A failure to read or write a secret file. It never contains key bytes.
 #[derive(Debug, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum KeyFileError {
-    /// The operating system refused.
+    /// An I/O error.
     #[error("{}: cannot {action}", path.display())]
-    Io {
-        /// The file.
-        path: PathBuf,
-        /// What was tried.
-        action: &'static str,
-        /// Why not.
-        source: io::Error,
-    },
-    /// There is a file already.
-    #[error("{}: exists already and is not overwritten", path.display())]
-    Exists {
-        /// The file.
-        path: PathBuf,
-    },
+    Io { path: PathBuf, action: &'static str, source: io::Error },
+    /// The file already exists.
+    #[error("{}: already exists and is not overwritten", path.display())]
+    Exists { path: PathBuf },
     /// Symbolic links form a loop.
     #[error("{}: is a loop of symbolic links; point it at the key file", path.display())]
-    SymbolicLink {
-        /// The file.
-        path: PathBuf,
-    },
+    SymbolicLink { path: PathBuf },
     /// A directory, device or pipe.
-    #[error("{}: is no regular file", path.display())]
-    NotRegular {
-        /// The file.
-        path: PathBuf,
-    },
-    /// Somebody else could replace it.
+    #[error("{}: is not a regular file", path.display())]
+    NotRegular { path: PathBuf },
+    /// Another user owns it and could replace it.
     #[error("{}: belongs to user {have}, not to user {want} or root; run `chown {want}`", path.display())]
-    OtherOwner {
-        /// The file.
-        path: PathBuf,
-        /// Its owner.
-        have: u32,
-        /// This process.
-        want: u32,
-    },
-    /// Somebody else could read it.
+    OtherOwner { path: PathBuf, have: u32, want: u32 },
+    /// Other users can access it.
     #[error("{}: {}", path.display(), open_secret(*mode))]
-    OpenToOthers {
-        /// The file.
-        path: PathBuf,
-        /// Its permission bits.
-        mode: u32,
-    },
-    /// Somebody else could put other files into a data directory.
+    OpenToOthers { path: PathBuf, mode: u32 },
+    /// Other users can write to a data directory.
     #[error(
         "{}: mode {mode:04o} lets others write; run `chmod 700`{}",
         path.display(),
         or_trust_group(mode & 0o002 == 0)
     )]
-    DirectoryOpenToOthers {
-        /// The directory.
-        path: PathBuf,
-        /// Its permission bits.
-        mode: u32,
-    },
-    /// No key is as large.
+    DirectoryOpenToOthers { path: PathBuf, mode: u32 },
+    /// Too large for a key.
     #[error("{}: has more than {SECRET_BYTES_MAX} bytes", path.display())]
-    TooLarge {
-        /// The file.
-        path: PathBuf,
-    },
+    TooLarge { path: PathBuf },
     /// Not ASCII or UTF-8.
-    #[error("{}: is no text", path.display())]
-    NotText {
-        /// The file.
-        path: PathBuf,
-    },
-    /// The text is no usable key.
+    #[error("{}: is not text", path.display())]
+    NotText { path: PathBuf },
+    /// The text is not a usable key.
     #[error("{}: holds no usable key", path.display())]
-    Key {
-        /// The file.
-        path: PathBuf,
-        /// Why not.
-        source: KeyError,
-    },
+    Key { path: PathBuf, source: KeyError },
 }
 
 /// Writes a new signing key to `path`, and its verifier key to `<path>.vkey`.
@@ -128,7 +85,7 @@ pub fn load(path: &Path) -> Result<SecretKey, KeyFileError> {
     SecretKey::from_pem(&pem).map_err(|source| KeyFileError::Key { path: path.to_owned(), source })
 }
 
-/// Where the verifier key of the key file `path` stands.
+/// Returns the path of the verifier key for the key file `path`.
 #[must_use]
 pub fn vkey_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
@@ -147,7 +104,7 @@ pub fn create_secret(path: &Path, bytes: &[u8]) -> Result<(), KeyFileError> {
 /// Reads any secret text of at most [`SECRET_BYTES_MAX`] bytes.
 ///
 /// # Errors
-/// The file is not private to this user, too large or no text.
+/// The file is not private to this user, too large or not text.
 pub fn read_secret(path: &Path) -> Result<Zeroizing<String>, KeyFileError> {
     std::str::from_utf8(&read_private(path)?)
         .map(|text| Zeroizing::new(text.trim_start_matches('\u{feff}').to_owned()))
@@ -181,12 +138,12 @@ pub fn create_directory(path: &Path) -> Result<(), KeyFileError> {
     made.map_err(|source| failed(path, "create", source))
 }
 
-/// Whether nobody else can write to a data directory. What is in it may be read, it is in the log that
-/// readers see; but who can exchange a journal or a store makes its owner sign or act twice. Whoever
-/// opens one that is not there says so better.
+/// Checks that no other user can write to a data directory, since replacing a journal or store
+/// could make its owner sign or act twice. Reading is allowed: the content is in the log anyway. A
+/// missing directory passes, and is reported when it is opened.
 ///
 /// # Errors
-/// Others can write, or the directory cannot be looked at.
+/// Others can write to it, or its metadata cannot be read.
 pub fn check_directory(path: &Path) -> Result<(), KeyFileError> {
     let stat = match rustix::fs::stat(path) {
         Ok(stat) => stat,

@@ -1,25 +1,19 @@
-//! `quorate.v1` on the wire: the `.proto` files, what is generated from them, and what both sides of
-//! a connection share.
+//! The `quorate.v1` API: its `.proto` files, the generated code, and code that clients and servers
+//! share. It does not depend on the state machine or the store.
 //!
-//! In reading order:
+//! * [`pb`]: messages, services and the JSON mapping. [`wkt`]: their times and durations.
+//! * [`error_code`], [`exit_code`], [`grpc_code`]: the error table. [`problem`]: an error on the
+//!   wire.
+//! * [`convert`], [`page`]: conversions and paging. [`record`]: execution records.
+//! * [`identity`], [`tls`], [`authority`], [`key_file`]: identities, certificates and keys.
+//! * [`file`](mod@file), [`resolve`], [`blocking`], [`shell`]: files, name lookups, blocking work
+//!   and shell quoting.
+//! * [`foreign`]: APIs of guarded systems.
+//! * `client`: follows the leader and resumes watches (feature `client`).
 //!
-//! * [`pb`]: messages, services and the JSON mapping. [`wkt`]: times and spans in them.
-//! * [`error_code`], [`exit_code`], [`grpc_code`]: the one table of refusals. [`problem`]: a refusal
-//!   as it travels.
-//! * [`convert`], [`page`]: from the wire to the domain. [`record`]: what an agent keeps of an executed
-//!   decision. [`blocking`]: work that holds up a thread. [`shell`]: quoting of suggested commands.
-//! * [`identity`], [`tls`], [`authority`], [`key_file`]: who is who, and the files that prove it.
-//! * [`file`](mod@file): bounded reads, and checks that a place can be written.
-//! * [`foreign`]: what adapters speak to guarded systems.
-//! * [`resolve`]: name lookups for every outgoing connection.
-//! * `client`: follows the leader, resumes watches (feature `client`).
-//!
-//! **Compatibility.** Field numbers and types never change, names and reasons are never reused:
-//! `tests/compat.rs` holds the committed descriptor set against the present one, and
-//! `tests/frozen_bytes.rs` decodes what was once released. Signed things travel as the exact bytes
-//! that were signed and are never rebuilt from fields.
-//!
-//! This crate knows neither the decision machine nor the store.
+//! **Compatibility.** Field numbers and types never change, and names and reasons are never reused.
+//! The tests `compat` and `frozen_bytes` check the descriptors and decode released messages. Signed
+//! statements are sent as their exact bytes and never rebuilt from fields.
 
 pub mod authority;
 pub mod blocking;

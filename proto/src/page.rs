@@ -1,14 +1,14 @@
-//! Paging: the size a caller gets, and the token that continues exactly the same query.
+//! Paging: page sizes, and tokens that are bound to one query.
 
 use quorate_attest::id::Digest;
 
 use crate::error_code::ErrorCode;
 use crate::problem::Problem;
 
-/// Things on a page if the caller does not say.
+/// The default page size.
 pub const SIZE_DEFAULT: usize = 50;
 
-/// Most things on a page.
+/// The maximum page size.
 pub const SIZE_MAX: usize = 1_000;
 
 /// Bytes of the filter's digest in a token.
@@ -51,29 +51,29 @@ impl Page {
         }
     }
 
-    /// How many things to return, 1 to [`SIZE_MAX`].
+    /// Returns the page size, 1 to [`SIZE_MAX`].
     #[must_use]
     pub const fn size(&self) -> usize {
         self.size
     }
 
-    /// The cursor of the last thing of the page before.
+    /// Returns the cursor of the previous page's last item.
     #[must_use]
     pub fn after(&self) -> Option<&[u8]> {
         self.after.as_deref()
     }
 
-    /// The cursor as an index.
+    /// Returns the cursor as an index.
     ///
     /// # Errors
-    /// `PAGE_TOKEN_INVALID` if it is none.
+    /// `PAGE_TOKEN_INVALID` if it is not one.
     pub fn after_index(&self) -> Result<Option<u64>, Problem> {
         self.after()
             .map(|cursor| cursor.try_into().map(u64::from_be_bytes).map_err(|_| foreign_token()))
             .transpose()
     }
 
-    /// The token for the page after the thing at `cursor`, at most 64 bytes.
+    /// Returns the token for the page after `cursor`, which has at most 64 bytes.
     #[must_use]
     pub fn token(&self, cursor: &[u8]) -> String {
         debug_assert!(
@@ -83,7 +83,7 @@ impl Page {
         self.filter.iter().chain(cursor).map(|byte| format!("{byte:02x}")).collect()
     }
 
-    /// The token for the page after `index`.
+    /// Returns the token for the page after `index`.
     #[must_use]
     pub fn token_of_index(&self, index: u64) -> String {
         self.token(&index.to_be_bytes())

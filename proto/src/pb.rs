@@ -20,7 +20,7 @@ pub mod v1 {
     include!(concat!(env!("OUT_DIR"), "/quorate.v1.serde.rs"));
 }
 
-/// Between coordinators only.
+/// The internal API between coordinators.
 pub mod raft {
     /// Raft messages and the exchange of cosignatures.
     #[allow(
@@ -37,6 +37,6 @@ pub mod raft {
     }
 }
 
-/// Every `.proto` file of ours and the two of Google's they import, as an encoded
-/// `google.protobuf.FileDescriptorSet`: for reflection, and for the compatibility test.
+/// The encoded `google.protobuf.FileDescriptorSet` of Quorate's `.proto` files and their two
+/// imports, for reflection and the compatibility test.
 pub const FILE_DESCRIPTOR_SET: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));

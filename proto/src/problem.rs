@@ -1,7 +1,7 @@
-//! A refusal as it travels: an [`ErrorCode`], a sentence, the facts, and when to ask again.
+//! An API error: an [`ErrorCode`], a message, metadata and a retry time.
 //!
-//! Servers build one and turn it into a `tonic::Status` with `google.rpc` details; clients read it
-//! back. The CLI and the HTTP side print it as one JSON object.
+//! Servers convert it to a `tonic::Status` with `google.rpc` details, and clients convert it back.
+//! The CLI and the HTTP routes print it as one JSON object.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,7 +14,7 @@ use crate::exit_code::ExitCode;
 use crate::pb::v1::{Assessment, Refusal};
 use crate::wkt::Timestamp;
 
-/// The domain of every `google.rpc.ErrorInfo` of ours.
+/// The domain of Quorate's `google.rpc.ErrorInfo`.
 pub const DOMAIN: &str = "quorate.v1";
 
 /// Longest metadata value and message, in bytes: details travel in an HTTP/2 header block of at
@@ -25,7 +25,7 @@ const NEXT_ALLOWED: &str = "next_allowed";
 const COMMAND: &str = "command";
 const COORDINATOR: &str = "coordinator";
 
-/// A refusal with everything a person or a program needs to go on.
+/// A refused request, with its cause and remedy.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Problem {
     code: ErrorCode,
@@ -36,7 +36,7 @@ pub struct Problem {
 }
 
 impl Problem {
-    /// A refusal: `message` is one sentence that says what and why, with every value in it.
+    /// Creates a problem. `message` is one sentence with the cause and all relevant values.
     #[must_use]
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self {
@@ -48,14 +48,14 @@ impl Problem {
         }
     }
 
-    /// Adds a fact; keys are snake_case and those of the error table.
+    /// Adds metadata. Keys are snake_case, as listed in the error table.
     #[must_use]
     pub fn with(mut self, key: &str, value: impl fmt::Display) -> Self {
         self.metadata.insert(key.to_owned(), bounded(value.to_string()));
         self
     }
 
-    /// Adds several facts.
+    /// Adds several metadata entries.
     #[must_use]
     pub fn with_all<K: Into<String>, V: Into<String>>(
         mut self,
@@ -65,21 +65,21 @@ impl Problem {
         self
     }
 
-    /// Says after how long to ask again.
+    /// Sets the retry delay.
     #[must_use]
     pub fn retry_after(mut self, delay: Duration) -> Self {
         self.retry_after = Some(delay);
         self
     }
 
-    /// Says when it is allowed, and how long that is from `now`.
+    /// Sets the next allowed time, and the delay from `now`.
     #[must_use]
     pub fn next_allowed(self, at: Timestamp, now: Timestamp) -> Self {
         let problem = self.with(NEXT_ALLOWED, at);
         problem.retry_after(until(at, now))
     }
 
-    /// Names the command that would change it.
+    /// Sets the command that would resolve it.
     #[must_use]
     pub fn command(self, command: impl fmt::Display) -> Self {
         self.with(COMMAND, command)
@@ -99,62 +99,62 @@ impl Problem {
         self.fact(COORDINATOR)?.parse().ok()
     }
 
-    /// Attaches what `validate_only` found out.
+    /// Attaches the result of `validate_only`.
     #[must_use]
     pub fn assessment(mut self, assessment: Assessment) -> Self {
         self.assessment = Some(Box::new(assessment));
         self
     }
 
-    /// The code.
+    /// Returns the code.
     #[must_use]
     pub const fn code(&self) -> ErrorCode {
         self.code
     }
 
-    /// What and why, one sentence.
+    /// Returns the message.
     #[must_use]
     pub fn message(&self) -> &str {
         &self.message
     }
 
-    /// The facts.
+    /// Returns the metadata.
     #[must_use]
     pub const fn metadata(&self) -> &BTreeMap<String, String> {
         &self.metadata
     }
 
-    /// One fact.
+    /// Returns one metadata value.
     #[must_use]
     pub fn fact(&self, key: &str) -> Option<&str> {
         self.metadata.get(key).map(String::as_str)
     }
 
-    /// After how long to ask again.
+    /// Returns the retry delay.
     #[must_use]
     pub const fn delay(&self) -> Option<Duration> {
         self.retry_after
     }
 
-    /// When it is allowed.
+    /// Returns the next allowed time.
     #[must_use]
     pub fn allowed_at(&self) -> Option<Timestamp> {
         self.fact(NEXT_ALLOWED)?.parse().ok()
     }
 
-    /// What `validate_only` found out.
+    /// Returns the result of `validate_only`.
     #[must_use]
     pub fn assessed(&self) -> Option<&Assessment> {
         self.assessment.as_deref()
     }
 
-    /// The exit code of the command line.
+    /// Returns the exit code of the command line.
     #[must_use]
     pub const fn exit_code(&self) -> ExitCode {
         self.code.exit()
     }
 
-    /// Whether the same request, repeated soon, may be answered.
+    /// Returns whether the same request, repeated soon, may be answered.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         match self.code.retry() {
@@ -163,14 +163,14 @@ impl Problem {
         }
     }
 
-    /// The leader that a `NOT_LEADER` names: its Raft node id.
+    /// Returns the leader that a `NOT_LEADER` names: its Raft node id.
     #[must_use]
     pub fn leader_id(&self) -> Option<u64> {
         let named = self.fact("leader_id").filter(|_| self.code == ErrorCode::NotLeader);
         named?.parse().ok()
     }
 
-    /// As one JSON object: `{"error":{…}}`.
+    /// Converts it to the JSON object `{"error":{…}}`.
     #[must_use]
     pub fn document(&self) -> ErrorDocument {
         ErrorDocument {
@@ -187,7 +187,7 @@ impl Problem {
 }
 
 impl fmt::Display for Problem {
-    /// What, why, when, who can change it, the command.
+    /// Writes the message, the retry time, the remedy and the command.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.message.trim_end_matches('.'))?;
         f.write_str(".")?;
@@ -217,14 +217,14 @@ impl From<&Problem> for Refusal {
     }
 }
 
-/// An error as the CLI and the HTTP side print it.
+/// An error as the CLI and the HTTP routes print it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct ErrorDocument {
-    /// The one member.
+    /// The error.
     pub error: ErrorObject,
 }
 
-/// What an [`ErrorDocument`] says.
+/// The content of an [`ErrorDocument`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct ErrorObject {
@@ -234,12 +234,12 @@ pub struct ErrorObject {
     pub reason: String,
     /// One sentence.
     pub message: String,
-    /// The facts.
+    /// The metadata.
     pub metadata: BTreeMap<String, String>,
-    /// When it is allowed, RFC 3339; absent if time does not heal it.
+    /// The next allowed time in RFC 3339; absent if waiting does not help.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_allowed: Option<String>,
-    /// Where it is documented.
+    /// The path of its documentation.
     pub help: String,
 }
 

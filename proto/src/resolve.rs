@@ -39,7 +39,7 @@ thread_local! {
 /// Resolves `host:port`. An IP address needs no lookup.
 ///
 /// # Errors
-/// The text is no `host:port`, the lookup failed, or it took longer than [`LOOKUP_MAX`].
+/// The text is not `host:port`, the lookup failed, or it took longer than [`LOOKUP_MAX`].
 pub async fn lookup(address: &str) -> io::Result<Vec<SocketAddr>> {
     SYSTEM.lookup(address).await
 }
@@ -192,7 +192,7 @@ impl Resolver {
 
     async fn lookup(&self, address: &str) -> io::Result<Vec<SocketAddr>> {
         let Some((host, port)) = named(address) else {
-            let invalid = |_| io::Error::new(io::ErrorKind::InvalidInput, "it is no host:port");
+            let invalid = |_| io::Error::new(io::ErrorKind::InvalidInput, "it is not host:port");
             return address.parse().map(|literal| vec![literal]).map_err(invalid);
         };
         let before = self.refresh(host);

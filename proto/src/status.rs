@@ -15,20 +15,20 @@ use crate::problem::{DOMAIN, Problem};
 const ASSESSMENT_URL: &str = "type.googleapis.com/quorate.v1.Assessment";
 const ERROR_INFO_URL: &str = "type.googleapis.com/google.rpc.ErrorInfo";
 
-/// An assessment beyond this does not travel with an error: the header block is bounded.
+/// The largest assessment sent with an error, since the header block is bounded.
 const ASSESSMENT_BYTES_MAX: usize = 2_048;
 
-/// All facts together; what does not fit is left out, last key first.
+/// The maximum total size of metadata. Keys that do not fit are omitted, last first.
 const FACTS_BYTES_MAX: usize = 4_096;
 
-/// What a client waits after a retryable refusal that names no delay.
+/// The delay after a retryable refusal that names none.
 const RETRY_DEFAULT: Duration = Duration::from_millis(100);
 
 /// Shortest delay that is ever asked for.
 const RETRY_MIN: Duration = Duration::from_millis(10);
 
-/// `google.rpc.ErrorInfo` with its facts in order: one refusal is always the same bytes. HTTP/2 then
-/// sends a repeated one as a reference to the first, and a simulation can be repeated.
+/// `google.rpc.ErrorInfo` with sorted metadata, so that equal errors have equal bytes. HTTP/2 can
+/// then compress repeats, and simulations are deterministic.
 #[derive(Clone, PartialEq, Message)]
 struct ErrorInfo {
     #[prost(string, tag = "1")]
@@ -48,7 +48,8 @@ impl From<Problem> for Status {
             details.set_retry_info(Some(delay));
         }
         details.add_help_link(problem.code().row().meaning, problem.code().help());
-        // The status message adds who, when and how to the sentence; a client of ours wants it bare.
+        // The status message adds the remedy and retry time. Quorate's client needs it without
+        // them.
         details.set_localized_message("en", problem.message());
         add_violation(&mut details, &problem);
         let info = ErrorInfo {
@@ -79,7 +80,7 @@ fn bounded_facts(problem: &Problem) -> BTreeMap<String, String> {
         .collect()
 }
 
-/// The delay of `RetryInfo`: what the refusal says, else a default for what soon goes by.
+/// Returns the problem's delay, or a default if it is retryable.
 fn retry_delay(problem: &Problem) -> Option<Duration> {
     let default = match problem.code().retry() {
         Retry::Soon => Some(RETRY_DEFAULT),
@@ -103,7 +104,7 @@ fn add_violation(details: &mut ErrorDetails, problem: &Problem) {
     }
 }
 
-/// Adds what we encode ourselves to the details.
+/// Appends the details that this module encodes itself.
 fn with_ours(status: Status, ours: impl Iterator<Item = (&'static str, Vec<u8>)>) -> Status {
     let Ok(mut rich) = tonic_types::Status::decode(status.details()) else {
         return status;
@@ -119,8 +120,7 @@ fn with_ours(status: Status, ours: impl Iterator<Item = (&'static str, Vec<u8>)>
 }
 
 impl Problem {
-    /// Reads a refusal of ours back from a status. `None` if the status is not one: made by tonic
-    /// itself, by a proxy, or with a reason that this version does not know.
+    /// Parses a status. Returns `None` for one from tonic or a proxy, or with an unknown reason.
     #[must_use]
     pub fn from_status(status: &Status) -> Option<Self> {
         let details = status.check_error_details().ok()?;

@@ -1,8 +1,8 @@
-//! Mutual TLS for both sides: TLS 1.3 only, ring only, one authority for each deployment.
+//! Mutual TLS: TLS 1.3 with ring, and one authority per deployment.
 //!
-//! webpki compares DNS names only, so a coordinator's certificate carries
-//! `<id>.coordinator.quorate.internal`, used for nothing but that comparison: dialing 3 and reaching
-//! 2 fails in the handshake. Who a caller is comes from its URI name ([`crate::identity`]).
+//! webpki compares only DNS names, so a coordinator's certificate carries
+//! `<id>.coordinator.quorate.internal`. Its only purpose is to fail the handshake with the wrong
+//! coordinator. A caller's identity comes from its URI name ([`crate::identity`]).
 
 mod renewal;
 
@@ -27,51 +27,41 @@ const ALPN_HTTP1: &[u8] = b"http/1.1";
 
 /// TLS material that cannot be used.
 #[derive(Debug, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum TlsError {
-    /// A certificate file cannot be read or is no PEM.
+    /// A certificate file cannot be read or is not PEM.
     #[error("{}: no readable PEM certificates", path.display())]
-    Certificates {
-        /// The file.
-        path: PathBuf,
-        /// Why not.
-        source: rustls::pki_types::pem::Error,
-    },
+    Certificates { path: PathBuf, source: rustls::pki_types::pem::Error },
     /// It holds no certificate.
     #[error("{}: holds no certificate", path.display())]
-    NoCertificate {
-        /// The file.
-        path: PathBuf,
-    },
+    NoCertificate { path: PathBuf },
     /// The key file is not private, or not there.
     #[error(transparent)]
     KeyFile(#[from] KeyFileError),
     /// The key file holds no key that TLS can use.
     #[error("{}: holds no private key", path.display())]
-    NoKey {
-        /// The file.
-        path: PathBuf,
-    },
+    NoKey { path: PathBuf },
     /// Certificate and key do not fit, or the authority is unusable.
     #[error("the TLS certificate, key and authority do not work together")]
     Rustls(#[from] rustls::Error),
     /// No client could be verified.
     #[error("the TLS authority cannot verify clients")]
     Verifier(#[from] rustls::server::VerifierBuilderError),
-    /// Our own certificate names no identity.
-    #[error("our own TLS certificate is not usable: {0}")]
+    /// The local certificate names no identity.
+    #[error("the local TLS certificate is not usable: {0}")]
     Identity(#[from] IdentityError),
 }
 
-/// Whether a server admits connections without a client certificate.
+/// A server's requirement for client certificates.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ClientAuth {
-    /// No connection without one: between coordinators.
+    /// Required, as between coordinators.
     Required,
-    /// Such a connection is anonymous, and only health paths admit it.
+    /// Optional. Anonymous connections reach only the health paths.
     Optional,
 }
 
-/// Our certificate, our key, the authority.
+/// A certificate, its key and the trusted authority.
 #[derive(Debug)]
 pub struct TlsMaterial {
     chain: Vec<CertificateDer<'static>>,
@@ -105,10 +95,10 @@ impl TlsMaterial {
         Self::new(certificates(certificate)?, key, &certificates(authority)?)
     }
 
-    /// From values in memory: demo and tests.
+    /// Builds it from values in memory, for the demo and tests.
     ///
     /// # Errors
-    /// The certificate names no identity, or the authority is no certificate.
+    /// The certificate names no identity, or the authority is not a certificate.
     pub fn new(
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
@@ -123,16 +113,16 @@ impl TlsMaterial {
         Ok(Self { chain, key, roots: Arc::new(roots), identity, renewed: Arc::default() })
     }
 
-    /// Who we are.
+    /// Returns the certificate's identity.
     #[must_use]
     pub const fn identity(&self) -> &Identity {
         &self.identity
     }
 
-    /// For a listener: ALPN `h2` and `http/1.1`.
+    /// Builds a listener's configuration, with ALPN `h2` and `http/1.1`.
     ///
     /// # Errors
-    /// Certificate, key and authority do not work together.
+    /// The certificate, key and authority do not match.
     pub fn server_config(&self, auth: ClientAuth) -> Result<Arc<ServerConfig>, TlsError> {
         let provider = provider();
         let verifier = WebPkiClientVerifier::builder_with_provider(
@@ -154,10 +144,10 @@ impl TlsMaterial {
         Ok(Arc::new(config))
     }
 
-    /// For dialing a coordinator with our certificate: ALPN `h2`.
+    /// Builds a client's configuration, with ALPN `h2`.
     ///
     /// # Errors
-    /// Certificate, key and authority do not work together.
+    /// The certificate, key and authority do not match.
     pub fn client_config(&self) -> Result<Arc<ClientConfig>, TlsError> {
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])?
@@ -168,7 +158,7 @@ impl TlsMaterial {
     }
 }
 
-/// The name under which every client checks the certificate of coordinator `node_id`.
+/// Returns the name under which every client checks the certificate of coordinator `node_id`.
 #[must_use]
 pub fn coordinator_dns_name(node_id: u64) -> String {
     format!("{node_id}.coordinator.quorate.internal")
@@ -180,7 +170,7 @@ pub fn coordinator_server_name(node_id: u64) -> ServerName<'static> {
     ServerName::try_from(coordinator_dns_name(node_id)).expect("digits and letters")
 }
 
-/// The one TLS provider, named explicitly: nothing depends on a process-wide default.
+/// Returns the one TLS provider, named explicitly: nothing depends on a process-wide default.
 fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }

@@ -1,7 +1,7 @@
 //! Google's `Timestamp` and `Duration`, with their JSON forms (RFC 3339, `"1.5s"`).
 //!
-//! The wire form is Google's; the types are ours because the common JSON ones bring a second time
-//! library. Log time has milliseconds, and `convert::time` goes between the two.
+//! The wire form is Google's. The types are defined here because the usual ones with JSON support
+//! need a second time library. `convert::time` converts them to log time.
 
 use std::fmt;
 use std::str::FromStr;
@@ -36,27 +36,17 @@ pub struct Duration {
 
 /// A time or span that its JSON form cannot hold, or text that is neither.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum TimeTextError {
-    /// Outside of the years 0001 to 9999, or the nanoseconds are no fraction of a second.
-    #[error("{seconds} s and {nanos} ns is no representable time")]
-    OutOfRange {
-        /// The seconds.
-        seconds: i64,
-        /// The nanoseconds.
-        nanos: i32,
-    },
+    /// Outside the years 0001 to 9999, or nanoseconds out of range.
+    #[error("{seconds} s and {nanos} ns is not a representable time")]
+    OutOfRange { seconds: i64, nanos: i32 },
     /// Not RFC 3339.
-    #[error("`{text}` is no RFC 3339 time")]
-    NotRfc3339 {
-        /// The text.
-        text: String,
-    },
+    #[error("`{text}` is not an RFC 3339 time")]
+    NotRfc3339 { text: String },
     /// Not decimal seconds followed by `s`.
-    #[error("`{text}` is no duration such as `1.5s`")]
-    NotSeconds {
-        /// The text.
-        text: String,
-    },
+    #[error("`{text}` is not a duration such as `1.5s`")]
+    NotSeconds { text: String },
 }
 
 impl fmt::Display for Timestamp {

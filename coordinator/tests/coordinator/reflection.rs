@@ -82,3 +82,19 @@ async fn a_generic_client_finds_every_service_and_its_health() {
     }
     crate::support::steps::stop_all(running).await;
 }
+
+/// The reference takes its roles from the `.proto` comments, which the server does not read.
+#[test]
+fn the_api_reference_lists_the_roles_that_the_server_admits() {
+    use quorate_coordinator::access::{Admits, PATHS};
+
+    let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/grpc-api.md");
+    let page = std::fs::read_to_string(page).unwrap();
+    for (path, admits, _) in PATHS.iter().filter(|row| row.0.starts_with("/quorate.v1.")) {
+        let Admits::Roles(roles) = admits else { panic!("{path} needs no certificate") };
+        let roles: Vec<_> = roles.iter().map(|role| role.as_str()).collect();
+        let start = format!("| `{}`", path.rsplit('/').next().unwrap());
+        let row = page.lines().find(|line| line.starts_with(&start)).unwrap_or_default();
+        assert!(row.ends_with(&format!("| {} |", roles.join(", "))), "{path}: {row}");
+    }
+}

@@ -1,4 +1,4 @@
-//! The plan: what would be done, as one text that everybody computes alike.
+//! The plan: a canonical description of an action, which every party computes alike.
 //!
 //! Its digest is what validators vote on. It is computed from the charter's adapter, the kind, the
 //! target and the parameters, and from nothing else: no clock, no probe, no configuration of this
@@ -16,7 +16,7 @@ use crate::ladder;
 use crate::proposal::Param;
 use crate::remediation::Kind;
 
-/// The parameter that names the digest of the planned way back. It is no part of the plan's text.
+/// The parameter that holds the rollback's digest. It is not part of the plan's text.
 pub const ROLLBACK_PARAM: &str = "rollback";
 
 /// A plan text with its digests.
@@ -37,7 +37,7 @@ impl Plan {
     }
 }
 
-/// Why a proposal's plan is not the plan computed here.
+/// A mismatch between a proposal's plan and the one computed locally.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PlanDiffers {
     /// The plan lines differ.

@@ -21,7 +21,7 @@ use crate::identity::{Identity, IdentityError};
 use crate::resolve;
 use crate::tls::{TlsError, TlsMaterial, coordinator_server_name};
 
-/// Where one coordinator listens.
+/// The address of one coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Endpoint {
     /// Raft node id: the name that its certificate must carry.
@@ -49,31 +49,31 @@ pub trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
-/// A stream under way.
+/// A pending connection.
 pub type Dialing = Pin<Box<dyn Future<Output = io::Result<Box<dyn Io>>> + Send>>;
 
-/// Opens a byte stream to `host:port`. The default is TCP; a simulation brings its own.
+/// A function that connects to `host:port`. The default is TCP; a simulation supplies its own.
 pub type Dial = Arc<dyn Fn(String) -> Dialing + Send + Sync>;
 
-/// How the bytes travel.
+/// The transport security of a connection.
 #[derive(Clone)]
 pub enum Transport {
-    /// Mutual TLS; the other end must be the coordinator that was dialed, of our network.
+    /// Mutual TLS. The peer must be the dialed coordinator of this network.
     Tls {
         /// Our certificate and the authority.
         config: Arc<ClientConfig>,
         /// Our network.
         network: NetworkName,
     },
-    /// Nothing: only to the loopback listener of a demo.
+    /// No TLS. Only for the demo's loopback listener.
     PlainText,
 }
 
 impl Transport {
-    /// Mutual TLS as who `material` is.
+    /// Configures mutual TLS with `material`.
     ///
     /// # Errors
-    /// Certificate, key and authority do not work together.
+    /// The certificate, key and authority do not match.
     pub fn tls(material: &TlsMaterial) -> Result<Self, TlsError> {
         Ok(Self::Tls {
             config: material.client_config()?,
@@ -82,18 +82,18 @@ impl Transport {
     }
 }
 
-/// For so long a connection remembers a call that was given up, and ignores what still comes for it. HTTP/2's
-/// usual second is one of real time, which must decide nothing in a simulation.
+/// The time for which late frames of a cancelled call are ignored. HTTP/2's default of one second
+/// is real time, which must not affect a simulation.
 pub const REMEMBER_GIVEN_UP: Duration = Duration::from_secs(600);
 
-/// Times of a connection.
+/// Timeouts of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ChannelOptions {
     /// TCP and TLS together, without the name lookup.
     pub connect_timeout: Duration,
-    /// HTTP/2 ping interval, also while idle: a stopped or partitioned peer is found by it alone.
+    /// The HTTP/2 ping interval, also while idle. Only pings detect a stopped or partitioned peer.
     pub keep_alive_interval: Duration,
-    /// How long a ping may stay unanswered.
+    /// The timeout of a ping.
     pub keep_alive_timeout: Duration,
 }
 
@@ -107,44 +107,28 @@ impl Default for ChannelOptions {
     }
 }
 
-/// The connection was not established, so nothing was sent on it.
+/// A failure to connect. Nothing was sent.
 #[derive(Debug, ThisError)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum DialError {
     /// TCP or TLS failed.
     #[error("cannot connect to {address}")]
-    Io {
-        /// Where.
-        address: String,
-        /// Why not.
-        source: io::Error,
-    },
-    /// Neither failed nor done in time.
+    Io { address: String, source: io::Error },
+    /// The connection timed out.
     #[error("{address} did not answer within {} ms", after.as_millis())]
-    Timeout {
-        /// Where.
-        address: String,
-        /// The limit.
-        after: Duration,
-    },
-    /// Somebody else answered.
+    Timeout { address: String, after: Duration },
+    /// The peer is not the dialed coordinator.
     #[error("{address} is not coordinator {wanted}: {found}")]
-    WrongPeer {
-        /// Where.
-        address: String,
-        /// Who was dialed.
-        wanted: u64,
-        /// Who answered.
-        found: WrongPeer,
-    },
+    WrongPeer { address: String, wanted: u64, found: WrongPeer },
 }
 
-/// Who answered instead.
+/// The unexpected peer of a connection.
 #[derive(Debug, ThisError)]
 pub enum WrongPeer {
     /// Its certificate names no identity of our network.
     #[error(transparent)]
     Identity(#[from] IdentityError),
-    /// Another one of ours.
+    /// Another identity of this network.
     #[error("it is {0}")]
     Other(Identity),
     /// It showed no certificate.
@@ -152,18 +136,18 @@ pub enum WrongPeer {
     NoCertificate,
 }
 
-/// Not a `host:port`.
+/// An address that is not `host:port`.
 #[derive(Debug, Clone, PartialEq, Eq, ThisError)]
-#[error("`{address}` is no host:port")]
+#[error("`{address}` is not host:port")]
 pub struct BadAddress {
     /// The text.
     pub address: String,
 }
 
-/// A channel that connects when it is first used, and again whenever it broke.
+/// Creates a channel that connects on first use and reconnects as needed.
 ///
 /// # Errors
-/// The address is no `host:port`.
+/// The address is not `host:port`.
 pub fn channel(
     endpoint: &Endpoint,
     transport: &Transport,
@@ -173,7 +157,7 @@ pub fn channel(
     observed_channel(endpoint, transport, options, dial, Arc::default())
 }
 
-/// The same, and `connected` becomes true before the first byte of a call can be sent.
+/// Like [`channel`], and sets `connected` before the first byte of a call can be sent.
 pub(super) fn observed_channel(
     endpoint: &Endpoint,
     transport: &Transport,
@@ -244,7 +228,7 @@ async fn connect(
     }
 }
 
-/// The handshake compared the DNS name; this compares who the authority says it is.
+/// Checks the peer's URI identity. The handshake checked only its DNS name.
 fn check_peer(
     chain: Option<&[rustls::pki_types::CertificateDer<'_>]>,
     network: &NetworkName,
@@ -255,12 +239,12 @@ fn check_peer(
     if identity.node_id() == Some(id) { Ok(()) } else { Err(WrongPeer::Other(identity)) }
 }
 
-/// Whether the call failed before anything was sent.
+/// Returns whether the call failed before anything was sent.
 pub(super) fn never_sent(status: &tonic::Status) -> bool {
     causes(status).any(|cause| cause.is::<DialError>())
 }
 
-/// The reason at the bottom of a transport failure, for people.
+/// Returns the innermost cause of a transport failure.
 pub(super) fn root_cause(status: &tonic::Status) -> String {
     let dial = causes(status).find(|cause| cause.is::<DialError>());
     match (dial, causes(status).last()) {

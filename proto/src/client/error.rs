@@ -1,4 +1,4 @@
-//! How a call ends when it does not succeed.
+//! Errors of a call, and the retry policy.
 
 use std::error::Error as _;
 use std::fmt;
@@ -13,21 +13,20 @@ use crate::exit_code::ExitCode;
 use crate::problem::Problem;
 use crate::resolve;
 
-/// One coordinator that was asked in vain.
+/// A failed attempt at one coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Attempt {
     /// Its Raft node id.
     pub id: u64,
     /// Its address.
     pub address: String,
-    /// Why not.
+    /// The cause.
     pub why: String,
-    /// Whether it answered at all: with a reason to ask again, or with the leader's id.
+    /// Whether it responded, with a retryable error or the leader's id.
     pub answered: bool,
 }
 
-/// Every coordinator that was asked in vain, the newest reason of each. Those that nobody came to ask
-/// in time are not among them.
+/// The last failed attempt at each coordinator that was tried.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Attempts(pub Vec<Attempt>);
 
@@ -50,43 +49,36 @@ impl Attempts {
     }
 }
 
-/// Why a call did not succeed.
+/// A failure of a call.
 #[derive(Debug, Clone, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum CallError {
     /// A coordinator refused, with a reason.
     #[error("{0}")]
     Refused(Box<Problem>),
-    /// Nobody answered in time, and nothing was sent that could have taken effect.
+    /// No coordinator responded in time, and nothing that was sent can have taken effect.
     #[error("no coordinator could be reached: {attempts}")]
-    Unreachable {
-        /// Who was asked.
-        attempts: Attempts,
-    },
+    Unreachable { attempts: Attempts },
     /// It may have taken effect. Repeating it with the same request id is safe.
     #[error("the outcome is unknown: {attempts}")]
     OutcomeUnknown {
         /// The id to repeat it with; empty for a read.
         request_id: String,
-        /// Who was asked.
         attempts: Attempts,
     },
-    /// Something answers there that is no public port of a coordinator.
+    /// The address is not a coordinator's public port.
     #[error(
         "{address} does not serve quorate.v1; this may be a coordinator's peer port; the public one \
          is the port before it"
     )]
-    NotServed {
-        /// The address that was asked.
-        address: String,
-    },
-    /// A status without a reason of ours: made by tonic or by something in between.
+    NotServed { address: String },
+    /// A status without a Quorate reason, from tonic or a proxy.
     #[error("{}: {}", .0.code().description(), .0.message())]
     Status(Box<Status>),
 }
 
 impl CallError {
-    /// The same, with the address where it has to be named: who knows no method of ours is the wrong
-    /// server or port.
+    /// Adds the address if the method is unknown there, which means a wrong server or port.
     pub(super) fn at(self, endpoint: &Endpoint) -> Self {
         if let Self::Status(status) = &self
             && status.code() == Code::Unimplemented
@@ -96,7 +88,7 @@ impl CallError {
         self
     }
 
-    /// The refusal, if a coordinator refused.
+    /// Returns the refusal, if a coordinator refused.
     #[must_use]
     pub fn problem(&self) -> Option<&Problem> {
         match self {
@@ -108,7 +100,7 @@ impl CallError {
         }
     }
 
-    /// The exit code of the command line.
+    /// Returns the exit code of the command line.
     #[must_use]
     pub fn exit_code(&self) -> ExitCode {
         match self {
@@ -136,7 +128,7 @@ impl CallError {
     }
 }
 
-/// What one attempt says about the next.
+/// The next step after a failed attempt.
 pub(super) enum Verdict {
     /// Final: asking again changes nothing.
     Final(CallError),
@@ -144,26 +136,26 @@ pub(super) enum Verdict {
     Local(CallError),
     /// Ask the coordinator with this Raft node id, at once.
     AskLeader(u64),
-    /// It had no place free, and looked at nothing: ask it again after this time, as it says.
+    /// It was overloaded and did not process the request. Retry after this delay.
     Wait(Box<Problem>, Duration),
     /// Ask again, a little later.
     Again(Again),
 }
 
-/// Why to ask again.
+/// The cause of a retry.
 pub(super) struct Again {
-    /// For people.
+    /// The description.
     pub(super) why: String,
     /// The attempt may have taken effect.
     pub(super) unknown: bool,
-    /// A coordinator said so, and not the way to it.
+    /// A coordinator responded; this is not a transport failure.
     pub(super) answered: bool,
-    /// The server's own advice.
+    /// The delay that the server requested.
     pub(super) delay: Option<Duration>,
 }
 
-/// Judges a failed attempt: one exhaustive table.
-pub(super) fn judge(status: Status) -> Verdict {
+/// Classifies a failed attempt.
+pub(super) fn classify(status: Status) -> Verdict {
     if let Some(problem) = Problem::from_status(&status) {
         if let Some(leader) = problem.leader_id().filter(|&id| id != 0) {
             return Verdict::AskLeader(leader);

@@ -16,7 +16,7 @@ pub fn request_id() -> String {
     uuid::Uuid::new_v4().to_string()
 }
 
-/// Reads go to anyone if they may be stale.
+/// Routes stale reads to any coordinator, and others to the leader.
 fn route_of(consistency: i32) -> Route {
     match Consistency::try_from(consistency) {
         Ok(Consistency::Stale) => Route::Any,
@@ -31,7 +31,7 @@ macro_rules! reads {
                 #[doc = $doc]
                 ///
                 /// # Errors
-                /// A refusal, or nobody answered in time.
+                /// A refusal, or a timeout.
                 pub async fn $method(
                     &self,
                     message: pb::$request,
@@ -59,7 +59,7 @@ macro_rules! writes {
                 /// An empty `request_id` is replaced by a fresh one.
                 ///
                 /// # Errors
-                /// A refusal; nobody answered in time; or the outcome is unknown.
+                /// A refusal, a timeout, or an unknown outcome.
                 pub async fn $method(
                     &self,
                     mut message: pb::$request,
@@ -85,58 +85,58 @@ reads! {
     proposals_client::ProposalsClient.get_proposal(GetProposalRequest) -> GetProposalResponse:
         "One proposal.";
     proposals_client::ProposalsClient.list_proposals(ListProposalsRequest) -> ListProposalsResponse:
-        "One page of proposals, newest first.";
+        "Lists a page of proposals, newest first.";
     log_client::LogClient.get_checkpoint(GetCheckpointRequest) -> GetCheckpointResponse:
         "A certified head.";
     log_client::LogClient.get_leaf(GetLeafRequest) -> GetLeafResponse:
         "One leaf.";
     log_client::LogClient.list_leaves(ListLeavesRequest) -> ListLeavesResponse:
-        "One page of leaves, in order of index.";
+        "Lists a page of leaves in index order.";
     log_client::LogClient.get_inclusion_proof(GetInclusionProofRequest) -> GetInclusionProofResponse:
-        "An inclusion proof.";
+        "Returns an inclusion proof.";
     log_client::LogClient.get_consistency_proof(GetConsistencyProofRequest) -> GetConsistencyProofResponse:
         "A consistency proof.";
     log_client::LogClient.get_certificate(GetCertificateRequest) -> GetCertificateResponse:
-        "A certificate; waits until the deadline for one that is not certified yet.";
+        "Returns a certificate, waiting until the deadline for the leaf to be certified.";
     log_client::LogClient.get_decision(GetDecisionRequest) -> GetDecisionResponse:
         "One decision.";
     log_client::LogClient.list_decisions(ListDecisionsRequest) -> ListDecisionsResponse:
-        "One page of decisions, newest first.";
+        "Lists a page of decisions, newest first.";
     agents_client::AgentsClient.list_agents(ListAgentsRequest) -> ListAgentsResponse:
-        "One page of agents.";
+        "Lists a page of agents.";
     charters_client::ChartersClient.get_charter(GetCharterRequest) -> GetCharterResponse:
         "A charter.";
     charters_client::ChartersClient.list_charters(ListChartersRequest) -> ListChartersResponse:
-        "One page of charters, oldest first.";
+        "Lists a page of charters, oldest first.";
     quorum_client::QuorumClient.list_coordinators(ListCoordinatorsRequest) -> ListCoordinatorsResponse:
         "The coordinators.";
     automation_client::AutomationClient.list_pauses(ListPausesRequest) -> ListPausesResponse:
-        "The pauses in force.";
+        "Lists the active pauses.";
     automation_client::AutomationClient.list_overrides(ListOverridesRequest) -> ListOverridesResponse:
-        "The overrides in force.";
+        "Lists the active overrides.";
     automation_client::AutomationClient.list_budgets(ListBudgetsRequest) -> ListBudgetsResponse:
-        "The budget keys.";
+        "Lists the budgets.";
     automation_client::AutomationClient.list_actions(ListActionsRequest) -> ListActionsResponse:
-        "The action in each cluster's slot.";
+        "Lists the action in each cluster's slot.";
     automation_client::AutomationClient.list_incidents(ListIncidentsRequest) -> ListIncidentsResponse:
-        "One page of incidents.";
+        "Lists a page of incidents.";
     status_client::StatusClient.get_status(GetStatusRequest) -> GetStatusResponse:
-        "The state of the deployment.";
+        "Returns the state of the deployment.";
 }
 
 writes! {
     proposals_client::ProposalsClient.open_proposal(OpenProposalRequest) -> OpenProposalResponse:
-        "Opens a proposal, or asks what would happen.";
+        "Opens or validates a proposal.";
     proposals_client::ProposalsClient.veto_proposal(VetoProposalRequest) -> VetoProposalResponse:
-        "Hands a veto to the leader. [`Client::veto_everywhere`] tells every coordinator.";
+        "Sends a veto to the leader. [`Client::veto_everywhere`] sends it to all.";
     votes_client::VotesClient.submit_vote(SubmitVoteRequest) -> SubmitVoteResponse:
         "Submits votes: answered once verified, replicated and fsynced on a majority.";
     agents_client::AgentsClient.claim(ClaimRequest) -> ClaimResponse:
         "Claims a decision before its start.";
     agents_client::AgentsClient.report(ReportRequest) -> ReportResponse:
-        "Hands in a report.";
+        "Submits a report.";
     charters_client::ChartersClient.amend_charter(AmendCharterRequest) -> AmendCharterResponse:
-        "Puts a charter of the next epoch in force, or asks what would happen.";
+        "Submits or validates an amendment.";
     automation_client::AutomationClient.submit_act(SubmitActRequest) -> SubmitActResponse:
         "Submits an operator's act.";
     automation_client::AutomationClient.submit_override(SubmitOverrideRequest) -> SubmitOverrideResponse:
@@ -144,17 +144,17 @@ writes! {
     automation_client::AutomationClient.submit_pause(SubmitPauseRequest) -> SubmitPauseResponse:
         "Submits a pause or resume.";
     automation_client::AutomationClient.reissue_action(ReissueActionRequest) -> ReissueActionResponse:
-        "Re-issues a stuck decision, or asks what would happen.";
+        "Re-issues a stuck decision, or validates the re-issue.";
 }
 
 /// One coordinator's Raft node id and its answer.
 pub type Answer<R> = (u64, Result<R, CallError>);
 
 impl Client {
-    /// Hands leadership over. Asking twice is harmless.
+    /// Transfers leadership. Repeating the call is harmless.
     ///
     /// # Errors
-    /// A refusal, or nobody answered in time.
+    /// A refusal, or a timeout.
     pub async fn transfer_leader(
         &self,
         message: pb::TransferLeaderRequest,
@@ -168,7 +168,7 @@ impl Client {
     /// Returns the newest facts of each agent, reading as many pages as that takes.
     ///
     /// # Errors
-    /// A refusal, or nobody answered in time.
+    /// A refusal, or a timeout.
     pub async fn list_facts(
         &self,
         mut message: pb::ListFactsRequest,
@@ -200,8 +200,8 @@ impl Client {
         Ok(all)
     }
 
-    /// Hands a fact to every coordinator: each compares it before it cosigns, so a leader gains
-    /// nothing by withholding it.
+    /// Sends an observation to every coordinator. Each checks it before cosigning, so the leader
+    /// cannot withhold it.
     pub async fn observe_everywhere(
         &self,
         message: pb::ObserveRequest,
@@ -212,7 +212,8 @@ impl Client {
         .await
     }
 
-    /// Asks every coordinator for the same claim: one of them may lie (no-double-execution).
+    /// Sends the same claim to every coordinator, since one may be Byzantine
+    /// (*no-double-execution*).
     pub async fn claim_everywhere(
         &self,
         message: pb::ClaimRequest,
@@ -223,7 +224,7 @@ impl Client {
         .await
     }
 
-    /// Hands a report to every coordinator, when one has taken it and the log does not show it.
+    /// Sends a report to every coordinator, for when one accepted it but the log does not show it.
     pub async fn report_everywhere(
         &self,
         message: pb::ReportRequest,
@@ -237,7 +238,7 @@ impl Client {
         .await
     }
 
-    /// Hands a veto to every coordinator: whoever holds it refuses to cosign (veto-final).
+    /// Sends a veto to every coordinator. Each that stores it refuses to cosign (*veto-final*).
     pub async fn veto_everywhere(
         &self,
         mut message: pb::VetoProposalRequest,
@@ -254,10 +255,10 @@ impl Client {
         .await
     }
 
-    /// Hands a record to one coordinator. Asking twice is harmless: it is kept by its digest.
+    /// Stores a record at one coordinator. Repeating the call is harmless.
     ///
     /// # Errors
-    /// A refusal, or it did not answer in time.
+    /// A refusal, or a timeout.
     pub async fn put_record(
         &self,
         node_id: u64,
@@ -270,11 +271,11 @@ impl Client {
         .await
     }
 
-    /// The exact bytes of the record with `digest`, from whichever coordinator has it first. Bytes of
-    /// another digest count as no answer.
+    /// Returns the record with `digest` from the first coordinator that sends matching bytes.
     ///
     /// # Errors
-    /// No coordinator has it: what the last one said, with the agent whose host holds it if one knew.
+    /// No coordinator has it. The error is the last response, and names the agent that holds the
+    /// record if any coordinator knew.
     pub async fn get_record(&self, digest: &Digest) -> Result<Vec<u8>, CallError> {
         let mut calls = tokio::task::JoinSet::new();
         for id in self.endpoints().map(|endpoint| endpoint.id) {
@@ -310,7 +311,7 @@ impl Client {
         Err(refused.unwrap_or_else(|| CallError::Refused(Box::new(nobody()))))
     }
 
-    /// The status of one coordinator as it sees itself.
+    /// Returns the status of one coordinator as it sees itself.
     ///
     /// # Errors
     /// A refusal, or it did not answer in time.
@@ -323,7 +324,7 @@ impl Client {
         self.call(Route::Only(node_id), "", message, status).await
     }
 
-    /// The status of every coordinator as it sees itself, without hashes.
+    /// Returns the status of every coordinator as it sees itself, without hashes.
     pub async fn status_everywhere(&self) -> Vec<Answer<pb::GetStatusResponse>> {
         let consistency = Consistency::Stale.into();
         self.call_each(pb::GetStatusRequest { consistency, with_hashes: false }, status).await

@@ -1,9 +1,9 @@
-//! The client of `quorate.v1`: follows the leader, backs off, repeats with one request id.
+//! The client of `quorate.v1`, which follows the leader and retries with backoff.
 //!
-//! Every mutating call carries a request id that the state machine deduplicates, so a call whose
-//! outcome is unknown is repeated safely, at another coordinator too, until its deadline. Reads are
-//! repeated without further thought. A refusal is returned at once, unless it is local to one
-//! coordinator: then the others are asked first.
+//! Every write carries a request id that the state machine deduplicates, so a call with an unknown
+//! outcome is safely retried, at any coordinator, until its deadline. Reads are always retried. A
+//! refusal is returned at once, unless it is local to one coordinator; then the others are tried
+//! first.
 
 mod channel;
 mod deadline;
@@ -35,7 +35,7 @@ pub use watch::{DecisionWatch, LogWatch, ProposalWatch, Watch, Watched};
 
 use channel::observed_channel;
 use deadline::Deadline;
-use error::{Again, Verdict, judge};
+use error::{Again, Verdict, classify};
 use round::Round;
 
 use crate::resolve;
@@ -49,15 +49,15 @@ const REDIRECTS_MAX: usize = 3;
 /// A call waits up to this many times its deadline for the first name lookup, before the deadline starts.
 const LOOKUP_DEADLINES: u32 = 3;
 
-/// Times of a client.
+/// Timeouts of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClientOptions {
     /// One call with all its attempts.
     pub deadline: Duration,
     /// One attempt.
     pub attempt_timeout: Duration,
-    /// No attempt but the first begins with less time left: it would end in doubt, and bury the
-    /// reason that the one before it gave.
+    /// The minimum time left for a retry. A shorter one would end with an unknown outcome and hide
+    /// the previous error.
     pub attempt_min: Duration,
     /// First pause between attempts; it doubles, with jitter.
     pub backoff_min: Duration,
@@ -80,12 +80,12 @@ impl Default for ClientOptions {
     }
 }
 
-/// Whom a call is for.
+/// The recipient of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Route {
-    /// The leader, or whoever forwards to it.
+    /// The leader, or a coordinator that forwards to it.
     Leader,
-    /// Anyone that answers: stale reads.
+    /// Any coordinator, for stale reads.
     Any,
     /// This coordinator alone, by Raft node id.
     Only(u64),
@@ -110,11 +110,11 @@ struct Node {
 }
 
 impl Client {
-    /// A client of the coordinators at `endpoints`, which should be all of them. Nothing is
-    /// connected yet, but their names are looked up.
+    /// Creates a client for `endpoints`, which should list all coordinators. It starts the name
+    /// lookups but does not connect yet.
     ///
     /// # Errors
-    /// An address is no `host:port`, or there is none.
+    /// There is no address, or one is not `host:port`.
     pub fn new(
         endpoints: impl IntoIterator<Item = Endpoint>,
         transport: &Transport,
@@ -125,7 +125,7 @@ impl Client {
         Ok(client)
     }
 
-    /// The same over other byte streams than TCP.
+    /// Like [`Client::new`], with a custom transport.
     ///
     /// # Errors
     /// As [`Client::new`].
@@ -151,23 +151,23 @@ impl Client {
         Ok(Self { nodes, preferred: Arc::new(AtomicUsize::new(0)), options })
     }
 
-    /// The same client with another deadline for each call.
+    /// Sets the deadline of each call.
     #[must_use]
     pub fn with_deadline(mut self, deadline: Duration) -> Self {
         self.options.deadline = deadline;
         self
     }
 
-    /// The coordinators it knows.
+    /// Returns the coordinators it knows.
     pub fn endpoints(&self) -> impl Iterator<Item = &Endpoint> {
         self.nodes.iter().map(|node| &node.endpoint)
     }
 
-    /// Calls until somebody answers or refuses for good, or the deadline passes. `request_id` is
-    /// what an unknown outcome is reported with; empty for reads.
+    /// Retries a call until it succeeds, is finally refused, or the deadline passes. `request_id`
+    /// is reported with an unknown outcome, and is empty for reads.
     ///
     /// # Errors
-    /// A refusal, or nobody answered in time.
+    /// A refusal, or a timeout.
     pub async fn call<T, R, F, Fut>(
         &self,
         route: Route,
@@ -213,7 +213,7 @@ impl Client {
             deadline.excuse_suspension(begun, limit);
             let mut pause = pauses.next().unwrap_or(self.options.backoff_max);
             let mut next = None;
-            match judge(status) {
+            match classify(status) {
                 Verdict::Final(error) => return Err(error.at(&node.endpoint)),
                 Verdict::Local(error) if is_fixed => return Err(error),
                 Verdict::Local(error) => {
@@ -326,7 +326,7 @@ impl Client {
         }
     }
 
-    /// A call for one coordinator alone says nothing about whom the others should ask.
+    /// Prefers this coordinator for later calls, unless the call was routed to it alone.
     fn remember(&self, at: usize, route: Route) {
         match route {
             Route::Leader | Route::Any => self.preferred.store(at, Ordering::Relaxed),
@@ -334,14 +334,14 @@ impl Client {
         }
     }
 
-    /// Asks another coordinator than `id` first from now on: what it says is too old.
+    /// Stops preferring coordinator `id`, whose state is too old.
     pub fn avoid(&self, id: u64) {
         if let Some(at) = self.position(id) {
             self.leave(at, Route::Any);
         }
     }
 
-    /// Whoever did not answer is not asked first again, unless another call found somebody meanwhile.
+    /// Stops preferring a coordinator that did not respond, unless another call already did so.
     fn leave(&self, at: usize, route: Route) {
         let next = self.after(at, route);
         let order = Ordering::Relaxed;

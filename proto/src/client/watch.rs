@@ -1,4 +1,4 @@
-//! Watches that resume where they broke, at another coordinator if need be.
+//! Watches that resume after a failure, at another coordinator if necessary.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -9,7 +9,7 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::deadline::Deadline;
-use super::error::{Again, Verdict, judge};
+use super::error::{Again, Verdict, classify};
 use super::round::Round;
 use super::{Attempts, CallError, Client, DECODE_BYTES_MAX, Route};
 use crate::error_code::ErrorCode;
@@ -23,7 +23,7 @@ use crate::pb::v1::{
     WatchLogRequest, WatchLogResponse, WatchProposalsRequest, WatchProposalsResponse,
 };
 
-/// A coordinator sends a heartbeat every ten seconds; one that is silent for longer is left.
+/// The silence after which a watch leaves a coordinator. Heartbeats come every ten seconds.
 const SILENCE_MAX: Duration = Duration::from_secs(25);
 
 /// A watch leaves a coordinator whose heartbeat says that it has not been current for this long.
@@ -35,9 +35,9 @@ const ESTABLISHED: Duration = Duration::from_secs(1);
 /// The number of decisions that a watch keeps following across a reconnection.
 const FOLLOWED_MAX: usize = 64;
 
-/// What can be watched: how to start, and where to start again.
+/// A watch request that can be started and resumed.
 pub trait Watched: Clone + Send + 'static {
-    /// What arrives.
+    /// The type of its events.
     type Event: Send + 'static;
 
     /// Starts it at one coordinator.
@@ -46,7 +46,7 @@ pub trait Watched: Clone + Send + 'static {
         request: Request<Self>,
     ) -> impl Future<Output = Result<Response<Streaming<Self::Event>>, Status>> + Send;
 
-    /// Moves the start behind `event`.
+    /// Moves the start past `event`.
     fn advance(&mut self, event: &Self::Event);
 
     /// Returns the coordinator's state, if `event` is a heartbeat.
@@ -131,7 +131,7 @@ impl Watched for WatchProposalsRequest {
             .await
     }
 
-    /// A new start begins with every matching proposal as it is: nothing to remember.
+    /// Does nothing: a restarted watch sends every matching proposal again.
     fn advance(&mut self, _: &WatchProposalsResponse) {}
 
     fn heartbeat(event: &WatchProposalsResponse) -> Option<&ReadState> {
@@ -163,24 +163,24 @@ impl Client {
     /// Starts a watch. Nothing is sent before the first [`Watch::next`].
     #[must_use]
     pub fn watch<W: Watched>(&self, request: W) -> Watch<W> {
-        // Stale is fine: heads prove themselves, and every coordinator arrives at the same leaves.
+        // A stale source is fine: heads are signed, and all coordinators reach the same leaves.
         let at = self.first(Route::Any).unwrap_or(0);
         Watch { client: self.clone(), request, at, stream: None, delivered: BTreeMap::new() }
     }
 }
 
 impl<W: Watched> Watch<W> {
-    /// The request with which it would start again now: the resume token is in it.
+    /// Returns the request with which the watch would resume now.
     pub const fn position(&self) -> &W {
         &self.request
     }
 
-    /// The next event; connects and reconnects as needed, and leaves a coordinator that is behind or
-    /// cut off. Safe to drop before it is ready.
+    /// Returns the next event. It reconnects as needed, and leaves a coordinator that is behind or
+    /// partitioned. Cancel-safe.
     ///
     /// # Errors
-    /// A refusal, or no coordinator could be reached within the client's deadline. The watch can
-    /// be used again either way and goes on where it was.
+    /// A refusal, or no coordinator was reached within the deadline. The watch stays usable and
+    /// resumes where it was.
     pub async fn next(&mut self) -> Result<W::Event, CallError> {
         self.client.resolved().await;
         let options = self.client.options;
@@ -204,7 +204,7 @@ impl<W: Watched> Watch<W> {
             }
             let mut pause = pauses.next().unwrap_or(options.backoff_max);
             let endpoint = self.client.nodes[self.at].endpoint.clone();
-            match judge(status) {
+            match classify(status) {
                 Verdict::Final(error) if !is_beyond_the_end(&error) => {
                     return Err(error.at(&endpoint));
                 }

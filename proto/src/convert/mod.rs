@@ -1,6 +1,7 @@
-//! Between the wire and the domain: `TryFrom` towards the domain, `From` away from it.
+//! Conversions between wire and domain types: `TryFrom` inwards, `From` outwards.
 //!
-//! What is signed never passes here: it travels as exact bytes and is parsed by `quorate-attest`.
+//! Signed statements are not converted. They are sent as exact bytes and parsed by
+//! `quorate-attest`.
 
 mod class;
 mod preflight;
@@ -12,53 +13,32 @@ use uuid::Uuid;
 use crate::error_code::ErrorCode;
 use crate::problem::Problem;
 
-/// A field of a request that has no meaning in the domain.
+/// An invalid field of a request.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum ConversionError {
-    /// It must be given.
+    /// A required field is missing.
     #[error("`{field}` is missing")]
     MissingField {
-        /// The field, snake_case.
+        /// The field, in snake_case.
         field: &'static str,
     },
     /// Too short or too long.
     #[error("`{field}` has {have} bytes, not {want}")]
-    InvalidLength {
-        /// The field.
-        field: &'static str,
-        /// Its length in bytes.
-        have: usize,
-        /// The length wanted.
-        want: usize,
-    },
+    InvalidLength { field: &'static str, have: usize, want: usize },
     /// A number or time outside of its bounds.
     #[error("`{field}` is out of range: {value}")]
-    OutOfRange {
-        /// The field.
-        field: &'static str,
-        /// The value.
-        value: String,
-    },
+    OutOfRange { field: &'static str, value: String },
     /// A value of an enum that this version does not know.
     #[error("`{field}` has the unknown value {value}")]
-    UnknownVariant {
-        /// The field.
-        field: &'static str,
-        /// The value.
-        value: i32,
-    },
+    UnknownVariant { field: &'static str, value: i32 },
     /// Text that is not of the field's form.
-    #[error("`{field}` is no {wanted}")]
-    InvalidText {
-        /// The field.
-        field: &'static str,
-        /// What it should be.
-        wanted: &'static str,
-    },
+    #[error("`{field}` is not a valid {wanted}")]
+    InvalidText { field: &'static str, wanted: &'static str },
 }
 
 impl ConversionError {
-    /// The field.
+    /// Returns the field.
     #[must_use]
     pub const fn field(&self) -> &'static str {
         match self {
@@ -77,7 +57,7 @@ impl From<ConversionError> for Problem {
     }
 }
 
-/// The bytes of a `request_id`: a UUID v4 in its usual lower-case form. `None` if it is empty.
+/// Parses a `request_id`, a lower-case UUID v4; `None` if it is empty.
 ///
 /// # Errors
 /// Any other text.
@@ -94,7 +74,7 @@ pub fn request_id(text: &str) -> Result<Option<[u8; 16]>, ConversionError> {
     })
 }
 
-/// A value of a generated enum.
+/// Converts a value of a generated enum.
 ///
 /// # Errors
 /// This version does not know it.

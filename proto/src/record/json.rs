@@ -1,6 +1,6 @@
-//! The fields of a record that are text in JSON and something else here.
+//! Serde adapters for record fields that are strings in JSON.
 
-/// What has one spelling as text.
+/// A value with one canonical text form.
 pub(super) mod text {
     use std::fmt::Display;
     use std::str::FromStr;

@@ -1,13 +1,11 @@
-//! The record: what one agent keeps of one decision that it carried out, as a JSON document.
+//! The execution record: a JSON document of one agent's execution of one decision.
 //!
-//! The signed report has room for digests only. The record is what they are digests of: the
-//! certificate the agent acted under, the witness before and the measurement after as text, the
-//! answer, the effect and the times. The agent writes it to its disk *before* it signs the report,
-//! and the report names the record's digest, so that neither can be changed without the other.
+//! A signed report holds only digests. The record holds the content: the certificate, the
+//! measurements before and after, the result and the times. The agent persists it *before* signing
+//! the report, which names its digest.
 //!
-//! A record proves nothing by itself: whoever reads one checks it against the signed report
-//! ([`Record::check`]) and the certificate inside against the charter. It has one form only, byte
-//! for byte: what is read and written again is the same, or it is refused.
+//! A record proves nothing alone. Check it against the signed report ([`Record::check`]), and its
+//! certificate against the charter. Only its canonical encoding is accepted.
 
 mod json;
 
@@ -22,16 +20,16 @@ use quorate_attest::remediation::Kind;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
-/// What a record says of itself first.
+/// The format name, in a record's first field.
 pub const FORMAT: &str = "quorate-record/v1";
-/// Bytes a record may have.
+/// The maximum size of a record.
 pub const RECORD_BYTES_MAX: usize = 256 * 1_024;
-/// Bytes its notes may have together.
+/// The maximum total size of its notes.
 pub const NOTES_BYTES_MAX: usize = 16 * 1_024;
-/// What stands at the end of notes that were cut.
+/// The marker at the end of truncated notes.
 const CUT: &str = "… (cut)";
 
-/// What one agent did under one decision, and what it measured.
+/// One agent's actions and measurements under one decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Record {
@@ -46,25 +44,25 @@ pub struct Record {
     /// The kind of remediation.
     #[serde(with = "json::text")]
     pub kind: Kind,
-    /// What was acted on.
+    /// The target.
     #[serde(with = "json::text")]
     pub target: Word,
     /// The proposal that was decided.
     #[serde(with = "json::text")]
     pub proposal: ProposalId,
-    /// What it recovers from.
+    /// The incident.
     #[serde(with = "json::text")]
     pub incident: IncidentId,
-    /// Its place on a playbook's ladder, if it has one.
+    /// Its playbook attempt, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rung: Option<RecordRung>,
-    /// Who wrote this.
+    /// The agent that wrote the record.
     #[serde(with = "json::text")]
     pub agent: KeyName,
-    /// Everybody who carries the decision out.
+    /// All executors of the decision.
     #[serde(with = "json::texts")]
     pub executors: Vec<KeyName>,
-    /// Whose approvals the decision's leaf carries.
+    /// The validators whose approvals the decision carries.
     #[serde(with = "json::texts")]
     pub voters: Vec<KeyName>,
     /// The `tlog-proof` file the agent acted under.
@@ -74,90 +72,85 @@ pub struct Record {
     /// The measurement after, if one was taken; its SHA-256 is in the report too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub witness_after: Option<String>,
-    /// What came back from executing.
+    /// The result that execution returned.
     #[serde(with = "json::text")]
     pub answer: Answer,
-    /// What was measured afterwards.
+    /// The measured effect.
     #[serde(with = "json::text")]
     pub effect: Effect,
-    /// When it was decided.
+    /// The time of the decision.
     #[serde(with = "json::time")]
     pub decided: LogTime,
-    /// When it started; left out if it never did.
+    /// The start of execution; omitted if it never started.
     #[serde(default, with = "json::optional_time", skip_serializing_if = "Option::is_none")]
     pub started: Option<LogTime>,
-    /// When it was finished.
+    /// The end of execution.
     #[serde(with = "json::time")]
     pub finished: LogTime,
-    /// The promised recovery time, where the rung has one.
+    /// The recovery time objective, if the playbook has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rto: Option<RecordRto>,
-    /// What the adapter said, for people: unchecked, and cut at [`NOTES_BYTES_MAX`].
+    /// The adapter's unverified notes, cut at [`NOTES_BYTES_MAX`].
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub notes: Vec<String>,
 }
 
-/// Where on a playbook's ladder a decision stands.
+/// A decision's position in a playbook.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RecordRung {
     /// The playbook.
     #[serde(with = "json::text")]
     pub playbook: PlaybookId,
-    /// Which step, from 1.
+    /// The step, from 1.
     pub step: u32,
-    /// Which attempt of it, from 1.
+    /// The attempt, from 1.
     pub attempt: u32,
 }
 
-/// The recovery time that was promised, counted from the incident's first decision.
+/// The recovery time objective, counted from the incident's first decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RecordRto {
-    /// When the target was over.
+    /// The target deadline.
     #[serde(with = "json::time")]
     pub target: LogTime,
-    /// When the maximum was over.
+    /// The maximum deadline.
     #[serde(with = "json::time")]
     pub max: LogTime,
     /// Whether this decision was finished by the maximum.
     pub met: bool,
 }
 
-/// The one format there is.
+/// The only supported format.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Format;
 
-/// Why bytes are no record, or a record has none.
+/// A failure to parse or encode a record.
 #[derive(Debug, Error)]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum RecordRefused {
     /// More bytes than [`RECORD_BYTES_MAX`].
     #[error("the record has {len} bytes, at most {RECORD_BYTES_MAX} are allowed")]
-    TooLarge {
-        /// Bytes it has.
-        len: usize,
-    },
+    TooLarge { len: usize },
     /// More bytes of notes than [`NOTES_BYTES_MAX`].
     #[error("the notes have {len} bytes, at most {NOTES_BYTES_MAX} are allowed")]
-    NotesTooLong {
-        /// Bytes they have.
-        len: usize,
-    },
+    NotesTooLong { len: usize },
     /// Another format, perhaps of a later version.
     #[error("the record's format is {:?}, this version reads {FORMAT}", redact::value(found))]
     UnknownFormat {
-        /// What it says, cut at 64 characters.
+        /// The format found, cut at 64 characters.
         found: String,
     },
-    /// No JSON document of this form.
+    /// Not JSON of the expected form.
     #[error("the record cannot be read: {0}")]
     Json(#[source] serde_json::Error),
-    /// The same content in another spelling: its digest would be another one.
-    #[error("the record is not in its one form, byte for byte")]
+    /// A non-canonical encoding, which would have another digest.
+    #[error("the record is not in its canonical form")]
     NotCanonical,
 }
 
-/// A record that is not of the report it is held against.
+/// A mismatch between a record and a report.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
 #[error("the record and the report differ in {what}")]
 pub struct RecordDiffers {
@@ -166,10 +159,10 @@ pub struct RecordDiffers {
 }
 
 impl Record {
-    /// Its one form: the same record gives the same bytes, everywhere.
+    /// Encodes it canonically.
     ///
     /// # Errors
-    /// It is larger than a record may be.
+    /// The record is too large.
     pub fn to_bytes(&self) -> Result<Vec<u8>, RecordRefused> {
         let len = self.notes.iter().map(String::len).sum();
         if len > NOTES_BYTES_MAX {
@@ -183,10 +176,10 @@ impl Record {
         Ok(bytes)
     }
 
-    /// Reads one, strictly.
+    /// Parses a canonical record.
     ///
     /// # Errors
-    /// Too large, another format, an unknown or missing field, or another spelling of the same.
+    /// It is too large, has another format or an unknown or missing field, or is not canonical.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, RecordRefused> {
         if bytes.len() > RECORD_BYTES_MAX {
             return Err(RecordRefused::TooLarge { len: bytes.len() });
@@ -203,7 +196,7 @@ impl Record {
         Ok(record)
     }
 
-    /// SHA-256 of its bytes: what the report names.
+    /// Returns the SHA-256 of its bytes, which the report names.
     ///
     /// # Errors
     /// As [`Record::to_bytes`].
@@ -211,10 +204,10 @@ impl Record {
         Ok(Digest::of(&self.to_bytes()?))
     }
 
-    /// Whether it is the record that a signed report names, and says the same.
+    /// Checks that `report` names this record and agrees with it.
     ///
     /// # Errors
-    /// The first thing in which they differ.
+    /// The first difference.
     pub fn check(&self, report: &Report) -> Result<(), RecordDiffers> {
         let same = |what, same: bool| if same { Ok(()) } else { Err(RecordDiffers { what }) };
         let witness = |text: &String| Digest::of(text.as_bytes());
@@ -237,7 +230,7 @@ impl Record {
     }
 }
 
-/// Notes as a record may have them: cut where they are longer than [`NOTES_BYTES_MAX`] together.
+/// Cuts notes to a total of [`NOTES_BYTES_MAX`].
 #[must_use]
 pub fn bounded_notes(notes: impl IntoIterator<Item = String>) -> Vec<String> {
     let mut left = NOTES_BYTES_MAX;
@@ -284,7 +277,7 @@ impl<'de> Deserialize<'de> for Format {
     }
 }
 
-/// Refuses bytes that are no record, without quoting a secret from them.
+/// Builds the error for malformed bytes, without quoting a secret from them.
 fn unreadable(error: serde_json::Error) -> RecordRefused {
     RecordRefused::Json(serde::de::Error::custom(redact::parser_message(&error)))
 }

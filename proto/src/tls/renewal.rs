@@ -20,6 +20,7 @@ pub(super) type Renewed = Arc<RwLock<Option<Arc<CertifiedKey>>>>;
 /// The reason why peers would refuse a certificate.
 #[derive(Debug, Error)]
 #[non_exhaustive]
+#[allow(missing_docs, reason = "the messages describe the fields")]
 pub enum CertificateRefused {
     /// The files are unusable.
     #[error(transparent)]
@@ -32,12 +33,7 @@ pub enum CertificateRefused {
     Untrusted(rustls::Error),
     /// The certificate names another identity than the running daemon's.
     #[error("tls.certificate names {found}, but this daemon is {expected}; install its own one")]
-    OtherIdentity {
-        /// The identity in the file.
-        found: String,
-        /// The daemon's identity.
-        expected: String,
-    },
+    OtherIdentity { found: String, expected: String },
 }
 
 /// A checked certificate and key that are not in use yet.

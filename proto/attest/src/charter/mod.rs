@@ -44,7 +44,7 @@ pub const CHARTER_BYTES_MAX: usize = 40_000;
 /// `quorate-charter/v1`.
 ///
 /// Invariants of a parsed one: n, f and k fit; each public key once; each name once within its
-/// kind; every class reachable for every cluster and target with everybody present.
+/// kind; every class reachable for every cluster and target if all voters approve.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are the lines of the grammar")]
 pub struct Charter {

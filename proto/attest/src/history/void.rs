@@ -53,7 +53,7 @@ impl History {
         let mut changed = None;
         match void.refused() {
             Some(number) => {
-                // Only the newest decision, and only while no outcome shows that somebody acted.
+                // Only the newest decision, and only while no outcome shows that an executor acted.
                 let named = history.number == Some(number);
                 let refusable = history.refusable.take().filter(|found| found.proposal == id);
                 let Some(refusable) = refusable.filter(|_| named) else {

@@ -126,7 +126,7 @@ impl Assembler {
     /// Reads the next entry, and returns the leaf that it completes.
     ///
     /// # Errors
-    /// The entry is no canonical leaf, or not the next part of a canonically split charter. The
+    /// The entry is not a canonical leaf, or not the next part of a canonically split charter. The
     /// parts before it are then dropped.
     pub fn push(&mut self, entry: &[u8]) -> Result<Option<CanonicalLeaf>, LeafError> {
         let mut parts = std::mem::take(&mut self.parts);

@@ -89,14 +89,14 @@ pub struct Void {
     pub cluster: ClusterId,
     pub cause: VoidCause,
     /// `-`, or `refused <number>` for a decision that coordinators refused to cosign (R14), or
-    /// `cancelled <number> <cause>` for one that nobody claimed (R17), or a sentence for people.
+    /// `cancelled <number> <cause>` for one that no executor claimed (R17), or free text.
     pub detail: Sentence,
     pub proposal: Proposal,
-    /// Present exactly if somebody approved.
+    /// The approving votes, if there are any.
     pub approve: Option<Signed<Vote>>,
-    /// Present exactly if somebody rejected.
+    /// The rejecting votes, if there are any.
     pub reject: Option<Signed<Vote>>,
-    /// Present exactly if somebody vetoed or withdrew.
+    /// The veto or withdrawal, if there is one.
     pub veto: Option<Signed<Veto>>,
 }
 

@@ -1,10 +1,8 @@
 //! Every message that was ever released still decodes to the same value.
 //!
 //! `tests/frozen/` holds one file for each: hexadecimal bytes. A file is only ever added:
-//! `UPDATE_FROZEN=1 cargo test -p quorate-proto --test frozen_bytes` writes the missing ones and
+//! `UPDATE_FROZEN=1 cargo test -p quorate-proto --test proto frozen_bytes` writes the missing ones and
 //! touches no other.
-
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::fmt::Debug;
 use std::path::PathBuf;

@@ -1,7 +1,5 @@
 //! A record has one form, is read strictly, and is of the report that names it.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
-
 use quorate_attest::agent_statement::{Answer, Effect, Report};
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::{LogTime, Span};

@@ -1,12 +1,8 @@
 //! The client against real servers on loopback: leader, backoff, request ids, watches, TLS.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
-
-mod fake;
-
 use std::time::Duration;
 
-use fake::{Cluster, Reply};
+use crate::fake::{Cluster, Reply};
 use quorate_attest::id::NetworkName;
 use quorate_proto::authority::Authority;
 use quorate_proto::client::{CallError, Client, ClientOptions, Endpoint, Transport};
@@ -294,7 +290,7 @@ async fn a_broken_watch_resumes_behind_the_last_leaf_at_another_coordinator() {
 #[tokio::test]
 async fn a_watch_beyond_the_end_is_refused_and_not_retried() {
     let cluster = Cluster::start(1).await;
-    let from_index = fake::LOG_SIZE + 1;
+    let from_index = crate::fake::LOG_SIZE + 1;
     let mut watch =
         client(&cluster, LONG).watch(WatchLogRequest { from_index, ..WatchLogRequest::default() });
     let error = watch.next().await.unwrap_err();

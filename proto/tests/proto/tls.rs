@@ -1,7 +1,5 @@
 //! Mutual TLS: who gets in, who does not, and in which step.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
-
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};

@@ -1,7 +1,5 @@
 //! Reading the vectors: JSON, hex, and the policies the cases are judged under.
 
-#![allow(dead_code, reason = "each test program uses its own part")]
-
 pub(crate) mod reason;
 
 use quorate_attest::head::HeadPolicy;

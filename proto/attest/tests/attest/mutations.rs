@@ -1,18 +1,14 @@
 //! Every byte of every accepted vector deleted, repeated, swapped and flipped: whatever is still
 //! accepted says the same.
 
-#![allow(clippy::unwrap_used, clippy::cast_possible_truncation, reason = "a test may panic")]
-
-mod support;
-
 use std::collections::BTreeSet;
 
+use crate::support::{cases, content, file, policy, ring, text, unhex};
 use quorate_attest::checkpoint::Checkpoint;
 use quorate_attest::cosignature::Cosignature;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::note::{Note, SignatureLine};
 use quorate_attest::proof::TlogProof;
-use support::{cases, content, file, policy, ring, text, unhex};
 
 /// All single-byte mutations, and every line deleted, repeated and swapped with the next.
 fn mutations(bytes: &[u8]) -> BTreeSet<Vec<u8>> {

@@ -1,7 +1,5 @@
 //! The error table: complete, alphabetical, documented; and every refusal survives the wire.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
-
 use std::collections::BTreeSet;
 use std::time::Duration;
 

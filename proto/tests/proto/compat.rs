@@ -1,9 +1,7 @@
 //! No field number, name or type ever changes: what stands in `wire.txt` stays.
 //!
-//! `UPDATE_WIRE=1 cargo test -p quorate-proto --test compat` adds what is new and never removes or
+//! `UPDATE_WIRE=1 cargo test -p quorate-proto --test proto compat` adds what is new and never removes or
 //! changes a line. It stands in for `buf breaking`, and a reviewer can read it.
-
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

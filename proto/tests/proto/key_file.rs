@@ -1,7 +1,5 @@
 //! Key files: created once, durable, private; anything else is refused by name.
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
-
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};

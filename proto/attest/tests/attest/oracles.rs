@@ -1,10 +1,7 @@
 //! Independent implementations agree. They are oracles for good inputs only: `signed_note` verifies
 //! laxly and `ct-merkle` is unaudited, so neither is ever part of the product.
 
-#![allow(clippy::unwrap_used, clippy::cast_possible_truncation, reason = "a test may panic")]
-
-mod support;
-
+use crate::support::{cases, content, entry, file, text};
 use ct_merkle::mem_backed_tree::MemoryBackedTree;
 use ct_merkle::{ConsistencyProof, InclusionProof};
 use quorate_attest::key::{KeyType, VerifierKey};
@@ -13,7 +10,6 @@ use quorate_attest::note::Note;
 use quorate_attest::number::{LeafIndex, TreeSize};
 use sha2::Sha256;
 use signed_note::{StandardVerifier, Verifier, VerifierList};
-use support::{cases, content, entry, file, text};
 
 fn concat(hashes: &[quorate_attest::merkle::Hash]) -> Vec<u8> {
     hashes.iter().flat_map(|hash| *hash.as_bytes()).collect()
@@ -56,7 +52,7 @@ fn signed_note_opens_the_same_notes_with_the_same_signers() {
         let oracle = signed_note::Note::from_bytes(&given).unwrap();
         let (verified, _) = oracle.verify(&VerifierList::new(verifiers.collect())).unwrap();
         let ours = Note::parse(&given).unwrap();
-        let ring = support::ring(&case);
+        let ring = crate::support::ring(&case);
         let names: Vec<&str> =
             ours.open(&ring).unwrap().iter().map(|key| key.name().as_str()).collect();
         assert_eq!(names, verified.iter().map(signed_note::Signature::name).collect::<Vec<_>>());

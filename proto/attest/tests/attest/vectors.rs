@@ -1,9 +1,12 @@
 //! Every vector gets its verdict, and every refusal names the flaw that the vector names.
 
-#![allow(clippy::unwrap_used, clippy::cast_possible_truncation, reason = "a test may panic")]
-
-mod support;
-
+use crate::support::reason::{
+    checkpoint_reason, consistency_reason, cosignature_reason, key_reason, note_reason,
+    proof_reason,
+};
+use crate::support::{
+    bytes, cases, content, entry, file, hash, hashes, number, plain, policy, ring, text, unhex,
+};
 use quorate_attest::checkpoint::{Checkpoint, CheckpointError};
 use quorate_attest::cosignature::{Cosignature, CosignatureError, message};
 use quorate_attest::id::{Digest, IdError};
@@ -21,13 +24,6 @@ use quorate_attest::policy::write_policy;
 use quorate_attest::proof::TlogProof;
 use quorate_attest::tiles::{Tile, read_bundle, write_bundle};
 use serde_json::Value;
-use support::reason::{
-    checkpoint_reason, consistency_reason, cosignature_reason, key_reason, note_reason,
-    proof_reason,
-};
-use support::{
-    bytes, cases, content, entry, file, hash, hashes, number, plain, policy, ring, text, unhex,
-};
 use zeroize::Zeroizing;
 
 fn size(value: u64) -> TreeSize {

@@ -1,7 +1,5 @@
 //! The habits of the public API, read from the descriptors (buf STANDARD, AIP-131, AIP-155, AIP-158).
 
-#![allow(clippy::unwrap_used, reason = "helpers of tests")]
-
 use std::collections::BTreeSet;
 
 use prost::Message;

@@ -1,8 +1,6 @@
 //! The page that specifies the formats says what this crate reads and writes: its examples are read
 //! and written again, and texts are made from its grammar alone.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, reason = "a test that cannot go on says where")]
-
 use quorate_attest::agent_statement::{Claim, Observe, Report};
 use quorate_attest::charter::Charter;
 use quorate_attest::head::CosignedHead;
@@ -14,8 +12,8 @@ use quorate_attest::refusal::Refusal;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Veto, Vote};
 
-const PAGE: &str = include_str!("../../../docs/reference/formats.md");
-const CHARTER: &str = include_str!("vectors/examples/charter.leaf");
+const PAGE: &str = include_str!("../../../../docs/reference/formats.md");
+const CHARTER: &str = include_str!("../vectors/examples/charter.leaf");
 
 /// What each type of the grammar may be written as.
 const SAMPLES: &[(&str, &str)] = &[

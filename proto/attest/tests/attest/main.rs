@@ -1,6 +1,6 @@
-//! What people and agents sign, what the coordinators append, and who may believe it.
+//! Tests of the formats, the Merkle log, statements and leaf validation.
 
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on says where")]
+#![allow(clippy::unwrap_used, clippy::cast_possible_truncation, reason = "tests may panic")]
 
 mod amend;
 mod authority;
@@ -12,14 +12,20 @@ mod examples;
 mod export;
 mod fixture;
 mod fleet;
+mod formats;
 mod grammar;
 mod ladder;
 mod last;
+mod log_properties;
+mod mutations;
 mod operator;
+mod oracles;
 mod params;
 mod preflight;
 mod properties;
 mod reasons;
 mod response;
 mod slot;
+mod support;
+mod vectors;
 mod voids;

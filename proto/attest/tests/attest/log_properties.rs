@@ -1,10 +1,6 @@
 //! Properties over random inputs: nothing panics, everything accepted has one spelling, proofs fit
 //! what they prove, and two quorums of coordinators never stand behind two roots.
 
-#![allow(clippy::unwrap_used, clippy::cast_possible_truncation, reason = "a test may panic")]
-
-mod support;
-
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_attest::checkpoint::Checkpoint;
