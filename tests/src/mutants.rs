@@ -210,6 +210,12 @@ pub const ALL: &[Planted] = &[
     ),
     planted("budget-not-kept", "budget", "rush", "a spent budget refuses nothing"),
     planted(
+        "next-candidate-after-harm",
+        "budget",
+        "candidates",
+        "automation goes on to the next validator after a view change did harm",
+    ),
+    planted(
         "incident-label-exempts",
         "budget",
         "shortcuts",

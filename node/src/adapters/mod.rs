@@ -60,6 +60,7 @@ use tokio_util::sync::CancellationToken;
 pub use self::carriers::Adapters;
 pub use self::etcd::{EtcdAdapter, EtcdConfig, EtcdConfigInvalid};
 pub use self::exec::{ExecAdapter, ExecConfig, UnknownKind};
+pub use self::neo::NeoGoConfig;
 pub use self::orphan::kill_orphans;
 pub use self::parameters::{Carrier, Parameter, Parameters};
 pub use self::preflight::Preflight;
@@ -261,6 +262,9 @@ pub struct Finding {
     pub evidence: Vec<Digest>,
 }
 
+/// The time that each candidate of a view change has to propose it before the next one may.
+pub(crate) const TURN: Duration = Duration::from_secs(2);
+
 /// What an adapter says of itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
@@ -386,6 +390,9 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     }
 
     /// The trouble that `kind` is the remedy for, as it is now. No effect.
+    ///
+    /// For `force-view-change` it returns one finding for each candidate, best first. It is called once
+    /// a second for that kind, and every five seconds for others.
     async fn find(&self, _kind: Kind, _deadline: Duration) -> Vec<Finding> {
         Vec::new()
     }

@@ -4,7 +4,7 @@
 //! reads them to check, before it stops a member, that the gate will be able to do so.
 
 mod etcd;
-mod yaml;
+pub(crate) mod yaml;
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;

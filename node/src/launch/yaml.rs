@@ -23,11 +23,11 @@ enum Node {
 }
 
 /// The first document of a file: a map whose keys compare without regard to case, as in Go.
-pub(super) struct Document(Vec<(String, Node)>);
+pub(crate) struct Document(Vec<(String, Node)>);
 
 impl Document {
     /// Parses a file. Merge keys and aliases of lists and maps are refused.
-    pub(super) fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut events = Parser::new_from_str(text)
             .map(|event| event.map(|(event, _)| event).map_err(|error| error.to_string()));
         match node(&mut events, &mut BTreeMap::new(), 0)? {
@@ -47,6 +47,29 @@ impl Document {
             Node::Scalar(scalar) => Some(scalar.text.as_str()),
             Node::List(_) | Node::Map(_) => None,
         })
+    }
+
+    /// Returns the scalar at a path of keys, or each scalar of the list there. Empty values are left out.
+    pub(crate) fn at(&self, path: &[&str]) -> Vec<&str> {
+        let mut entries = self.0.as_slice();
+        let mut nodes: &[Node] = &[];
+        for name in path {
+            let Some((_, node)) = entries.iter().find(|(key, _)| key.eq_ignore_ascii_case(name))
+            else {
+                return Vec::new();
+            };
+            (entries, nodes) = match node {
+                Node::Map(inner) => (inner.as_slice(), &[][..]),
+                Node::List(items) => (&[][..], items.as_slice()),
+                Node::Scalar(_) => (&[][..], std::slice::from_ref(node)),
+            };
+        }
+        let scalars = nodes.iter().filter_map(|node| match node {
+            Node::Scalar(Scalar { text, is_plain: true }) if text == "~" || text == "null" => None,
+            Node::Scalar(scalar) => Some(scalar.text.as_str()),
+            Node::List(_) | Node::Map(_) => None,
+        });
+        scalars.filter(|text| !text.is_empty()).collect()
     }
 
     /// Replaces a top-level key. `true` and `false` become booleans, other values text.

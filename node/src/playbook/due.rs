@@ -57,7 +57,7 @@ impl Playbook {
         }
     }
 
-    /// Whether another member's incident of this playbook goes on: members are acted on one at a time.
+    /// Returns whether another member's incident holds this playbook back: it acts on one at a time.
     #[must_use]
     pub fn is_busy(
         &self,
@@ -69,7 +69,7 @@ impl Playbook {
             *of == cluster
                 && incident.target != *target
                 && incident.last.rung.playbook == self.id
-                && !incident.has_ended(now)
+                && self.steps.first().is_some_and(|it| history.holds_back(incident, it.kind, now))
         });
         self.target == TargetKind::Member && others.next().is_some()
     }

@@ -19,6 +19,8 @@ use crate::playbook::Due;
 
 /// Between two looks.
 const LOOK_EVERY: Span = Span::from_secs(5);
+/// The time between two looks for a stall; shorter than a round, so that each round has one.
+const LOOK_FOR_STALL_EVERY: Span = Span::from_millis(900);
 /// How long an adapter may take to look.
 const LOOK: Duration = Duration::from_secs(5);
 /// Agents that see the same open it one after the other, in the order of their names, so that the
@@ -28,7 +30,9 @@ const STAGGER: Span = Span::from_secs(5);
 /// Trouble that is found, and how long it has been the same.
 #[derive(Debug)]
 pub(super) struct Found {
-    finding: Finding,
+    pub(super) finding: Finding,
+    /// Its place in the adapter's answer.
+    pub(super) rank: usize,
     pub(super) since: LogTime,
 }
 
@@ -43,16 +47,22 @@ impl Watchman {
         let Some(history) = view.history().filter(|_| self.automation != Automation::Off) else {
             return;
         };
-        if beliefs.looking == Asking::Yes || now < beliefs.look_at {
+        if beliefs.looking == Asking::Yes {
             return;
         }
         let charter = history.charter();
-        let sought = self.shelf.sought(charter, &self.cluster);
+        let mut sought = self.shelf.sought(charter, &self.cluster);
+        beliefs.found.retain(|(kind, _), _| sought.contains(kind));
+        sought.retain(|kind| beliefs.look_at.get(kind).is_none_or(|at| now >= *at));
         let Some(line) = charter.cluster(&self.cluster).filter(|_| !sought.is_empty()) else {
             return;
         };
         beliefs.looking = Asking::Yes;
-        beliefs.look_at = now.saturating_add(LOOK_EVERY);
+        for kind in &sought {
+            let is_stall = *kind == Kind::ForceViewChange;
+            let pause = if is_stall { LOOK_FOR_STALL_EVERY } else { LOOK_EVERY };
+            beliefs.look_at.insert(*kind, now.saturating_add(pause));
+        }
         let named = |kind: Kind| Some((kind, self.adapters.named_by(&line.adapter, kind).ok()?));
         let adapters: Vec<_> = sought.into_iter().filter_map(named).collect();
         let tell = tell.clone();
@@ -60,25 +70,31 @@ impl Watchman {
             let mut all = Vec::new();
             for (kind, adapter) in adapters {
                 let found = tokio::time::timeout(LOOK, adapter.find(kind, LOOK)).await;
-                all.extend(found.unwrap_or_default().into_iter().map(|found| (kind, found)));
+                all.push((kind, found.unwrap_or_default()));
             }
             let _stopped = tell.send(News::Found(all)).await;
         });
     }
 
     /// What is found now; what has changed begins anew.
-    pub(super) fn take_found(&self, beliefs: &mut Beliefs, found: Vec<(Kind, Finding)>) {
+    pub(super) fn take_found(&self, beliefs: &mut Beliefs, found: Vec<(Kind, Vec<Finding>)>) {
         let now = self.clock.now();
-        let before = std::mem::take(&mut beliefs.found);
+        let was_sought = |kind: Kind| found.iter().any(|(sought, _)| *sought == kind);
+        let (before, others): (AllFound, AllFound) = std::mem::take(&mut beliefs.found)
+            .into_iter()
+            .partition(|((kind, _), _)| was_sought(*kind));
+        beliefs.found = others;
         beliefs.looking = Asking::No;
-        for (kind, finding) in found {
+        let all =
+            found.into_iter().flat_map(|(kind, all)| all.into_iter().map(move |one| (kind, one)));
+        for (rank, (kind, finding)) in all.enumerate() {
             let place = (kind, finding.target.clone());
             let known = before.get(&place).filter(|known| known.finding == finding);
             if known.is_none() {
                 tracing::info!(%kind, target = %finding.target, signal = finding.signal, "found");
             }
             let since = known.map_or(now, |known| known.since);
-            beliefs.found.insert(place, Found { finding, since });
+            beliefs.found.insert(place, Found { finding, rank, since });
         }
     }
 
@@ -88,9 +104,16 @@ impl Watchman {
         let view = self.view.borrow().clone();
         let Some(history) = self.may_open(&view, now) else { return };
         let places: Vec<(Kind, Word)> = beliefs.found.keys().cloned().collect();
-        for (kind, target) in places {
+        if let Some((target, wish)) = self.next_candidate(beliefs, history, now) {
+            self.open(beliefs, history, (&target, wish), tell);
+        }
+        let staggered = now.saturating_sub(self.stagger(history.charter()));
+        for (kind, target) in places.into_iter().filter(|(kind, _)| *kind != Kind::ForceViewChange)
+        {
             let Some(found) = beliefs.found.get(&(kind, target.clone())) else { continue };
-            let Some(wish) = self.wish_for(history, (kind, found), now) else { continue };
+            let Some(wish) = self.wish_for(history, (kind, found), (now, staggered)) else {
+                continue;
+            };
             if self.is_under_way(beliefs, history, (kind, &target)) {
                 continue;
             }
@@ -98,17 +121,18 @@ impl Watchman {
         }
     }
 
-    /// What is due for a finding, by the pinned playbook that answers it.
-    fn wish_for(
+    /// What is due for a finding, by the pinned playbook that answers it. The finding must have lasted
+    /// long enough by `lasted_by`.
+    pub(super) fn wish_for(
         &self,
         history: &History,
         (kind, found): (Kind, &Found),
-        now: LogTime,
+        (now, lasted_by): (LogTime, LogTime),
     ) -> Option<Wish> {
         let charter = history.charter();
-        let Found { finding, since } = found;
+        let Found { finding, since, .. } = found;
         let answer = self.shelf.for_finding(charter, &self.cluster, (kind, finding), *since)?;
-        if now < answer.from.saturating_add(self.stagger(charter)) {
+        if lasted_by < answer.from {
             return None;
         }
         let playbook = answer.playbook;
@@ -140,7 +164,7 @@ impl Watchman {
     }
 
     /// How long this agent waits for those before it.
-    fn stagger(&self, charter: &Charter) -> Span {
+    pub(super) fn stagger(&self, charter: &Charter) -> Span {
         let before = charter.agents(&self.cluster).filter(|line| *line.key.name() < self.name);
         Span::from_millis(STAGGER.get().saturating_mul(before.count() as u64))
     }

@@ -7,6 +7,7 @@
 mod abstain;
 mod automatic;
 mod ballots;
+mod candidates;
 mod found;
 mod guard_health;
 mod own;
@@ -125,7 +126,7 @@ enum News {
         question: Question,
     },
     /// What the adapters find, each with its remedy.
-    Found(Vec<(Kind, Finding)>),
+    Found(Vec<(Kind, Vec<Finding>)>),
 }
 
 /// What was asked: a target, and which attempt of which step; none outside a playbook.
@@ -170,8 +171,8 @@ struct Beliefs {
     /// What the adapters find now.
     found: AllFound,
     looking: Asking,
-    /// Not before this.
-    look_at: LogTime,
+    /// The time of the next look for each kind.
+    look_at: BTreeMap<Kind, LogTime>,
     steps: Steps,
 }
 
@@ -210,7 +211,7 @@ impl Watchman {
             publishing: Asking::No,
             found: AllFound::new(),
             looking: Asking::No,
-            look_at: LogTime::MIN,
+            look_at: BTreeMap::new(),
             steps: Steps::default(),
         };
         let mut round = tokio::time::interval(self.interval);

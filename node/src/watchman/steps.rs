@@ -16,7 +16,7 @@ impl Watchman {
         let found = beliefs.found.values_mut().map(|found| &mut found.since);
         let times =
             beliefs.opening.values_mut().chain(found).chain(beliefs.abstentions.times_mut());
-        times.chain([&mut beliefs.look_at]).for_each(|time| step.apply(time));
+        times.chain(beliefs.look_at.values_mut()).for_each(|time| step.apply(time));
         self.told.send_modify(|told| told.iter_mut().for_each(|told| step.apply(&mut told.heard)));
         // The coordinators may have refused the last observation for its date.
         beliefs.observer = Observer::new(self.settings.freshness);

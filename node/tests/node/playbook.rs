@@ -22,7 +22,10 @@ fn shipped() -> BTreeMap<String, (String, Playbook)> {
         let text = std::fs::read_to_string(&path).expect("text");
         let playbook = Playbook::parse(&text).unwrap_or_else(|why| panic!("{name}: {why}"));
         let id = playbook.id.to_string();
-        assert!(name.starts_with(&format!("{id}-")), "{name} is called by its row");
+        assert!(
+            name.replace('.', "-").starts_with(&format!("{id}-")),
+            "{name} is called by its row"
+        );
         assert!(all.insert(id, (name, playbook)).is_none(), "one file for each row");
     }
     all
@@ -52,6 +55,7 @@ const ROWS: &[Row] = &[
     ("s37", Severity::P2, None, Source::Agents, "reset-peers*1 repair-network*1"),
     ("s40", Severity::P1, None, Source::Evidence, "isolate-member*1 revoke-key*1"),
     ("s41", Severity::P2, None, Source::Agents, "force-view-change*1"),
+    ("view-change", Severity::P2, None, Source::Agents, "force-view-change*1"),
     ("s43", Severity::P1, None, Source::Agents, "isolate-member*1 failover*1"),
 ];
 

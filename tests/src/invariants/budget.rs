@@ -44,6 +44,8 @@ pub(super) struct Budget {
     exempt: BTreeSet<String>,
     /// For each cluster, the height of the newest view change and the targets that had one there.
     stalls: BTreeMap<String, (String, BTreeSet<String>)>,
+    /// Clusters in which a playbook's view change did harm. No scene closes such an incident.
+    harmed: BTreeSet<String>,
     /// Proposals for which operators have lifted the budget.
     lifted: BTreeSet<String>,
     /// Proposals that were exempt: no quiet follows them.
@@ -98,6 +100,11 @@ impl Guarantee for Budget {
         }
         Ok(())
     }
+}
+
+/// Returns whether a proposal is a view change that follows a playbook.
+fn is_candidate(proposal: &Part) -> bool {
+    proposal.word("kind") == "force-view-change" && proposal.params("rung").next().is_some()
 }
 
 impl Budget {
@@ -162,6 +169,9 @@ impl Budget {
         if leaf.number("continues") != 0 {
             return Ok(());
         }
+        if is_candidate(proposal) && self.harmed.contains(leaf.word("cluster")) {
+            return Err(format!("decision {number} tries another validator after harm"));
+        }
         let is_v2 = self.charter.is_version_2();
         if self.exempts(proposal) && is_v2 {
             self.free.insert(proposal.digest());
@@ -210,6 +220,9 @@ impl Budget {
         }
         let said = |key| leaf.part("report").map_or("", |report| report.word(key));
         let [cluster, kind, target] = ["cluster", "kind", "target"].map(|key| proposal.word(key));
+        if said("effect") == "harmful" && is_candidate(proposal) {
+            self.harmed.insert(cluster.to_owned());
+        }
         if said("effect") == "effective" && proposal.words("executor").count() == 1 {
             if kind == "add-member" || proposal.params("method").any(|method| method == "join") {
                 self.exempt.remove(&format!("join {cluster} {target}"));

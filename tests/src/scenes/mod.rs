@@ -11,6 +11,7 @@
 //! * One file for each of [`ALL`], or for two.
 
 pub mod assembly;
+mod candidates;
 pub mod council;
 pub mod court;
 pub mod crew;
@@ -60,7 +61,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 32] = [
+pub const ALL: [Scene; 33] = [
     scene("debate", "everybody proposes, votes, vetoes and reports at once", debate::play),
     scene("rush", "everything is approved at once, and the budget alone says no", rush::play),
     scene("rush-and-reset", "the same, across resets of the log's time", rush::across_resets),
@@ -80,6 +81,11 @@ pub const ALL: [Scene; 32] = [
         "blind-spot",
         "a member that a cut report leaves out is listed as dead",
         blind_spot::play,
+    ),
+    scene(
+        "candidates",
+        "view changes go from one validator to the next, and one does harm",
+        candidates::play,
     ),
     scene("relapse", "a restart does harm, and the next one is approved at once", relapse::play),
     scene("lone-signer", "one coordinator certifies what the others do not", lone_signer::play),

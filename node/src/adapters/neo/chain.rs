@@ -4,14 +4,21 @@
 //! whether it works: `/readyz` is green with no peers at all.
 
 use std::collections::BTreeSet;
+use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use futures::future::join_all;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
+use quorate_proto::resolve;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::probe::json_rpc;
 use crate::transport::HttpAddress;
+
+/// The time that the remaining nodes get once a quorum has answered. A lost host answers nothing, and
+/// would otherwise add a whole timeout to each step of a view change.
+const STRAGGLERS: Duration = Duration::from_millis(750);
 
 /// One node of the network: an entry of `nodes`.
 #[derive(Debug, Clone, Deserialize)]
@@ -21,7 +28,7 @@ pub(super) struct NodeConfig {
     pub(super) member: String,
     /// `http(s)://host:port` of its JSON-RPC.
     pub(super) rpc: String,
-    /// `host:port` under which the others know it.
+    /// `host:port` of its P2P listener; by default the RPC host with the port in `getversion`.
     #[serde(default)]
     pub(super) p2p: Option<String>,
     /// Whether it is a validator.
@@ -53,8 +60,10 @@ pub(super) struct Says {
     pub(super) made_ms: u64,
     /// Index of the validator that proposed it.
     pub(super) primary: u64,
-    /// `host:port` of everybody it is connected to.
-    pub(super) connected: BTreeSet<String>,
+    /// The address and port of each peer that it is connected to.
+    pub(super) connected: BTreeSet<(String, u64)>,
+    /// The addresses under which its peers may list it.
+    listens: Vec<SocketAddr>,
     /// How many validators the chain has.
     pub(super) validators: u64,
     /// Milliseconds between two blocks.
@@ -72,15 +81,26 @@ impl Node {
         json_rpc(&self.rpc, method, &params).await.ok()
     }
 
-    async fn says(&self) -> Option<Says> {
+    /// Resolves the node's P2P address, because peers report IP addresses and announced ports.
+    async fn listens(&self, version: &Value) -> Vec<SocketAddr> {
+        let address = self.p2p.as_deref().unwrap_or_else(|| self.rpc.server().authority());
+        let announced = version["tcpport"].as_u64().and_then(|port| u16::try_from(port).ok());
+        let with_ports = |found: SocketAddr| {
+            let ports = [self.p2p.as_ref().map(|_| found.port()), announced].into_iter().flatten();
+            ports.map(move |port| SocketAddr::new(found.ip().to_canonical(), port))
+        };
+        resolve::lookup(address).await.into_iter().flatten().flat_map(with_ports).collect()
+    }
+
+    pub(super) async fn says(&self) -> Option<Says> {
         let height = self.ask("getblockcount", json!([])).await?.as_u64()?.checked_sub(1)?;
         let header = self.ask("getblockheader", json!([height, true])).await?;
         let peers = self.ask("getpeers", json!([])).await?;
         let version = self.ask("getversion", json!([])).await?;
         let protocol = &version["protocol"];
+        let listens = self.listens(&version).await;
         let connected = peers["connected"].as_array()?.iter().map(|peer| {
-            let port = peer["port"].as_u64().map_or_else(String::new, |port| port.to_string());
-            format!("{}:{port}", peer["address"].as_str().unwrap_or(""))
+            (peer["address"].as_str().unwrap_or("").to_owned(), peer["port"].as_u64().unwrap_or(0))
         });
         Some(Says {
             height,
@@ -88,6 +108,7 @@ impl Node {
             made_ms: header["time"].as_u64()?,
             primary: header["primary"].as_u64()?,
             connected: connected.collect(),
+            listens,
             validators: protocol["validatorscount"].as_u64()?,
             block_ms: protocol["msperblock"].as_u64()?,
         })
@@ -99,12 +120,45 @@ impl Node {
     }
 }
 
-/// Asks every node at once; one that hangs costs only its own answer.
-pub(super) async fn ask(nodes: &[Node], deadline: Duration) -> Chain<'_> {
-    let asked = nodes.iter().map(|node| async move {
-        (node, quorate_proto::resolve::timeout(deadline, node.says()).await.ok().flatten())
-    });
-    Chain { nodes: join_all(asked).await }
+impl Says {
+    /// Returns the age of its newest block.
+    pub(super) fn age(&self) -> Duration {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        now.saturating_sub(Duration::from_millis(self.made_ms))
+    }
+
+    fn is_connected_to(&self, other: &Self) -> bool {
+        let mut peers = self.connected.iter().filter_map(|(address, port)| {
+            let ip: IpAddr = address.trim_matches(['[', ']']).parse().ok()?;
+            Some(SocketAddr::new(ip.to_canonical(), u16::try_from(*port).ok()?))
+        });
+        peers.any(|peer| other.listens.contains(&peer))
+    }
+}
+
+/// Asks every node at once. The node of `own` gets the whole `deadline`; the others get it only until a
+/// quorum of validators has answered.
+pub(super) async fn ask<'a>(nodes: &'a [Node], own: &str, deadline: Duration) -> Chain<'a> {
+    let mut chain = Chain { nodes: nodes.iter().map(|node| (node, None)).collect() };
+    let mut pending = FuturesUnordered::new();
+    for (at, node) in nodes.iter().enumerate() {
+        pending.push(async move { (at, resolve::timeout(deadline, node.says()).await) });
+    }
+    let (mut has_own, mut end) = (false, None);
+    loop {
+        let next = match end {
+            None => pending.next().await,
+            Some(end) => tokio::time::timeout_at(end, pending.next()).await.ok().flatten(),
+        };
+        let Some((at, answer)) = next else { return chain };
+        if let Some((node, says)) = chain.nodes.get_mut(at) {
+            has_own |= node.member == own;
+            *says = answer.ok().flatten();
+        }
+        if has_own && chain.live().count() >= chain.needed() {
+            end.get_or_insert_with(|| tokio::time::Instant::now() + STRAGGLERS);
+        }
+    }
 }
 
 impl Chain<'_> {
@@ -143,12 +197,11 @@ impl Chain<'_> {
 
     /// The live validators that are connected with at least M − 1 others, in one direction or the other.
     pub(super) fn connected(&self) -> usize {
-        let knows = |one: &Says, other: &Node| {
-            other.p2p.as_ref().is_some_and(|p2p| one.connected.contains(p2p))
-        };
         let neighbours = |node: &Node, says: &Says| {
             let others = self.live().filter(|(other, _)| other.member != node.member);
-            others.filter(|(other, said)| knows(says, other) || knows(said, node)).count()
+            others
+                .filter(|(_, said)| says.is_connected_to(said) || said.is_connected_to(says))
+                .count()
         };
         let needed = self.needed().saturating_sub(1);
         self.live().filter(|(node, says)| neighbours(node, says) >= needed).count()
@@ -156,8 +209,24 @@ impl Chain<'_> {
 
     /// How many live validators stand at `height` with a block that is older than `stall`.
     pub(super) fn stalled(&self, height: u64, stall: Duration) -> usize {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let old = |says: &Says| now.saturating_sub(Duration::from_millis(says.made_ms)) >= stall;
-        self.live().filter(|(_, says)| says.height == height && old(says)).count()
+        self.live().filter(|(_, says)| says.height == height && says.age() >= stall).count()
+    }
+
+    /// Returns the chain's block time, as the first live validator reports it.
+    pub(super) fn block_time(&self) -> Duration {
+        Duration::from_millis(self.live().next().map_or(0, |(_, says)| says.block_ms))
+    }
+
+    /// Returns the live validators in the order in which they are primary for the block after `height`.
+    ///
+    /// The primary of view v is validator (block − v) mod N; `nodes` is taken to be in the chain's order.
+    pub(super) fn primaries(&self, height: u64) -> Vec<&Node> {
+        let mut all: Vec<_> = self.nodes.iter().filter(|(node, _)| node.validator).collect();
+        let first = height.wrapping_add(1).checked_rem(all.len() as u64);
+        let Some(first) = first.and_then(|first| usize::try_from(first).ok()) else {
+            return Vec::new();
+        };
+        all.rotate_left(first + 1);
+        all.into_iter().rev().filter(|(_, says)| says.is_some()).map(|(node, _)| *node).collect()
     }
 }

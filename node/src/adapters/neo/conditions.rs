@@ -1,19 +1,33 @@
 //! What has to hold before anything is restarted.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use super::chain::Chain;
+use super::chain::{Chain, Node};
+use super::consensus_log::{self, Round};
 use super::{
     ALONE, Action, Finding, HEIGHT, Held, NeoAdapter, Precondition, PrepareRefused, STALLED,
     ask_within,
 };
+use crate::adapters::TURN;
 
 /// Three views of dBFT: block time × (2 + 4 + 8).
 const STALL_BLOCKS: u32 = 14;
+/// The block times that a restarted consensus gets: two of its own timeouts (2 + 4), one view whose
+/// primary is absent (4), and the round itself.
+const VERIFY_BLOCKS: u32 = 12;
+
+fn all_hold(conditions: &[Precondition]) -> bool {
+    conditions.iter().all(|one| one.held == Held::Yes)
+}
+
+fn unknown(name: &str, fact: String) -> Precondition {
+    Precondition { name: name.into(), held: Held::Unknown, fact }
+}
 
 fn condition(name: &str, held: bool, fact: String) -> Precondition {
     Precondition { name: name.into(), held: if held { Held::Yes } else { Held::No }, fact }
@@ -23,7 +37,7 @@ fn condition(name: &str, held: bool, fact: String) -> Precondition {
 fn alone(chain: &Chain<'_>, member: &str) -> Vec<Precondition> {
     let Some(says) = chain.of(member) else {
         let fact = format!("{member} does not answer");
-        return vec![Precondition { name: "no-peers".into(), held: Held::Unknown, fact }];
+        return vec![unknown("no-peers", fact)];
     };
     let (peers, height, highest) = (says.connected.len(), says.height, chain.height());
     vec![
@@ -37,13 +51,38 @@ fn alone(chain: &Chain<'_>, member: &str) -> Vec<Precondition> {
 }
 
 impl NeoAdapter {
+    /// Returns the longest time that a healthy chain may add because it has no transactions: its
+    /// backups wait twice `MaxTimePerBlock` for an absent primary.
+    fn idle_time(&self) -> Result<Duration, String> {
+        let Some(files) = &self.files else { return Ok(Duration::ZERO) };
+        Ok(files.config()?.max_time_per_block.unwrap_or_default().saturating_mul(2))
+    }
+
+    /// Returns the time without a block that counts as a stall.
+    fn threshold(&self, block: Duration) -> Result<Duration, String> {
+        if let Some(stall) = self.stall {
+            return Ok(stall);
+        }
+        let idle = self.idle_time().map_err(|why| {
+            format!("{why}; set adapter.neo.config_file, or stall_ms above twice MaxTimePerBlock")
+        })?;
+        Ok(idle.saturating_add(block.saturating_mul(STALL_BLOCKS)))
+    }
+
+    /// Returns how long verification waits for the next block.
+    pub(super) fn block_window(&self, block: Duration) -> Duration {
+        let blocks = block.saturating_mul(VERIFY_BLOCKS);
+        self.verify.unwrap_or_else(|| blocks.saturating_add(self.idle_time().unwrap_or_default()))
+    }
+
     /// What has to hold before a validator's consensus is restarted.
     fn stalled(&self, chain: &Chain<'_>, height: u64) -> Vec<Precondition> {
         let (needed, live) = (chain.needed(), chain.live().count());
-        let says = chain.live().next().map(|(_, says)| (says.validators, says.block_ms));
-        let (on_chain, block_ms) = says.unwrap_or_default();
-        let block = Duration::from_millis(block_ms);
-        let stall = self.stall.unwrap_or(block * STALL_BLOCKS);
+        let on_chain = chain.live().next().map_or(0, |(_, says)| says.validators);
+        let stall = match self.threshold(chain.block_time()) {
+            Ok(stall) => stall,
+            Err(why) => return vec![unknown("height-unchanged", why)],
+        };
         let configured = chain.validators();
         let stalled = chain.stalled(height, stall);
         let connected = chain.connected();
@@ -68,54 +107,104 @@ impl NeoAdapter {
         ]
     }
 
-    /// Whether this validator has committed at the height after `height`. Unknown is a refusal.
+    /// Reads this validator's part in the round after `height` from neo-go's log.
+    async fn round(&self, height: u64) -> Result<Round, String> {
+        let files = self.files.clone().ok_or("set adapter.neo.committed or saves_context")?;
+        let read = tokio::task::spawn_blocking(move || consensus_log::read(&files.log()?, height));
+        read.await.map_err(|why| why.to_string())?
+    }
+
+    /// Returns whether this validator has committed to the block after `height`.
+    async fn has_committed(&self, height: u64, deadline: Duration) -> Result<bool, String> {
+        let Some(program) = &self.committed else {
+            return Ok(self.round(height).await? == Round::Committed);
+        };
+        let input = json!({ "height": height }).to_string().into_bytes();
+        let answer = program.call(input, None, deadline, &CancellationToken::new()).await;
+        let answer = answer.map_err(|failure| failure.to_string())?;
+        let answer: Value = serde_json::from_slice(&answer).map_err(|why| why.to_string())?;
+        answer["committed"].as_bool().ok_or_else(|| "its answer has no committed".to_owned())
+    }
+
+    /// Checks that a restart forgets no commit. Unknown is a refusal.
     async fn not_committed(&self, height: u64, deadline: Duration) -> Precondition {
         let name = "not-committed";
-        match &self.committed {
-            None if self.saves_context => {
-                condition(name, true, "it saves its context before it commits".into())
-            }
-            None => {
-                let fact = "nobody can tell: neo.committed is not configured".into();
-                Precondition { name: name.into(), held: Held::Unknown, fact }
-            }
-            Some(program) => {
-                let input = json!({ "height": height }).to_string().into_bytes();
-                let answered = program.call(input, None, deadline, &CancellationToken::new()).await;
-                let says = answered.map_err(|failure| failure.to_string()).and_then(|answer| {
-                    serde_json::from_slice::<Value>(&answer).map_err(|e| e.to_string())
-                });
-                match says.map(|says| says["committed"].as_bool()) {
-                    Ok(Some(committed)) => {
-                        condition(name, !committed, format!("committed: {committed}"))
-                    }
-                    Ok(None) => {
-                        let fact = "its answer has no committed".into();
-                        Precondition { name: name.into(), held: Held::Unknown, fact }
-                    }
-                    Err(fact) => Precondition { name: name.into(), held: Held::Unknown, fact },
-                }
-            }
+        if self.committed.is_none() && self.saves_context {
+            return condition(name, true, "it saves its context before it commits".into());
+        }
+        match self.has_committed(height, deadline).await {
+            Ok(committed) => condition(name, !committed, format!("committed: {committed}")),
+            Err(why) => unknown(name, why),
         }
     }
 
-    /// What is found without anybody's word: a stall that this validator may end, with its height, or
-    /// that this node alone has lost the others. Every condition holds, its own too.
-    pub(super) async fn trouble(&self, kind: Kind, chain: &Chain<'_>) -> Option<Finding> {
-        let (signal, params) = if kind == Kind::ForceViewChange {
-            (STALLED, vec![format!("{HEIGHT} {}", chain.height()?).parse().ok()?])
-        } else if kind == Kind::ResetPeers {
-            (ALONE, Vec::new())
-        } else {
-            return None;
+    /// Checks cheaply, on the own node alone, whether the newest block is old enough for a stall.
+    pub(super) async fn may_be_stalled(&self, deadline: Duration) -> bool {
+        let Some(own) = self.nodes.iter().find(|node| node.member == self.member) else {
+            return false;
         };
-        let action = Action { kind, target: self.own_target().parse().ok()?, params };
-        let conditions = self.conditions(&action, chain, ask_within()).await.ok()?;
-        if conditions.is_empty() || conditions.iter().any(|one| one.held != Held::Yes) {
+        let says = quorate_proto::resolve::timeout(deadline, own.says()).await.ok().flatten();
+        says.is_some_and(|says| {
+            let blocks = Duration::from_millis(says.block_ms).saturating_mul(STALL_BLOCKS);
+            says.age() >= self.stall.unwrap_or(blocks)
+        })
+    }
+
+    /// Lists the candidates of a stall, the primary first; none unless the own validator may be restarted.
+    ///
+    /// A validator whose log shows a working consensus reports the stall one turn per validator later,
+    /// so that those that are stuck go first.
+    pub(super) async fn candidates(&self, chain: &Chain<'_>) -> Option<Vec<Finding>> {
+        let height = chain.height()?;
+        let primaries = chain.primaries(height);
+        primaries.iter().find(|node| node.member == self.member)?;
+        let mut conditions = self.stalled(chain, height);
+        if all_hold(&conditions) {
+            conditions.push(self.not_committed(height, ask_within()).await);
+        }
+        if let Some(Precondition { name, held, fact }) =
+            conditions.iter().find(|one| one.held != Held::Yes)
+        {
+            // An idle chain is normal, and a lost validator is reported by the probes.
+            let is_blocked = *held == Held::Unknown || name == "not-committed";
+            if is_blocked && self.warned_at.swap(height, Ordering::Relaxed) != height {
+                tracing::warn!(
+                    height,
+                    name,
+                    fact,
+                    "cannot propose a view change for this validator"
+                );
+            }
             return None;
         }
-        let Action { target, params, .. } = action;
-        Some(Finding { signal: signal.to_owned(), target, params, evidence: Vec::new() })
+        let turns = TURN.saturating_mul(u32::try_from(chain.validators()).ok()?);
+        let later = self.threshold(chain.block_time()).ok()?.saturating_add(turns);
+        if chain.stalled(height, later) < chain.needed()
+            && self.round(height).await == Ok(Round::Waiting)
+        {
+            return None;
+        }
+        let finding = |node: &Node| {
+            Some(Finding {
+                signal: STALLED.to_owned(),
+                target: format!("member:{}", node.member).parse().ok()?,
+                params: vec![format!("{HEIGHT} {height}").parse().ok()?],
+                evidence: Vec::new(),
+            })
+        };
+        primaries.into_iter().map(finding).collect()
+    }
+
+    /// Finds that this node alone has lost its peers.
+    pub(super) fn isolation(&self, chain: &Chain<'_>) -> Option<Finding> {
+        let target = self.own_target().parse().ok()?;
+        let (signal, params, evidence) = (ALONE.to_owned(), Vec::new(), Vec::new());
+        all_hold(&alone(chain, &self.member)).then_some(Finding {
+            signal,
+            target,
+            params,
+            evidence,
+        })
     }
 
     pub(super) async fn conditions(

@@ -11,9 +11,12 @@
 
 mod chain;
 mod conditions;
+mod consensus_log;
+mod neo_go;
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -23,6 +26,8 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use self::chain::{Chain, Node, NodeConfig};
+use self::neo_go::Files;
+pub use self::neo_go::NeoGoConfig;
 use super::child::Program;
 use super::registry::{AdapterConfigError, Site, Table};
 use super::{
@@ -53,6 +58,8 @@ const OWN_HEIGHT: &str = "own-height";
 const PEERS: &str = "peers";
 /// How often heights are asked while something is waited for.
 const POLL: Duration = Duration::from_millis(250);
+/// The default time for a restarted node to catch up with the others.
+const CATCH_UP: Duration = Duration::from_secs(90);
 
 /// Which node program it is: it decides how consensus is restarted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
@@ -72,22 +79,21 @@ struct NeoConfig {
     program: Variant,
     /// Every validator, and any other node to compare with.
     nodes: Vec<NodeConfig>,
-    /// Gets `{"height": H}`, answers `{"committed": true or false}`. The node cannot be asked itself.
+    /// neo-go's configuration file, if the start command does not name it.
+    config_file: Option<PathBuf>,
+    /// A program that gets `{"height": H}` and answers `{"committed": true or false}`. Without one,
+    /// neo-go's log is read.
     committed: Option<Vec<String>>,
     /// neo-rs: that it has a data directory, into which it saves its context before it commits.
     #[serde(default)]
     saves_context: bool,
-    /// Milliseconds without a block that are a stall; 14 block times if it is not given.
+    /// Milliseconds without a block that are a stall; by default 14 block times, plus twice neo-go's
+    /// `MaxTimePerBlock`.
     stall_ms: Option<u64>,
-    /// Milliseconds that verifying waits for the height to move.
-    #[serde(default = "verify_ms")]
-    verify_ms: u64,
+    /// Milliseconds that verifying waits for the height to move; by default it scales with the block time.
+    verify_ms: Option<u64>,
     /// The peer store that `reset-peers` moves away, if the program keeps one.
     peer_store: Option<PathBuf>,
-}
-
-fn verify_ms() -> u64 {
-    90_000
 }
 
 /// The adapter of a table.
@@ -117,6 +123,15 @@ pub(super) fn build(
     if config.saves_context && config.program == Variant::NeoGo {
         return Err(table.refuse("saves_context", "true", "neo-go saves no context"));
     }
+    if let (Some(file), Variant::NeoRs) = (&config.config_file, config.program) {
+        return Err(table.refuse(
+            "config_file",
+            file.display().to_string(),
+            "only neo-go's is read",
+        ));
+    }
+    let config_file = config.config_file.map(|file| site.path(&file));
+    let files = (config.program == Variant::NeoGo).then(|| Files::of(process, config_file));
     let own = site.probe.own.clone();
     Ok(Arc::new(NeoAdapter {
         member: member.to_owned(),
@@ -126,7 +141,9 @@ pub(super) fn build(
         committed: config.committed.map(|command| Program { command, directory: None }),
         saves_context: config.saves_context,
         stall: config.stall_ms.map(Duration::from_millis),
-        verify: Duration::from_millis(config.verify_ms),
+        verify: config.verify_ms.map(Duration::from_millis),
+        files,
+        warned_at: AtomicU64::new(u64::MAX),
         peer_store: config.peer_store.map(|store| site.path(&store)),
     }))
 }
@@ -140,11 +157,19 @@ struct NeoAdapter {
     committed: Option<Program>,
     saves_context: bool,
     stall: Option<Duration>,
-    verify: Duration,
+    verify: Option<Duration>,
+    /// neo-go's configuration and log.
+    files: Option<Files>,
+    /// The height of the last stall that this agent warned of.
+    warned_at: AtomicU64,
     peer_store: Option<PathBuf>,
 }
 
 impl NeoAdapter {
+    async fn chain(&self, deadline: Duration) -> Chain<'_> {
+        chain::ask(&self.nodes, &self.member, deadline.min(ask_within())).await
+    }
+
     fn witness(&self, chain: &Chain<'_>) -> Witness {
         let height = chain.height();
         let top = chain.nodes.iter().filter_map(|(_, says)| says.as_ref());
@@ -200,7 +225,7 @@ impl NeoAdapter {
         if !self.is_own(&prepared.action) {
             return refused(format!("this agent runs beside member:{}", self.member));
         }
-        let chain = chain::ask(&self.nodes, order.deadline.min(ask_within())).await;
+        let chain = self.chain(order.deadline).await;
         match self.conditions(&prepared.action, &chain, ask_within()).await {
             Err(why) => return refused(why.to_string()),
             Ok(conditions) => {
@@ -220,12 +245,15 @@ impl NeoAdapter {
         }
     }
 
-    /// Another block at the witness's height on any node is a fork.
-    async fn forked(&self, before: &Witness, deadline: Duration) -> Option<String> {
+    /// Another block at the witness's height on any node that answers is a fork.
+    async fn forked(before: &Witness, chain: &Chain<'_>) -> Option<String> {
         let height: u64 = before.get(HEIGHT).value()?.parse().ok()?;
         let hash = before.get(HASH).value()?;
-        for node in &self.nodes {
-            let found = quorate_proto::resolve::timeout(deadline, node.hash_at(height))
+        for (node, says) in &chain.nodes {
+            if says.is_none() {
+                continue;
+            }
+            let found = quorate_proto::resolve::timeout(ask_within(), node.hash_at(height))
                 .await
                 .ok()
                 .flatten();
@@ -264,19 +292,30 @@ impl NeoAdapter {
         } else if kind == Kind::ResetPeers {
             !own.connected.is_empty() && in_step
         } else {
-            in_step || own.height > height
+            own.height > height
         };
-        (if good { Effect::Effective } else { Effect::Ineffective }, says)
+        match (good, highest == Some(height)) {
+            (true, _) => (Effect::Effective, says),
+            (false, true) => (Effect::Ineffective, format!("the chain is stalled: {says}")),
+            (false, false) => (Effect::Ineffective, says),
+        }
     }
 
     async fn progress(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
-        let end = Instant::now() + self.verify.min(deadline);
+        let (start, kind) = (Instant::now(), prepared.action.kind);
         loop {
-            let chain = chain::ask(&self.nodes, ask_within().min(deadline)).await;
-            let (effect, difference) = self.judge(prepared.action.kind, &prepared.witness, &chain);
+            let chain = self.chain(deadline).await;
+            let (effect, difference) = self.judge(kind, &prepared.witness, &chain);
             let after = self.witness(&chain);
-            if effect == Effect::Effective || Instant::now() >= end {
-                return match self.forked(&prepared.witness, ask_within()).await {
+            let own = chain.of(&self.member);
+            let is_in_step = own.is_some_and(|own| Some(own.height) == chain.height());
+            // Once the node is level with the others, only the next block is awaited.
+            let blocks = self.block_window(chain.block_time());
+            let is_level = is_in_step && kind != Kind::ResetPeers && !blocks.is_zero();
+            let window =
+                if is_level { blocks } else { self.verify.unwrap_or(CATCH_UP.max(blocks)) };
+            if effect == Effect::Effective || start.elapsed() >= window.min(deadline) {
+                return match Self::forked(&prepared.witness, &chain).await {
                     Some(difference) => Verdict { effect: Effect::Harmful, after, difference },
                     None => Verdict { effect, after, difference },
                 };
@@ -308,7 +347,7 @@ impl Adapter for NeoAdapter {
         let gaps = vec![
             "no RPC shows a view or forces one: a view is seen only in a finished block".to_owned(),
             "a stall is told by the time that the newest block carries".to_owned(),
-            "whether it has committed at a height is the word of neo.committed".to_owned(),
+            "only its log, or neo.committed, shows whether a validator has committed".to_owned(),
         ];
         Description { system: "neo n3".into(), judges: kinds.clone(), kinds, gaps }
     }
@@ -318,12 +357,17 @@ impl Adapter for NeoAdapter {
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
-        Observation::of(&self.witness(&chain::ask(&self.nodes, deadline).await))
+        Observation::of(&self.witness(&self.chain(deadline).await))
     }
 
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
-        let chain = chain::ask(&self.nodes, deadline.min(ask_within())).await;
-        Vec::from_iter(self.trouble(kind, &chain).await)
+        if kind == Kind::ResetPeers {
+            Vec::from_iter(self.isolation(&self.chain(deadline).await))
+        } else if kind == Kind::ForceViewChange && self.may_be_stalled(ask_within()).await {
+            self.candidates(&self.chain(deadline).await).await.unwrap_or_default()
+        } else {
+            Vec::new()
+        }
     }
 
     async fn prepare(
@@ -336,7 +380,7 @@ impl Adapter for NeoAdapter {
             target: action.target.to_string(),
             why: why.into(),
         };
-        let chain = chain::ask(&self.nodes, deadline.min(ask_within())).await;
+        let chain = self.chain(deadline).await;
         let witness = self.witness(&chain);
         if action.kind == Kind::Restart {
             let prepared = self.process.prepare(action, plan, deadline).await?;
@@ -365,13 +409,18 @@ impl Adapter for NeoAdapter {
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        let start = Instant::now();
         if prepared.action.kind == Kind::Restart {
             let up = self.process.verify(prepared, deadline).await;
             if up.effect != Effect::Effective {
                 return up;
             }
         }
-        self.progress(prepared, deadline).await
+        self.progress(
+            prepared,
+            deadline.saturating_sub(start.elapsed()).max(deadline.min(ask_within())),
+        )
+        .await
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ClusterHistory, Ended, History, Incident, Opener, RungNotDue};
+use super::{AttemptEnd, ClusterHistory, Ended, History, Incident, Opener, RungNotDue};
 use crate::charter::Charter;
 use crate::id::{
     CharterId, ClusterId, Digest, IncidentId, KeyName, MemberId, Origin, PlaybookId, ProposalId,
@@ -14,7 +14,7 @@ use crate::merkle::{Frontier, Hash, Head};
 use crate::number::{DecisionNumber, Epoch, TreeSize};
 use crate::operator_statement::{IncarnationStatement, Override, Pause, Scope};
 use crate::proposal::Proposal;
-use crate::remediation::Class;
+use crate::remediation::{Class, Kind};
 use crate::signed::Signed;
 
 impl History {
@@ -157,9 +157,22 @@ impl History {
             **cluster == proposal.cluster
                 && incident.target != proposal.target
                 && *incident.playbook() == rung.playbook
-                && !incident.has_ended(now)
+                && self.holds_back(incident, proposal.kind, now)
         });
         others.next().map(|(_, _, incident)| incident.last.number)
+    }
+
+    /// Returns whether `incident` keeps automation from starting its playbook, with an action of `kind`,
+    /// on another member.
+    ///
+    /// It does until it has ended. Under version 2, a view change that was ineffective makes way for the
+    /// next candidate; one that runs, worked, failed or did harm does not.
+    pub fn holds_back(&self, incident: &Incident, kind: Kind, now: LogTime) -> bool {
+        let makes_way = incident.last.ended.is_some_and(|(_, end)| {
+            end == AttemptEnd::Ineffective || crate::mutant::is("next-candidate-after-harm")
+        });
+        let is_candidate = kind == Kind::ForceViewChange && self.charter.is_v2();
+        !(incident.has_ended(now) || is_candidate && makes_way)
     }
 
     /// Returns whether an agent of the current charter or an operator opened the proposal.

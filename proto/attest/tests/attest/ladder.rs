@@ -97,6 +97,27 @@ fn automation_of_the_class_cluster_goes_on_at_one_member_at_a_time() {
     assert_eq!(world.history.rung_due(&second, world.now), Ok(()));
 }
 
+#[test]
+fn under_version_2_only_an_ineffective_view_change_makes_way_for_the_next_candidate() {
+    for effect in [Effect::Ineffective, Effect::Effective, Effect::Inconclusive, Effect::Harmful] {
+        let mut charter = world().history.charter().clone();
+        charter.set_version(quorate_attest::charter::Version::V2);
+        let mut world = World::with(charter);
+        let ask = Rung { attempts: 1, ..rung(1, 1, OnFailure::Escalate) };
+        let [first, mut second] = ["a", "b"].map(|incident| Proposal {
+            kind: Kind::ForceViewChange,
+            ..proposal(&mut world, &ask, incident)
+        });
+        second.target = "member:neo-3".parse().unwrap();
+        let decision = world.decide_on(&first);
+        assert!(world.history.rung_due(&second, world.now).is_err(), "the first still runs");
+        let outcome = world.outcome(&decision, "agent/neo-1", Answer::Applied, effect);
+        world.append(&Leaf::Outcome(outcome)).unwrap();
+        let due = world.history.rung_due(&second, world.now);
+        assert_eq!(due.is_ok(), effect == Effect::Ineffective, "{effect}: {due:?}");
+    }
+}
+
 fn crash_loop(world: &mut World, id: &str) {
     for attempt in 1..=3 {
         let next = proposal(world, &nth(attempt), id);

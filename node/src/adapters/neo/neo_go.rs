@@ -1,0 +1,137 @@
+//! neo-go's configuration file, for the settings that its RPC does not show.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate_proto::file;
+
+use crate::adapters::ProcessConfig;
+use crate::launch::yaml::Document;
+
+const PROTOCOL: &str = "ProtocolConfiguration";
+const APPLICATION: &str = "ApplicationConfiguration";
+
+/// The settings of a neo-go node that Quorate uses. Paths are as the file spells them.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct NeoGoConfig {
+    /// `TimePerBlock`.
+    pub time_per_block: Option<Duration>,
+    /// `MaxTimePerBlock`: how long a chain without transactions waits between blocks.
+    pub max_time_per_block: Option<Duration>,
+    /// `LogPath`.
+    pub log_path: Option<PathBuf>,
+    /// `LogLevel`.
+    pub log_level: Option<String>,
+    /// `P2P.Addresses`, each `[host]:port[:announced port]`.
+    pub p2p_addresses: Vec<String>,
+    /// `Consensus.UnlockWallet.Path`.
+    pub wallet: Option<PathBuf>,
+}
+
+impl NeoGoConfig {
+    /// Reads a configuration file.
+    ///
+    /// # Errors
+    /// The file cannot be read or is not neo-go's; the message names it.
+    pub fn read(path: &Path) -> Result<Self, String> {
+        let text = file::read_edited(path, file::TEXT_BYTES_MAX).map_err(|why| why.to_string());
+        text.and_then(|text| Self::parse(&text))
+            .map_err(|why| format!("cannot read neo-go's configuration {}: {why}", path.display()))
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
+        let document = Document::parse(text)?;
+        let one = |path: &[&str]| document.at(path).first().map(|text| (*text).to_owned());
+        one(&[PROTOCOL, "Magic"]).ok_or("it has no ProtocolConfiguration.Magic")?;
+        let duration = |key: &str| -> Result<Option<Duration>, String> {
+            let Some(text) = one(&[PROTOCOL, key]) else { return Ok(None) };
+            let parsed = humantime::parse_duration(&text);
+            let parsed = parsed.map_err(|_| format!("{key} is no duration such as 15s"))?;
+            Ok(Some(parsed).filter(|parsed| !parsed.is_zero()))
+        };
+        let addresses = document.at(&[APPLICATION, "P2P", "Addresses"]);
+        Ok(Self {
+            time_per_block: duration("TimePerBlock")?,
+            max_time_per_block: duration("MaxTimePerBlock")?,
+            log_path: one(&[APPLICATION, "LogPath"]).map(PathBuf::from),
+            log_level: one(&[APPLICATION, "LogLevel"]),
+            p2p_addresses: addresses.into_iter().map(str::to_owned).collect(),
+            wallet: one(&[APPLICATION, "Consensus", "UnlockWallet", "Path"]).map(PathBuf::from),
+        })
+    }
+
+    /// Returns whether the node logs its consensus messages, which it does at level `info`.
+    #[must_use]
+    pub fn logs_consensus(&self) -> bool {
+        let is = |level: &str| ["info", "debug"].iter().any(|it| level.eq_ignore_ascii_case(it));
+        self.log_level.as_deref().is_none_or(is)
+    }
+}
+
+/// The locations of a neo-go node's files.
+#[derive(Debug, Clone)]
+pub(super) struct Files {
+    config: Option<PathBuf>,
+    /// The directory in which the configuration's relative paths start.
+    base: PathBuf,
+    /// The file that receives the process's output.
+    output: Option<PathBuf>,
+}
+
+impl Files {
+    /// Finds the files from the start command. `config` replaces the file that the command names.
+    pub(super) fn of(process: &ProcessConfig, config: Option<PathBuf>) -> Self {
+        let command = &process.command;
+        let directory = process.directory.clone().unwrap_or_default();
+        let has = |names: [&str; 2]| {
+            command.iter().any(|it| flag(it).is_some_and(|it| names.contains(&it)))
+        };
+        let network = match (has(["mainnet", "m"]), has(["testnet", "t"])) {
+            (true, _) => "mainnet",
+            (false, true) => "testnet",
+            (false, false) => "privnet",
+        };
+        let in_folder =
+            || Some(format!("{}/protocol.{network}.yml", value(command, "config-path")?));
+        let named = value(command, "config-file").map(str::to_owned).or_else(in_folder);
+        Self {
+            config: config.or_else(|| Some(directory.join(named?))),
+            base: directory.join(value(command, "relative-path").unwrap_or_default()),
+            output: process.log_file.clone(),
+        }
+    }
+
+    /// Reads the configuration anew. Returns the defaults if no file is known.
+    pub(super) fn config(&self) -> Result<NeoGoConfig, String> {
+        self.config.as_deref().map_or_else(|| Ok(NeoGoConfig::default()), NeoGoConfig::read)
+    }
+
+    /// Returns the file that holds the node's consensus messages.
+    pub(super) fn log(&self) -> Result<PathBuf, String> {
+        let config = self.config()?;
+        if !config.logs_consensus() {
+            return Err("neo-go does not log its commits; set its LogLevel to info".to_owned());
+        }
+        let own =
+            config.log_path.filter(|path| !matches!(path.to_str(), Some("stdout" | "stderr")));
+        own.map(|path| self.base.join(path)).or_else(|| self.output.clone()).ok_or_else(|| {
+            "neo-go's log is unknown; set its LogPath, or member_process.log_file".to_owned()
+        })
+    }
+}
+
+/// Returns a flag without its dashes; Go accepts one or two.
+fn flag(word: &str) -> Option<&str> {
+    word.strip_prefix("--").or_else(|| word.strip_prefix('-'))
+}
+
+/// Returns the value of the last `--name VALUE` or `--name=VALUE`.
+fn value<'a>(command: &'a [String], name: &str) -> Option<&'a str> {
+    command.iter().enumerate().rev().find_map(|(at, word)| {
+        match flag(word)?.strip_prefix(name)? {
+            "" => command.get(at + 1).map(String::as_str),
+            rest => rest.strip_prefix('='),
+        }
+    })
+}

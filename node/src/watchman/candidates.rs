@@ -1,0 +1,73 @@
+//! Chooses the validator whose view change this agent proposes.
+//!
+//! An adapter that finds a stall lists the candidates, best first. A candidate's own agent proposes
+//! for it, so a lost host holds up no other candidate. Each agent waits one [`TURN`] for every untried
+//! candidate ahead of its own, and holds back while a view change is open or running.
+
+use quorate_attest::history::History;
+use quorate_attest::id::Word;
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::remediation::Kind;
+
+use super::automatic::Wish;
+use super::found::Found;
+use super::{Beliefs, Watchman};
+use crate::adapters::TURN;
+
+const KIND: Kind = Kind::ForceViewChange;
+
+impl Watchman {
+    /// Returns the view change that this agent should propose now, with its target.
+    pub(super) fn next_candidate(
+        &self,
+        beliefs: &Beliefs,
+        history: &History,
+        now: LogTime,
+    ) -> Option<(Word, Wish)> {
+        let found = beliefs.found.iter().filter(|((kind, _), _)| *kind == KIND);
+        let candidates: Vec<&Found> = found.map(|(_, found)| found).collect();
+        if candidates.iter().any(|found| self.is_proposed(beliefs, history, found)) {
+            return None;
+        }
+        let own = format!("member:{}", self.member);
+        let is_own = |found: &Found| found.finding.target.as_str() == own;
+        let lists_own = candidates.iter().any(|found| is_own(found));
+        let mut due: Vec<(&Found, Wish)> = candidates
+            .into_iter()
+            .filter_map(|found| Some((found, self.wish_for(history, (KIND, found), (now, now))?)))
+            .collect();
+        // Every candidate has a first attempt before any has a second.
+        due.sort_by_key(|(found, wish)| (wish.rung.as_ref().map(|it| it.attempt), found.rank));
+        let place = if lists_own { due.iter().position(|(found, _)| is_own(found))? } else { 0 };
+        let (found, wish) = due.into_iter().nth(place)?;
+        // An adapter may name only other members; their own agents still come first.
+        let wait =
+            if lists_own { turns(place) } else { turns(2) + self.stagger(history.charter()).get() };
+        let start = self.last_attempt(history).map_or(found.since, |end| end.max(found.since));
+        let is_due = now >= start.saturating_add(Span::from_millis(wait));
+        is_due.then(|| (found.finding.target.clone(), wish))
+    }
+
+    /// Returns whether a view change runs, or one is open for this candidate and this stall.
+    fn is_proposed(&self, beliefs: &Beliefs, history: &History, found: &Found) -> bool {
+        let slot = history.cluster(&self.cluster).and_then(|cluster| cluster.slot());
+        let mut open = beliefs.open.iter().map(|open| &open.proposal);
+        slot.is_some_and(|slot| slot.kind == KIND)
+            || open.any(|proposal| {
+                proposal.kind == KIND
+                    && proposal.target == found.finding.target
+                    && found.finding.params.iter().all(|param| proposal.param.contains(param))
+            })
+    }
+
+    /// Returns the time at which the cluster's newest playbook attempt ended.
+    fn last_attempt(&self, history: &History) -> Option<LogTime> {
+        let own = history.incidents().filter(|(cluster, _, _)| **cluster == self.cluster);
+        own.filter_map(|(_, _, incident)| Some(incident.last.ended?.0)).max()
+    }
+}
+
+/// Returns the length of `count` turns in milliseconds.
+fn turns(count: usize) -> u64 {
+    u64::try_from(TURN.as_millis().saturating_mul(count as u128)).unwrap_or(u64::MAX)
+}
