@@ -1,8 +1,10 @@
 //! `quorate init`: a charter, keys, and one directory per coordinator, agent and operator.
 
 mod input;
+mod neo;
 mod system;
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
@@ -34,6 +36,7 @@ Examples:
   quorate init ./kv --network q.org --hosts a,b,c --cluster kv --adapter etcd --members n1,n2,n3
 
 With --adapter etcd or inferadb-ledger, each agent also gets its gate, adapter and playbooks.
+With --adapter neo and --neo-config, it gets what view changes and bans need.
 The network's name begins every name of the deployment; a signature of one is nothing to another.
 Nothing is started, and nothing that exists is touched.")]
 pub(crate) struct InitArgs {
@@ -46,7 +49,7 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "NAME")]
     cluster: ClusterId,
     /// Members and their client addresses, one agent each [default address: the name, with port
-    /// 2379 for etcd, 50051 for inferadb-ledger, else 80]
+    /// 2379 for etcd, 50051 for inferadb-ledger, 10332 for neo, else 80]
     #[arg(long, value_delimiter = ',', required = true, value_name = "NAME[=HOST:PORT],…")]
     members: Vec<NamedMember>,
     /// Adapter that executes remediations, such as `process` or `etcd`
@@ -57,7 +60,7 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "URL")]
     probe: Option<String>,
     /// Start command of a member, split at spaces and run without a shell; may contain {member}
-    /// and {address} [default for etcd and inferadb-ledger: generated]
+    /// and {address} [default for etcd, inferadb-ledger and neo: generated]
     #[arg(long, value_name = "COMMAND")]
     command: Option<String>,
     /// How many coordinators
@@ -166,11 +169,15 @@ pub(crate) fn run(args: InitArgs, env: &Env) -> Done {
     let mut warnings = warning_lines(&written.warnings);
     warnings.extend(incomplete(&args));
     warnings.extend(input::warnings(&args));
+    let includes = deployment.members.iter().filter_map(|member| member.include.as_ref());
+    warnings.extend(includes.flat_map(|it| it.warnings.clone()).collect::<BTreeSet<_>>());
     if System::of(args.adapter.as_str()).is_some_and(|it| args.system.lacks_scratch_vault(it)) {
         warnings
             .push("without --scratch-vault the agents cannot recover a dead cluster".to_owned());
     }
-    let is_complete = deployment.members.iter().all(|member| member.include.is_some());
+    // Only these can be declared dead and recovered from one survivor.
+    let is_complete = deployment.members.iter().all(|member| member.include.is_some())
+        && !args.system.has_neo_config();
     let view = InitView {
         origin: written.origin.to_string(),
         charter: written.charter.to_string(),
@@ -255,7 +262,11 @@ fn playbooks(args: &InitArgs, members: &[Member]) -> Result<Vec<PinnedPlaybook>,
 
 /// Explains why the agents of a known system get no gate and no adapter, if that is so.
 fn incomplete(args: &InitArgs) -> Option<String> {
-    System::of(args.adapter.as_str())?;
+    if System::of(args.adapter.as_str())? == System::Neo {
+        let why = "without --neo-config the agents get no [adapter.neo], and can neither force a \
+                   view change nor ban a validator";
+        return (!args.system.has_neo_config()).then(|| why.to_owned());
+    }
     (args.command.is_some() && !args.system.has_data_dir()).then(|| {
         format!(
             "with --command and without --data-dir the agents get no [gate] and no [adapter.{}], \
@@ -291,7 +302,7 @@ fn members(args: &InitArgs, coordinators: &[Addresses]) -> Result<Vec<Member>, F
         }
         (_, why) if args.system.is_given() => {
             return Err(Failure::usage(why.unwrap_or_else(|| {
-                "--data-dir and the flags listed with it need --adapter etcd or inferadb-ledger"
+                "--data-dir and the flags listed with it need --adapter etcd, inferadb-ledger or neo"
                     .to_owned()
             }))
             .help("quorate init --help"));
@@ -310,10 +321,12 @@ fn members(args: &InitArgs, coordinators: &[Addresses]) -> Result<Vec<Member>, F
 fn member(args: &InitArgs, name: &MemberId, address: &str) -> Member {
     let filled = |text: &str| text.replace("{member}", name.as_str()).replace("{address}", address);
     let command = args.command.as_deref().unwrap_or_default();
+    let is_neo = System::of(args.adapter.as_str()) == Some(System::Neo);
+    let probe = if is_neo { "jsonrpc://{address}/#getblockcount" } else { "tcp://{address}" };
     Member {
         name: name.clone(),
         domain: None,
-        probe: filled(args.probe.as_deref().unwrap_or("tcp://{address}")),
+        probe: filled(args.probe.as_deref().unwrap_or(probe)),
         command: command.split_whitespace().map(filled).collect(),
         pid_file: PathBuf::from("data/member.pid"),
         ban_list: None,

@@ -93,6 +93,7 @@ pub(super) fn agent(deployment: &Deployment, own: &Member) -> String {
     );
     if let Some(include) = &own.include {
         file.push_str(&include.access);
+        file.push_str(&include.agent_tables);
     } else if !own.command.is_empty() {
         let words: Vec<String> = own.command.iter().map(|word| quoted(word)).collect();
         let _ = write!(

@@ -2,11 +2,13 @@
 
 mod etcd;
 mod ledger;
+mod neo;
 
 use std::fmt::Write as _;
 
 use quorate_attest::id::{AdapterName, MemberId};
 
+pub(crate) use self::neo::Validator;
 use super::HostPort;
 use super::config::quoted;
 
@@ -24,6 +26,8 @@ pub(crate) enum System {
     Etcd,
     /// InferaDB Ledger.
     Ledger,
+    /// neo-go validators.
+    Neo,
 }
 
 impl System {
@@ -32,6 +36,7 @@ impl System {
         match adapter {
             "etcd" => Some(Self::Etcd),
             "inferadb-ledger" => Some(Self::Ledger),
+            "neo" => Some(Self::Neo),
             _ => None,
         }
     }
@@ -41,6 +46,7 @@ impl System {
         match self {
             Self::Etcd => 2379,
             Self::Ledger => 50051,
+            Self::Neo => 10332,
         }
     }
 
@@ -49,6 +55,7 @@ impl System {
         match self {
             Self::Etcd => shipped!("s35-node-crash.toml", "e1-etcd-quorum-lost.toml"),
             Self::Ledger => shipped!("s14-quorum-lost.toml"),
+            Self::Neo => shipped!("s35-node-crash.toml", "view-change.toml"),
         }
     }
 
@@ -57,6 +64,7 @@ impl System {
         match self {
             Self::Etcd => etcd::probe(member),
             Self::Ledger => ledger::probe(member),
+            Self::Neo => neo::probe(member),
         }
     }
 
@@ -74,6 +82,7 @@ impl System {
         text.push_str(&match self {
             Self::Etcd => etcd::tables(own, all),
             Self::Ledger => ledger::tables(own, all),
+            Self::Neo => neo::tables(own, all),
         });
         let unit = match &own.start {
             Start::Unit(unit) => Some(unit.clone()),
@@ -82,10 +91,13 @@ impl System {
         let is_first = all.first().is_some_and(|first| first.name == own.name);
         let first_start = match (self, &own.start) {
             (Self::Ledger, Start::Generated { .. }) if is_first => ledger::command(own, "--single"),
-            (Self::Etcd | Self::Ledger, _) => Vec::new(),
+            (Self::Etcd | Self::Ledger | Self::Neo, _) => Vec::new(),
         };
         let (file, access) = (format!("{adapter}.toml"), own.access.lines());
-        Include { file, text, access, unit, first_start }
+        let agent_tables =
+            if self == Self::Neo { neo::agent_tables(own, all) } else { String::new() };
+        let warnings = own.warnings.clone();
+        Include { file, text, access, agent_tables, unit, first_start, warnings }
     }
 }
 
@@ -98,10 +110,14 @@ pub(crate) struct Include {
     pub text: String,
     /// The `tls` and `auth` lines for `[probe]`.
     pub access: String,
+    /// Tables for `agent.toml` itself, which the included file may not hold.
+    pub agent_tables: String,
     /// The systemd unit of the member, unless the agent runs it.
     pub unit: Option<String>,
     /// The command that founds the cluster, if it differs from the configured one.
     pub first_start: Vec<String>,
+    /// What the operator should know about the result.
+    pub warnings: Vec<String>,
 }
 
 /// One member. Paths are on its host.
@@ -113,7 +129,7 @@ pub(crate) struct SystemMember {
     pub client: HostPort,
     /// Whether its peer port uses TLS, and that port's address; etcd only.
     pub peer: Option<(bool, HostPort)>,
-    /// Its data directory.
+    /// Its data directory; for neo-go, its working directory.
     pub data_dir: String,
     /// The directory for copies of it.
     pub forensic_dir: String,
@@ -125,6 +141,10 @@ pub(crate) struct SystemMember {
     pub start: Start,
     /// The organization and vault that take a test write; InferaDB Ledger only.
     pub scratch_vault: Option<(u64, u64)>,
+    /// Its configuration, P2P address and key; neo-go only.
+    pub neo: Option<Validator>,
+    /// What `init` could not find out about it.
+    pub warnings: Vec<String>,
 }
 
 /// The way a member is started.

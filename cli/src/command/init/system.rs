@@ -1,4 +1,4 @@
-//! The flags of `init` that describe an etcd or InferaDB Ledger cluster, and their validation.
+//! The flags of `init` that describe an etcd, InferaDB Ledger or neo-go cluster, and their validation.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -6,11 +6,12 @@ use std::path::Path;
 use clap::Args;
 use quorate_attest::id::MemberId;
 
+use super::neo::NeoArgs;
 use crate::failure::Failure;
 use crate::layout::system::{Access, Auth, Identity, Start, System, SystemMember};
 use crate::layout::{Addresses, HostPort};
 
-const HEADING: &str = "Guarded etcd or InferaDB Ledger (paths are on the members' hosts)";
+const HEADING: &str = "Guarded etcd, InferaDB Ledger or neo-go (paths are on the members' hosts)";
 /// The program that the shipped systemd units run.
 const PACKAGED_PROGRAM: &str = "/usr/bin/quorate";
 
@@ -19,7 +20,8 @@ const PACKAGED_PROGRAM: &str = "/usr/bin/quorate";
 #[derive(Debug, Default, PartialEq, Eq, Args)]
 #[command(next_help_heading = HEADING)]
 pub(super) struct SystemArgs {
-    /// Data directory of a member; may contain {member} [default: member/ in the agent's folder]
+    /// Data directory of a member; may contain {member} [default: member/ in the agent's folder].
+    /// For neo-go, its working directory [default: the folder of --neo-config]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<String>,
     /// Directory for the copy taken before a recovery [default: data/copies/ in the agent's folder]
@@ -65,6 +67,8 @@ pub(super) struct SystemArgs {
     /// Path of `quorate` on the members' hosts [default: this program's path]
     #[arg(long, value_name = "FILE")]
     gate_program: Option<String>,
+    #[command(flatten)]
+    neo: NeoArgs,
 }
 
 /// A member as `--members` names it, with the words of `--command`.
@@ -83,6 +87,11 @@ impl SystemArgs {
     /// Returns whether `--data-dir` is given.
     pub(super) fn has_data_dir(&self) -> bool {
         self.data_dir.is_some()
+    }
+
+    /// Returns whether `--neo-config` is given.
+    pub(super) fn has_neo_config(&self) -> bool {
+        self.neo.is_given()
     }
 
     /// Returns whether `system` needs `--scratch-vault` for a declaration and has none.
@@ -109,13 +118,16 @@ impl SystemArgs {
         }
         let peer_urls = match system {
             System::Etcd => self.peer_urls(members, &clients, taken)?,
-            System::Ledger => vec![None; members.len()],
+            System::Ledger | System::Neo => vec![None; members.len()],
         };
         let resolved = members.iter().zip(clients).zip(peer_urls);
-        let resolved = resolved
+        let mut resolved = resolved
             .map(|((member, client), peer_url)| self.member(member, client, peer_url))
             .collect::<Result<Vec<_>, _>>()?;
-        self.check_directories(&resolved)?;
+        match system {
+            System::Neo => self.neo.complete(&mut resolved, self.has_data_dir())?,
+            System::Etcd | System::Ledger => self.check_directories(&resolved)?,
+        }
         Ok(resolved)
     }
 
@@ -125,10 +137,20 @@ impl SystemArgs {
             ("--peer-urls", !self.peer_urls.is_empty()),
             ("--server-cert", self.server_cert.is_some()),
         ];
-        if let (System::Ledger, Some((flag, _))) = (system, etcd_only.iter().find(|one| one.1)) {
+        if let (System::Ledger | System::Neo, Some((flag, _))) =
+            (system, etcd_only.iter().find(|one| one.1))
+        {
             return Err(Failure::usage(format!("{flag} applies to --adapter etcd only")));
         }
-        if system == System::Etcd && self.scratch_vault.is_some() {
+        if system != System::Neo && self.neo.is_given() {
+            return Err(Failure::usage("--neo-config applies to --adapter neo only"));
+        }
+        if system == System::Neo && (self.forensic_dir.is_some() || self.gate_program.is_some()) {
+            return Err(Failure::usage(
+                "--forensic-dir and --gate-program do not apply to --adapter neo",
+            ));
+        }
+        if system != System::Ledger && self.scratch_vault.is_some() {
             return Err(Failure::usage(
                 "--scratch-vault applies to --adapter inferadb-ledger only",
             ));
@@ -138,7 +160,8 @@ impl SystemArgs {
             return Err(Failure::usage("the generated Ledger command does not serve TLS")
                 .help("add --command and --data-dir with the node's own start command"));
         }
-        if is_generated && self.member_ca.is_some() && self.server_cert.is_none() {
+        let needs_certificate = is_generated && system == System::Etcd;
+        if needs_certificate && self.member_ca.is_some() && self.server_cert.is_none() {
             return Err(Failure::usage("--member-ca turns on TLS, but etcd has no certificate")
                 .help(
                     "add --server-cert and --server-key, or start etcd with --command or --unit",
@@ -271,6 +294,8 @@ impl SystemArgs {
             access,
             start,
             scratch_vault: self.scratch_vault,
+            neo: None,
+            warnings: Vec::new(),
         })
     }
 }
@@ -303,7 +328,7 @@ fn reserve(
 }
 
 /// Fills in `{member}` and makes the path absolute, because the agent runs in another directory.
-fn resolve(flag: &str, given: &str, member: &MemberId) -> Result<String, Failure> {
+pub(super) fn resolve(flag: &str, given: &str, member: &MemberId) -> Result<String, Failure> {
     let refused = |why: &str| Failure::usage(format!("{flag} {given}: {why}"));
     let path = given.replace("{member}", member.as_str());
     if path.contains(['{', '}']) {

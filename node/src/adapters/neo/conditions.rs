@@ -11,15 +11,12 @@ use super::chain::{Chain, Node};
 use super::consensus_log::{self, Round};
 use super::{
     ALONE, Action, Finding, HEIGHT, Held, NeoAdapter, Precondition, PrepareRefused, STALLED,
-    ask_within,
+    VERIFY_BLOCKS, ask_within,
 };
 use crate::adapters::TURN;
 
 /// Three views of dBFT: block time × (2 + 4 + 8).
 const STALL_BLOCKS: u32 = 14;
-/// The block times that a restarted consensus gets: two of its own timeouts (2 + 4), one view whose
-/// primary is absent (4), and the round itself.
-const VERIFY_BLOCKS: u32 = 12;
 
 fn all_hold(conditions: &[Precondition]) -> bool {
     conditions.iter().all(|one| one.held == Held::Yes)
@@ -51,11 +48,9 @@ fn alone(chain: &Chain<'_>, member: &str) -> Vec<Precondition> {
 }
 
 impl NeoAdapter {
-    /// Returns the longest time that a healthy chain may add because it has no transactions: its
-    /// backups wait twice `MaxTimePerBlock` for an absent primary.
     fn idle_time(&self) -> Result<Duration, String> {
         let Some(files) = &self.files else { return Ok(Duration::ZERO) };
-        Ok(files.config()?.max_time_per_block.unwrap_or_default().saturating_mul(2))
+        Ok(files.config()?.idle_time())
     }
 
     /// Returns the time without a block that counts as a stall.

@@ -58,6 +58,9 @@ const OWN_HEIGHT: &str = "own-height";
 const PEERS: &str = "peers";
 /// How often heights are asked while something is waited for.
 const POLL: Duration = Duration::from_millis(250);
+/// The block times that a restarted consensus gets: two of its own timeouts (2 + 4), one view whose
+/// primary is absent (4), and the round itself.
+const VERIFY_BLOCKS: u32 = 12;
 /// The default time for a restarted node to catch up with the others.
 const CATCH_UP: Duration = Duration::from_secs(90);
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_proto::file;
 
+use super::VERIFY_BLOCKS;
 use crate::adapters::ProcessConfig;
 use crate::launch::yaml::Document;
 
@@ -59,6 +60,18 @@ impl NeoGoConfig {
             p2p_addresses: addresses.into_iter().map(str::to_owned).collect(),
             wallet: one(&[APPLICATION, "Consensus", "UnlockWallet", "Path"]).map(PathBuf::from),
         })
+    }
+
+    /// Returns the longest time that a healthy chain may add because it has no transactions: its
+    /// backups wait twice `MaxTimePerBlock` for an absent primary.
+    pub(super) fn idle_time(&self) -> Duration {
+        self.max_time_per_block.unwrap_or_default().saturating_mul(2)
+    }
+
+    /// Returns how long the adapter waits for a block after an action, if the file has a block time.
+    #[must_use]
+    pub fn block_window(&self) -> Option<Duration> {
+        Some(self.time_per_block?.saturating_mul(VERIFY_BLOCKS).saturating_add(self.idle_time()))
     }
 
     /// Returns whether the node logs its consensus messages, which it does at level `info`.
