@@ -175,9 +175,8 @@ pub(crate) fn run(args: InitArgs, env: &Env) -> Done {
         warnings
             .push("without --scratch-vault the agents cannot recover a dead cluster".to_owned());
     }
-    // Only these can be declared dead and recovered from one survivor.
     let is_complete = deployment.members.iter().all(|member| member.include.is_some())
-        && !args.system.has_neo_config();
+        && System::of(args.adapter.as_str()).is_some_and(System::has_survivor);
     let view = InitView {
         origin: written.origin.to_string(),
         charter: written.charter.to_string(),

@@ -41,6 +41,11 @@ impl System {
         }
     }
 
+    /// Returns whether a dead cluster is recovered from one survivor, which the others then rejoin.
+    pub(crate) const fn has_survivor(self) -> bool {
+        matches!(self, Self::Etcd | Self::Ledger)
+    }
+
     /// Returns the port on which a member serves clients by default.
     pub(crate) const fn client_port(self) -> u16 {
         match self {

@@ -34,7 +34,8 @@ pub(super) struct Situation<'a> {
 
 /// Returns whether `cluster` is of a known majority-based system and misses a member.
 pub(super) fn is_damaged(cluster: &ClusterStatus) -> bool {
-    System::of(&cluster.adapter).is_some() && cluster.members.iter().any(is_missing)
+    System::of(&cluster.adapter).is_some_and(System::has_survivor)
+        && cluster.members.iter().any(is_missing)
 }
 
 /// Returns the advice, unless no member is missing.
