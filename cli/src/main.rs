@@ -1,8 +1,7 @@
 //! The binary `quorate`: parse, call, print.
 //!
 //! Reading order: [`args`] what can be typed, [`command`] one file per noun, [`output`] and
-//! [`failure`] what is printed, [`exit`] how the process ends, [`demo`] a real cluster, hurt and
-//! healed.
+//! [`failure`] what is printed, [`exit`] how the process ends, [`demo`] the demo.
 
 mod args;
 mod checks;

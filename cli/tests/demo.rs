@@ -1,35 +1,24 @@
-//! The demo as CI runs it: real processes, the story to its end, the guarantees checked, nothing
-//! left.
+//! `quorate demo`: its events, its checks and its cleanup.
 
 mod support;
 
+use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use serde_json::{Value, json};
 use support::{command, quorate, text};
 
-/// The events of a demo that was played to its end.
-fn events(out: &str) -> Vec<serde_json::Value> {
-    out.lines()
-        .map(|line| serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {line}")))
-        .collect()
-}
-
-fn count(events: &[serde_json::Value], name: &str) -> usize {
-    events.iter().filter(|event| event["event"] == name).count()
-}
-
-/// A demo is a dozen processes: on two cores one is played at a time.
+/// Runs one demo at a time, because each is more than a dozen processes.
 #[expect(clippy::disallowed_types, reason = "tests are threads, and no task owns them")]
-fn stage() -> impl Drop {
-    static STAGE: std::sync::Mutex<()> = std::sync::Mutex::new(());
-    // A failed demo leaves nothing behind that the next one could stumble over.
-    STAGE.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+fn exclusive() -> impl Drop {
+    static DEMO: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    DEMO.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
 
-/// Processes whose command line names this directory.
+/// Returns the processes whose command line names this directory.
 fn processes_of(directory: &Path) -> Vec<u32> {
     let wanted = text(directory);
     let entries = std::fs::read_dir("/proc").expect("/proc").flatten();
@@ -43,73 +32,107 @@ fn processes_of(directory: &Path) -> Vec<u32> {
 }
 
 #[track_caller]
-fn assert_gone(directory: &Path) {
-    let deadline = Instant::now() + Duration::from_secs(20);
-    loop {
-        let left = processes_of(directory);
-        if left.is_empty() {
-            return;
-        }
-        assert!(Instant::now() < deadline, "still there: {left:?}");
+fn wait_until(what: &str, holds: impl Fn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !holds() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
         std::thread::sleep(Duration::from_millis(100));
     }
 }
 
-/// Plays the whole story and checks what it told.
-fn plays(coordinators: &str) {
-    let _alone = stage();
+/// Runs the demo with `--assert` in `kept`, and calls `on_event` while it runs.
+fn run(kept: &Path, more: &[&str], mut on_event: impl FnMut(&Value)) -> (Vec<Value>, support::Ran) {
+    let _alone = exclusive();
+    let mut demo = command()
+        .args(["demo", "--assert", "--json", "--port", "0", "--keep", text(kept)])
+        .args(more)
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("the demo starts");
+    let lines = BufReader::new(demo.stdout.take().expect("piped")).lines();
+    let events = lines.map(|line| serde_json::from_str(&line.expect("a line")).expect("JSON"));
+    let events = events.inspect(|event| on_event(event)).collect();
+    let ran = demo.wait_with_output().expect("the demo ends").into();
+    wait_until("no process is left", || processes_of(kept).is_empty());
+    (events, ran)
+}
+
+fn named<'a>(events: &'a [Value], name: &str) -> Vec<&'a Value> {
+    events.iter().filter(|event| event["event"] == name).collect()
+}
+
+#[test]
+#[ignore = "a minute; run by .ci/run"]
+fn four_coordinators_execute_the_three_decisions_in_order() {
     let directory = tempfile::tempdir().expect("a directory");
     let kept = directory.path().join("demo");
-    let out = quorate(&[
-        "demo",
-        "--assert",
-        "--json",
-        "--port",
-        "0",
-        "--coordinators",
-        coordinators,
-        "--keep",
-        text(&kept),
-    ])
-    .good();
-    let events = events(&out);
-    for name in [
-        "memberKilled",
-        "certificate",
-        "healed",
+    let (events, ran) = run(&kept, &["--coordinators", "4", "--seed", "7"], |_| {});
+    ran.good();
+    // Each event in the order of the scenario, with the keys that programs read.
+    let mut rest = events.iter();
+    for expected in [
+        "banner seed reader endpoints coordinators threshold faults directory config",
+        "up",
         "lie",
-        "evidence",
-        "waiting",
+        "proposed proposal kind target votes",
+        "vote proposal kind target votes",
+        "certificate cosignedBy votes",
+        "evidence leafIndex key",
+        "decision number token state leafIndex",
+        "suspected agent member state",
+        "decision",
+        "waiting proposal nextAllowed",
+        "memberKilled",
+        "refused",
         "leaderKilled",
-        "newLeader",
+        "newLeader leader term",
         "back",
-        "summary",
+        "decision",
+        "healed member pid starts height peers banned",
+        "refused",
+        "summary leaves root cosignedBy ledgerHash decisions evidence nextAllowed restarts",
     ] {
-        assert_eq!(count(&events, name), 1, "{name} in:\n{out}");
+        let (name, keys) = expected.split_once(' ').unwrap_or((expected, "text"));
+        let event = rest.find(|event| event["event"] == name);
+        let event = event.unwrap_or_else(|| panic!("no {name} in its place: {events:#?}"));
+        let mut keys = keys.split(' ').chain(["atMs", "text"]);
+        assert!(keys.all(|key| !event[key].is_null()), "{expected}: {event}");
     }
-    let guarantees: Vec<_> = events.iter().filter(|event| event["event"] == "guarantee").collect();
-    assert!(guarantees.len() >= 9, "{out}");
-    assert!(guarantees.iter().all(|event| event["holds"] == true), "{out}");
-    // What the demo verified, anybody can: the export that it kept.
-    let charter = kept.join("charter.leaf");
-    let log = kept.join("log.txt");
+    let summary = named(&events, "summary")[0];
+    assert_eq!((&summary["effective"], &summary["waiting"]), (&json!(3), &json!(1)), "{summary}");
+    let checks = named(&events, "guarantee");
+    assert!(checks.len() == 12 && checks.iter().all(|check| check["holds"] == true), "{checks:#?}");
+    let (charter, log) = (kept.join("charter.leaf"), kept.join("log.txt"));
     quorate(&["log", "verify", text(&log), "--charter", text(&charter)]).good();
-    // Its directory is worth nothing to a real server.
+    // A real server refuses the demo's directory.
     let config = kept.join("coordinator-1/coordinator.toml");
     quorate(&["coordinator", "run", "--config", text(&config), "-o", "json"])
         .refused(2, "CONFIG_INVALID");
-    assert_gone(&kept);
 }
 
 #[test]
-fn three_coordinators_play_the_story_and_every_guarantee_holds() {
-    plays("3");
-}
-
-#[test]
-#[ignore = "half a minute; run by .ci/run"]
-fn four_coordinators_play_the_story_and_every_guarantee_holds() {
-    plays("4");
+#[ignore = "a minute; run by .ci/run"]
+fn effects_that_the_members_do_not_show_fail_their_checks_with_exit_3() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let kept = directory.path().join("demo");
+    let (events, ran) = run(&kept, &[], |event| {
+        // n3 is dead by now. Falsify its disk.
+        if event["event"] == "leaderKilled" {
+            let data = kept.join("member-n3/data");
+            let write =
+                |name, text: String| std::fs::write(data.join(name), text).expect("written");
+            let settings = std::fs::read(data.join("settings")).expect("the settings");
+            let mut settings: Value = serde_json::from_slice(&settings).expect("JSON");
+            (settings["banned"], settings["view"]) = (json!(["member:n5"]), json!(0));
+            write("settings", settings.to_string());
+            write("starts", "normal\nnormal\n".to_owned());
+            write("blocks", json!({ "height": 1, "producer": "n3", "hash": "fork" }).to_string());
+        }
+    });
+    let error = ran.refused(3, "GUARANTEE_BROKEN");
+    let broken = "does not hold: ban, view-change, one-survivor, single-effect, budget";
+    assert_eq!(error["message"], broken, "{events:#?}");
 }
 
 #[test]
@@ -124,34 +147,24 @@ fn a_busy_port_is_named_before_anything_starts() {
     assert!(!kept.exists());
 }
 
-/// Starts a demo, waits until it is up, ends it by `signal`, and expects nothing to be left.
+/// Sends `signal` to a demo once its agents run, and expects no process and no file to be left.
 fn ends_by(signal: &str) {
-    let _alone = stage();
+    let _alone = exclusive();
     let directory = tempfile::tempdir().expect("a directory");
-    let temporary = directory.path().join("tmp");
-    std::fs::create_dir(&temporary).expect("a directory");
+    let temporary = directory.path();
     let mut demo = command()
         .args(["demo", "--port", "0", "--duration", "300s"])
-        .env("TMPDIR", &temporary)
+        .env("TMPDIR", temporary)
         .stdout(Stdio::null())
-        .stderr(Stdio::null())
         .spawn()
         .expect("the demo starts");
-    let deadline = Instant::now() + Duration::from_secs(60);
     // Five members, three coordinators, five agents.
-    while processes_of(&temporary).len() < 13 {
-        assert!(Instant::now() < deadline, "only {:?}", processes_of(&temporary));
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    wait_until("all processes run", || processes_of(temporary).len() >= 13);
     let killed = Command::new("kill").args([signal, &demo.id().to_string()]).status();
     assert!(killed.expect("kill runs").success());
-    let status = demo.wait().expect("the demo ends");
-    assert!(!status.success());
-    assert_gone(&temporary);
-    if signal != "-KILL" {
-        let left: Vec<_> = std::fs::read_dir(&temporary).expect("a directory").collect();
-        assert!(left.is_empty(), "{left:?}");
-    }
+    assert!(!demo.wait().expect("the demo ends").success());
+    wait_until("no process is left", || processes_of(temporary).is_empty());
+    wait_until("no file is left", || temporary.read_dir().expect("a directory").count() == 0);
 }
 
 #[test]
@@ -160,55 +173,6 @@ fn ctrl_c_leaves_neither_a_process_nor_a_file() {
 }
 
 #[test]
-fn a_killed_demo_leaves_no_process() {
+fn sigkill_leaves_neither_a_process_nor_a_file() {
     ends_by("-KILL");
-}
-
-#[test]
-fn a_broken_guarantee_is_named_and_ends_with_3() {
-    use std::io::{BufRead, BufReader, Read, Write};
-    let _alone = stage();
-    let directory = tempfile::tempdir().expect("a directory");
-    let kept = directory.path().join("demo");
-    let mut demo = command()
-        .args([
-            "demo",
-            "--assert",
-            "--json",
-            "--port",
-            "0",
-            "--duration",
-            "20s",
-            "--keep",
-            text(&kept),
-        ])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the demo starts");
-    let mut lines = BufReader::new(demo.stdout.take().expect("piped")).lines();
-    let is_back = |line: &str| line.contains("\"event\":\"back\"");
-    let mut err = String::new();
-    let mut told = lines.by_ref().map(|line| line.expect("readable"));
-    if !told.any(|line| is_back(&line)) {
-        demo.stderr.take().expect("piped").read_to_string(&mut err).expect("readable");
-        panic!("the story ended before its last act: {err}");
-    }
-    // The members' own records say now that somebody started each of them once more.
-    for member in 1..=5 {
-        let record = kept.join(format!("member-n{member}/data/starts"));
-        let mut file = std::fs::OpenOptions::new().append(true).open(record).expect("a record");
-        writeln!(file, "1 1").expect("written");
-    }
-    let rest: Vec<String> = lines.map(|line| line.expect("readable")).collect();
-    demo.stderr.take().expect("piped").read_to_string(&mut err).expect("readable");
-    let ran =
-        support::Ran { code: demo.wait().expect("it ends").code(), out: rest.join("\n"), err };
-    assert!(ran.out.contains("\"holds\":false"), "{}", ran.out);
-    let error = ran.refused(3, "GUARANTEE_BROKEN");
-    assert!(
-        error["message"].as_str().is_some_and(|words| words.contains("single-effect")),
-        "{error}"
-    );
-    assert_gone(&kept);
 }

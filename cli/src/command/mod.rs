@@ -27,7 +27,6 @@ use clap::Subcommand;
 
 pub(crate) use init::parse_count;
 pub(crate) use log::{export_to, latest, read_charter, replay};
-pub(crate) use proposal::{Draft, open_draft};
 
 use crate::args::{Cli, Global};
 use crate::demo;
@@ -38,7 +37,7 @@ use crate::{Done, remote};
 /// The nouns.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Watch a real cluster being hurt and healed, in real processes on this machine
+    /// Watch a ban, a view change and a recovery with --single on this host
     Demo(demo::DemoArgs),
     /// Write a charter, keys and one directory per coordinator, agent and operator
     Init(init::InitArgs),

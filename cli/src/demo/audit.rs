@@ -1,386 +1,348 @@
-//! The audit: each guarantee the story touches, checked from records that the demo did not write.
+//! The summary, and the checks of `--assert`.
 //!
-//! Sources: the agents' journals (read with the agents' own reader after they have stopped), the
-//! members' `starts` files, the exported log (verified against the charter pinned at the
-//! beginning), and what the coordinators told while it ran.
+//! The checks read records that the demo did not write: the members' data directories, the agents'
+//! journals, and the exported log, verified against the charter.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
+use std::io;
+use std::path::Path;
 
-use quorate_attest::certificate::{Trusted, verify_certificate};
-use quorate_attest::charter::Charter;
-use quorate_attest::evidence::EvidenceKind;
-use quorate_attest::id::KeyName;
-use quorate_attest::leaf::{Decision, Leaf};
-use quorate_attest::merkle::{Frontier, Hash, leaf_hash};
-use quorate_attest::number::LeafIndex;
+use quorate_attest::agent_statement::Effect;
+use quorate_attest::export::Root;
+use quorate_attest::id::Digest;
+use quorate_attest::leaf::{Decision, Leaf, Outcome};
+use quorate_attest::merkle::{Frontier, leaf_hash};
+use quorate_attest::remediation::Kind;
+use quorate_node::config::journal_path;
 use quorate_node::journal::{Entry, Journal, Owner, Phase};
-use serde::Serialize;
+use quorate_proto::pb::v1::{ListProposalsRequest, ProposalState};
+use serde_json::json;
 
 use super::cluster::Cluster;
-use super::story::Told;
-use super::summary::Ending;
-use crate::clock;
+use super::deployment::OPERATORS;
+use super::narrator::{Narrator, list};
+use super::scenario::{PRIMARY, Record, SURVIVOR};
+use super::toy::{read_blocks, read_settings, read_starts};
+use crate::command::{export_to, replay};
+use crate::connect::Session;
 use crate::failure::{Failure, LocalReason, chain};
-use crate::output::time::now_ms;
-use crate::output::{Paper, Tone, View};
-use crate::view::last;
+use crate::files;
+use crate::output::time::{now_ms, rfc3339, span};
+use crate::view::{hex, last};
 
-/// The exported leaves as the audit needs them.
-#[derive(Debug, Default)]
-pub(super) struct Fold {
-    frontier: Frontier,
-    /// Root at each size.
+/// What a check found: `Ok` if it holds.
+type Finding = Result<String, String>;
+
+fn ensure(holds: bool, otherwise: impl Into<String>) -> Result<(), String> {
+    if holds { Ok(()) } else { Err(otherwise.into()) }
+}
+
+/// The records of a finished demo.
+pub(super) struct Audit<'a> {
+    cluster: &'a Cluster,
+    record: &'a Record,
+    decisions: Vec<Decision>,
+    outcomes: Vec<Outcome>,
+    /// The number of leaves with evidence against a key of the charter.
+    equivocations: usize,
+    /// The log's root at each size.
     roots: BTreeMap<u64, Vec<u8>>,
-    decisions: Vec<(u64, Hash, Decision)>,
-    outcomes: Vec<(u64, KeyName)>,
-    equivocators: Vec<KeyName>,
+    cosigners: Vec<String>,
+    /// The state hash from replaying the log.
+    replayed: String,
+    /// The state hashes of the coordinators whose log is as long as the export.
+    reported: Vec<String>,
+    /// The number of approved proposals that wait.
+    waiting: usize,
 }
 
-impl Fold {
-    /// The next leaf.
-    pub(super) fn leaf(&mut self, index: LeafIndex, leaf: &Leaf) {
-        let hash = leaf_hash(&leaf.to_bytes());
-        self.frontier.append(hash);
-        let root = self.frontier.root().as_bytes().to_vec();
-        self.roots.insert(self.frontier.size().get(), root);
-        match leaf {
-            Leaf::Decision(decision) => {
-                self.decisions.push((index.get(), hash, decision.clone()));
+impl<'a> Audit<'a> {
+    /// Exports the log to `log.txt`, verifies and replays it, and then kills all processes.
+    pub(super) async fn collect(
+        cluster: &'a Cluster,
+        record: &'a Record,
+        session: &Session,
+    ) -> Result<Self, Failure> {
+        let (path, mut bytes) = (cluster.root.join("log.txt"), Vec::new());
+        let size = export_to(session, &mut |chunk| {
+            bytes.extend_from_slice(chunk);
+            Ok(())
+        })
+        .await?;
+        files::create(&path, &bytes)?;
+        let (mut decisions, mut outcomes, mut equivocations) = (Vec::new(), Vec::new(), 0);
+        let (mut tree, mut roots) = (Frontier::default(), BTreeMap::new());
+        let root = Root::Pinned(cluster.charter.id());
+        let replayed = replay(bytes.as_slice(), &path, root, |_, leaf| {
+            let leaf: &Leaf = leaf;
+            tree.append(leaf_hash(&leaf.to_bytes()));
+            roots.insert(tree.size().get(), tree.root().as_bytes().to_vec());
+            if let Leaf::Decision(decision) = leaf {
+                decisions.push(decision.clone());
+            } else if let Leaf::Outcome(outcome) = leaf {
+                outcomes.push(outcome.clone());
             }
-            Leaf::Outcome(outcome) => {
-                self.outcomes.push((outcome.number.get(), outcome.agent.clone()));
-            }
-            Leaf::Evidence(evidence) if evidence.kind == EvidenceKind::Vote => {
-                self.equivocators.push(evidence.key.name().clone());
-            }
-            Leaf::Evidence(_)
-            | Leaf::Charter(_)
-            | Leaf::Void(_)
-            | Leaf::Override(_)
-            | Leaf::Pause(_)
-            | Leaf::Act(_)
-            | Leaf::Incarnation(_) => {}
+            equivocations += usize::from(matches!(leaf, Leaf::Evidence(_)));
+        })?;
+        let mut reported = Vec::new();
+        for endpoint in &session.context.endpoints {
+            let status = session.client.status_of(endpoint.id, true).await.ok();
+            reported.extend(status.filter(|it| it.log_size == size).map(|it| it.ledger_hash));
         }
+        let states = vec![ProposalState::Approved.into()];
+        let request = ListProposalsRequest { states, ..ListProposalsRequest::default() };
+        let waiting = session.client.list_proposals(request).await?.proposals.len();
+        cluster.kill_all();
+        let cosigners = replayed.export.head.cosigned().keys();
+        let cosigners = cosigners.map(|name| format!("c{}", last(name.as_str()))).collect();
+        let replayed = replayed.ledger_hash.to_string();
+        Ok(Self {
+            cluster,
+            record,
+            decisions,
+            outcomes,
+            equivocations,
+            roots,
+            cosigners,
+            replayed,
+            reported,
+            waiting,
+        })
     }
 
-    /// Leaves of evidence against voters.
-    pub(super) fn evidence(&self) -> usize {
-        self.equivocators.len()
-    }
-}
-
-/// One guarantee, and what was found.
-#[derive(Debug, Serialize)]
-pub(super) struct Finding {
-    guarantee: &'static str,
-    holds: bool,
-    found: String,
-}
-
-impl Finding {
-    /// What was found, in words.
-    pub(super) fn found(&self) -> &str {
-        &self.found
-    }
-}
-
-/// All of them.
-#[derive(Debug, Serialize)]
-pub(super) struct Report {
-    guarantees: Vec<Finding>,
-}
-
-impl Report {
-    /// Whether every one holds.
-    pub(super) fn holds(&self) -> bool {
-        self.guarantees.iter().all(|finding| finding.holds)
+    pub(super) fn summarize(&self, narrator: &Narrator) -> Result<(), Failure> {
+        let effective = self.decisions.iter().filter(|it| self.is_effective(it)).count();
+        let (decisions, leaves, next) =
+            (self.decisions.len(), self.roots.len(), self.record.next_allowed);
+        let text = format!(
+            "  {effective} of {decisions} decisions were effective. The log's {leaves} entries verify against the charter."
+        );
+        let starts = |member: String| {
+            let starts = self.read(&member, read_starts).map_or(0, |starts| starts.len());
+            json!({ "member": member, "starts": starts })
+        };
+        let facts = json!({
+            "leaves": leaves,
+            "root": self.roots.values().next_back().map(|root| hex(root)),
+            "cosignedBy": self.cosigners,
+            "ledgerHash": self.replayed,
+            "decisions": decisions,
+            "effective": effective,
+            "evidence": self.decisions.iter().filter(|it| it.proposal.kind == Kind::BanPeer).count(),
+            "waiting": self.waiting,
+            "nextAllowed": format!("{} (in {})", rfc3339(next), span(next.saturating_sub(now_ms()))),
+            "restarts": self.cluster.members().into_iter().map(starts).collect::<Vec<_>>(),
+        });
+        narrator.say("chapter", "Summary")?;
+        narrator.report("summary", &text, facts)
     }
 
-    /// One for each guarantee.
-    pub(super) fn findings(&self) -> &[Finding] {
-        &self.guarantees
-    }
-
-    /// The names of those that do not.
-    pub(super) fn broken(&self) -> Vec<&'static str> {
-        self.guarantees.iter().filter(|one| !one.holds).map(|one| one.guarantee).collect()
-    }
-}
-
-impl View for Report {
-    fn draw(&self, paper: &mut Paper) {
-        paper.heading("Guarantees, checked from the journals, the members' records and the log");
-        for finding in &self.guarantees {
-            let (tone, sign) = if finding.holds { (Tone::Good, "✔") } else { (Tone::Bad, "✖") };
-            let name = paper.tone(tone, format!("{sign} {:24}", finding.guarantee));
-            paper.line(format_args!("  {name} {}", finding.found));
+    /// Prints every check, and fails with the names of those that do not hold.
+    pub(super) fn check(&self, narrator: &Narrator) -> Result<(), Failure> {
+        narrator
+            .say("chapter", "Checks on the members' disks, the agents' journals and the log")?;
+        let journals = self.journals()?;
+        let mut broken = Vec::new();
+        for (name, finding) in [
+            ("ban", self.ban()),
+            ("view-change", self.view_change()),
+            ("one-survivor", self.one_survivor()),
+            ("single-effect", self.single_effect()),
+            ("budget", self.budget()),
+            ("authority", self.authority()),
+            ("token-monotone", self.token_monotone(&journals)),
+            ("no-double-execution", self.no_double_execution(&journals)),
+            ("acknowledged-never-lost", self.acknowledged_never_lost()),
+            ("log-append-only", self.log_append_only()),
+            ("replay-equal", self.replay_equal()),
+            ("sign-once", self.sign_once()),
+        ] {
+            let holds = finding.is_ok();
+            broken.extend((!holds).then_some(name));
+            let found = finding.unwrap_or_else(|found| found);
+            let facts = json!({ "guarantee": name, "holds": holds, "found": found });
+            narrator.report("guarantee", &found, facts)?;
         }
+        ensure(broken.is_empty(), format!("does not hold: {}", broken.join(", ")))
+            .map_err(|message| Failure::local(LocalReason::GuaranteeBroken, message))
     }
-}
 
-/// Verifies a certificate as an agent would, steps 1 to 6; who cosigned, who voted.
-pub(super) fn certificate(
-    bytes: &[u8],
-    charter: &Charter,
-) -> Result<(Vec<String>, Vec<String>), Failure> {
-    let verified = verify_certificate(bytes, &Trusted::pin(charter.clone()), clock::now()?)
-        .map_err(|error| Failure::local(LocalReason::GuaranteeBroken, chain(&error)))?;
-    let cosigners = verified.verified.cosigned().keys();
-    let votes = &verified.decision.votes.lines;
-    Ok((
-        cosigners.map(|name| last(name.as_str()).to_owned()).collect(),
-        votes.iter().map(|line| last(&line.name).to_owned()).collect(),
-    ))
-}
+    fn read<T>(&self, member: &str, read: fn(&Path) -> io::Result<T>) -> Result<T, String> {
+        read(&self.cluster.data(member))
+            .map_err(|why| format!("cannot read {member}'s data: {why}"))
+    }
 
-/// Checks everything; an error only where a record cannot be read.
-pub(super) fn check(cluster: &Cluster, told: &Told, ending: &Ending) -> Result<Report, Failure> {
-    let journals = journals(cluster)?;
-    Ok(Report {
-        guarantees: vec![
-            single_effect(cluster, told),
-            authority(told, ending),
-            token_monotone(&journals, ending),
-            no_double_execution(&journals, told),
-            acknowledged_never_lost(told, ending),
-            log_append_only(told, ending),
-            budget(told, ending),
-            replay_equal(ending),
-            sign_once(told, ending),
-        ],
-    })
-}
-
-/// The entries of each agent's journal, oldest first.
-type Journals = Vec<(String, Vec<Entry>)>;
-
-fn journals(cluster: &Cluster) -> Result<Journals, Failure> {
-    let broken = |why: String| Failure::local(LocalReason::GuaranteeBroken, why);
-    cluster
-        .charter
-        .agent
-        .iter()
-        .map(|line| {
-            let name = last(line.key.name().as_str()).to_owned();
-            let path = cluster.path().join(format!("agent-{name}")).join("data/journal.redb");
+    /// Reads the entries of all journals, each with its agent's member.
+    fn journals(&self) -> Result<Vec<(String, Entry)>, Failure> {
+        let mut entries = Vec::new();
+        for line in &self.cluster.charter.agent {
+            let path = journal_path(&self.cluster.root.join(format!("agent-{}/data", line.member)));
             let owner = Owner { name: line.key.name().clone(), cluster: line.cluster.clone() };
-            let journal = Journal::open(&path, &owner)
-                .map_err(|error| broken(format!("journal of {name}: {}", chain(&error))))?;
-            let mut entries: Vec<Entry> = journal.entries().cloned().collect();
-            entries.sort_by_key(|entry| entry.token);
-            Ok((name, entries))
-        })
-        .collect()
-}
-
-fn finding(guarantee: &'static str, result: Result<String, String>) -> Finding {
-    match result {
-        Ok(found) => Finding { guarantee, holds: true, found },
-        Err(found) => Finding { guarantee, holds: false, found },
+            let journal = Journal::open(&path, &owner).map_err(|why| {
+                let message = format!("{}: {}", path.display(), chain(&why));
+                Failure::local(LocalReason::GuaranteeBroken, message)
+            })?;
+            entries.extend(journal.entries().map(|entry| (line.member.to_string(), entry.clone())));
+        }
+        Ok(entries)
     }
-}
 
-/// The members' own records: the victim was started twice in its life, everybody else once.
-fn single_effect(cluster: &Cluster, told: &Told) -> Finding {
-    let starts = cluster.starts();
-    let wrong: Vec<String> = starts
-        .iter()
-        .enumerate()
-        .filter(|(at, (_, starts))| *starts != if *at == told.victim { 2 } else { 1 })
-        .map(|(_, (member, starts))| format!("{member} was started {starts} times"))
-        .collect();
-    let result = if wrong.is_empty() {
-        let victim = starts.get(told.victim).map(|(name, _)| name.to_string()).unwrap_or_default();
-        Ok(format!("{victim} was restarted exactly once, nobody else at all"))
-    } else {
-        Err(wrong.join(", "))
-    };
-    finding("single-effect", result)
-}
+    /// Returns whether every executor has reported the decision as effective.
+    fn is_effective(&self, decision: &Decision) -> bool {
+        decision.proposal.executor.iter().all(|agent| {
+            let mut reports = self.outcomes.iter().map(|outcome| &outcome.report.statement);
+            reports.any(|it| {
+                it.number == decision.number && it.agent == *agent && it.effect == Effect::Effective
+            })
+        })
+    }
 
-/// Every decision in the log was judged by the verifier: votes, electorate, cosignatures.
-fn authority(told: &Told, ending: &Ending) -> Finding {
-    let counted = ending.fold.decisions.iter().map(|(_, _, one)| one.votes.lines.len());
-    let votes: Vec<String> = counted.map(|count| count.to_string()).collect();
-    let by_liar = ending.fold.decisions.iter().any(|(_, _, one)| {
-        one.proposal.id().to_string() == told.bait
-            || one.proposal.id().to_string() == told.ban
-                && one.votes.lines.iter().any(|line| line.name == told.liar)
-    });
-    let result = if by_liar {
-        Err(format!("{} decided its own case", last(&told.liar)))
-    } else {
+    /// Returns the first decision of `kind`, which must be effective.
+    fn effective(&self, kind: Kind) -> Result<&Decision, String> {
+        let first = self.decisions.iter().find(|it| it.proposal.kind == kind);
+        first
+            .filter(|it| self.is_effective(it))
+            .ok_or_else(|| format!("the log has no effective {kind}"))
+    }
+
+    fn operators(decision: &Decision) -> Vec<&str> {
+        let voters = decision.votes.lines.iter().map(|line| last(&line.name));
+        voters.filter(|voter| OPERATORS.contains(voter)).collect()
+    }
+
+    fn ban(&self) -> Finding {
+        let banned = self.record.banned;
+        let (proposal, target) =
+            (&self.effective(Kind::BanPeer)?.proposal, format!("member:{banned}"));
+        let evidence = files::read_bytes(&self.cluster.root.join(format!("{banned}-votes.json")));
+        let evidence = Digest::of(&evidence.map_err(|why| why.message.clone())?);
+        let is_proven = proposal.target.as_str() == target && proposal.evidence.contains(&evidence);
+        ensure(is_proven, format!("the decision does not name {banned} and its evidence"))?;
+        for member in self.cluster.members().iter().filter(|member| *member != banned) {
+            let bans = self.read(member, read_settings)?.banned;
+            ensure(bans.contains(&target), format!("{member} has not banned {banned}"))?;
+        }
+        let height = self.read(banned, read_blocks)?.len();
+        ensure(height < self.record.stalled_at, format!("{banned} got blocks up to {height}"))?;
+        Ok(format!("every other member has banned {banned}, which got no block after {height}"))
+    }
+
+    fn view_change(&self) -> Finding {
+        self.effective(Kind::ForceViewChange)?;
+        let stalled_at = self.record.stalled_at;
+        for member in self.cluster.members().iter().filter(|member| *member != self.record.banned) {
+            let (view, blocks) =
+                (self.read(member, read_settings)?.view, self.read(member, read_blocks)?);
+            ensure(view == 1, format!("{member} is in view {view}"))?;
+            let producer = |height| if height > stalled_at { SURVIVOR } else { PRIMARY };
+            let is_handed_over =
+                blocks.iter().all(|block| block.producer == producer(block.height));
+            let message = format!("{member} has no blocks of {SURVIVOR} after {stalled_at}");
+            ensure(is_handed_over && blocks.len() > stalled_at, message)?;
+        }
         Ok(format!(
-            "{} decision(s) with {} votes, each verified again",
-            votes.len(),
-            votes.join(", ")
+            "{PRIMARY} produced the blocks up to {stalled_at}, and {SURVIVOR} all later ones"
         ))
-    };
-    finding("authority", result)
-}
-
-/// Numbers rise by one in the log; what journals accepted are exactly such decisions, in that
-/// order.
-fn token_monotone(journals: &Journals, ending: &Ending) -> Finding {
-    let numbers: Vec<u64> =
-        ending.fold.decisions.iter().map(|(_, _, one)| one.number.get()).collect();
-    let rises = numbers.iter().zip(1..).all(|(number, expected)| *number == expected);
-    let known: BTreeMap<_, _> =
-        ending.fold.decisions.iter().map(|(_, hash, one)| (one.token(), (*hash, one))).collect();
-    let mut wrong = Vec::new();
-    for (agent, entries) in journals {
-        for pair in entries.windows(2) {
-            if let [before, after] = pair
-                && before.token >= after.token
-            {
-                wrong.push(format!("{agent}: {} after {}", after.token, before.token));
-            }
-        }
-        for entry in entries {
-            match known.get(&entry.token) {
-                Some((hash, one)) if *hash == entry.leaf && one.proposal.id() == entry.proposal => {
-                }
-                Some(_) | None => wrong.push(format!("{agent}: {} is not in the log", entry.token)),
-            }
-        }
     }
-    let result = match (rises, wrong.is_empty()) {
-        (true, true) => {
-            Ok(format!("tokens 1.1 to 1.{}, none out of order in any journal", numbers.len()))
-        }
-        (false, _) => Err(format!("the numbers are {numbers:?}")),
-        (true, false) => Err(wrong.join(", ")),
-    };
-    finding("token-monotone", result)
-}
 
-/// One journal shows the restart as done, once; no journal shows an action under way or unknown.
-fn no_double_execution(journals: &Journals, told: &Told) -> Finding {
-    let mut started: BTreeMap<String, usize> = BTreeMap::new();
-    let mut open = Vec::new();
-    for (agent, entries) in journals {
-        for entry in entries {
-            if entry.started.is_some() {
-                *started.entry(entry.proposal.to_string()).or_default() += 1;
-            }
-            if entry.phase.is_under_way() {
-                open.push(format!("{agent}: {} is {:?}", entry.token, entry.phase));
-            }
+    fn one_survivor(&self) -> Finding {
+        self.effective(Kind::DeclareDead)?;
+        let (kept, lost_at) = (self.read(SURVIVOR, read_blocks)?, self.record.lost_at);
+        ensure(kept.len() > lost_at, format!("{SURVIVOR} has appended nothing after {lost_at}"))?;
+        for member in self.cluster.members().iter().filter(|member| *member != SURVIVOR) {
+            let is_kept = kept[..lost_at].starts_with(&self.read(member, read_blocks)?);
+            ensure(is_kept, format!("{member} has blocks that {SURVIVOR} did not have"))?;
         }
+        Ok(format!("{SURVIVOR} has every block of the dead members, and grew to {}", kept.len()))
     }
-    let done = journals
-        .iter()
-        .flat_map(|(_, entries)| entries)
-        .any(|entry| entry.token.number.get() == told.restart && entry.phase == Phase::Done);
-    let twice: Vec<&String> =
-        started.iter().filter(|(_, count)| **count > 1).map(|(id, _)| id).collect();
-    let result = match (done, open.is_empty(), twice.is_empty()) {
-        (true, true, true) => Ok("each started action is done in exactly one journal".to_owned()),
-        (false, _, _) => Err("no journal shows the restart as done".to_owned()),
-        (true, false, _) => Err(open.join(", ")),
-        (true, true, false) => Err(format!("started twice: {twice:?}")),
-    };
-    finding("no-double-execution", result)
-}
 
-/// What was acknowledged before the leader was killed is there afterwards, unchanged.
-fn acknowledged_never_lost(told: &Told, ending: &Ending) -> Finding {
-    let mut lost = Vec::new();
-    let in_log: BTreeSet<(u64, String, u64)> = ending
-        .fold
-        .decisions
-        .iter()
-        .map(|(index, _, one)| (one.number.get(), one.token().to_string(), *index))
-        .collect();
-    told.observer.look(|seen| {
-        lost.extend(seen.told.difference(&in_log).map(|one| format!("decision {}", one.1)));
-        let ban = seen.proposals.get(&told.ban);
-        let now = ban.map(super::observer::approvers).unwrap_or_default();
-        let decided = in_log.iter().any(|(number, _, _)| *number > told.restart);
-        if !decided {
-            lost.extend(
-                told.ban_approved_by.difference(&now).map(|name| format!("vote of {name}")),
-            );
+    fn single_effect(&self) -> Finding {
+        for member in self.cluster.members() {
+            let starts = self.read(&member, read_starts)?.join(", ");
+            let expected = if member == SURVIVOR { "normal, single" } else { "normal" };
+            ensure(starts == expected, format!("the starts of {member} were: {starts}"))?;
         }
-    });
-    if ending.verified.history.size().get() < told.size_before_kill {
-        lost.push(format!("leaves up to {}", told.size_before_kill));
+        Ok(format!("{SURVIVOR} started with --single exactly once; no dead member started again"))
     }
-    if !ending.fold.outcomes.iter().any(|(number, _)| *number == told.restart) {
-        lost.push("the outcome of the restart".to_owned());
+
+    fn budget(&self) -> Finding {
+        let (spared, next) = (self.record.spared, self.record.next_allowed);
+        let target = format!("member:{spared}");
+        let decided = self.decisions.iter().find(|it| it.proposal.target.as_str() == target);
+        ensure(decided.is_none_or(|it| it.time.get() >= next), "the second ban came too early")?;
+        for member in self.cluster.members().iter().filter(|_| decided.is_none()) {
+            let bans = self.read(member, read_settings)?.banned;
+            ensure(!bans.contains(&target), format!("{member} has banned {spared}"))?;
+        }
+        Ok(format!("{spared} was not banned while the budget was exhausted"))
     }
-    let result = if lost.is_empty() {
-        Ok("every vote, decision and outcome acknowledged is still there".to_owned())
-    } else {
-        Err(format!("lost: {}", lost.join(", ")))
-    };
-    finding("acknowledged-never-lost", result)
-}
 
-/// Every head ever shown is a beginning of the exported log.
-fn log_append_only(told: &Told, ending: &Ending) -> Finding {
-    let mut wrong = Vec::new();
-    let count = told.observer.look(|seen| {
-        for (size, roots) in &seen.heads {
-            let matches = roots.iter().all(|root| ending.fold.roots.get(size) == Some(root));
-            if !matches && *size <= ending.verified.history.size().get() {
-                wrong.push(size.to_string());
-            }
+    /// Verifying the log has already checked each decision's votes against the charter.
+    fn authority(&self) -> Finding {
+        for kind in [Kind::BanPeer, Kind::ForceViewChange] {
+            let operators = Self::operators(self.effective(kind)?);
+            ensure(operators.is_empty(), format!("{} voted on {kind}", list(&operators)))?;
         }
-        seen.heads.len()
-    });
-    let result = match (wrong.is_empty(), count) {
-        (true, 0) => Err("no head was seen".to_owned()),
-        (true, count) => Ok(format!("{count} heads seen, all consistent with the final one")),
-        (false, _) => Err(format!("other roots at sizes {}", wrong.join(", "))),
-    };
-    finding("log-append-only", result)
-}
+        let operators = Self::operators(self.effective(Kind::DeclareDead)?);
+        ensure(operators.len() >= 2, "the declaration lacks two operators")?;
+        Ok(format!(
+            "agents alone decided the ban and view change, {} the declaration",
+            list(&operators)
+        ))
+    }
 
-/// The global budget allows one act in ten minutes: the ban was not decided before its time.
-fn budget(told: &Told, ending: &Ending) -> Finding {
-    let early: Vec<u64> = ending
-        .fold
-        .decisions
-        .iter()
-        .filter(|(_, _, one)| {
-            one.number.get() > told.restart && one.time.get() < told.ban_next_allowed
-        })
-        .map(|(_, _, one)| one.number.get())
-        .collect();
-    let result = if !early.is_empty() {
-        Err(format!("decisions {early:?} came before the budget allowed them"))
-    } else if now_ms() < told.ban_next_allowed && ending.fold.decisions.len() != 1 {
-        Err(format!("{} decisions, the budget allows one", ending.fold.decisions.len()))
-    } else {
-        Ok("one unit, taken by the restart; the ban waits for its time".to_owned())
-    };
-    finding("budget", result)
-}
-
-/// The exported log, replayed here, gives the hash that the coordinators have.
-fn replay_equal(ending: &Ending) -> Finding {
-    let other: Vec<String> = ending
-        .ledgers
-        .iter()
-        .filter(|(_, hash)| *hash != ending.replayed)
-        .map(|(id, hash)| format!("c{id} has {hash}"))
-        .collect();
-    let result = match (ending.ledgers.len(), other.is_empty()) {
-        (0, _) => Err("no coordinator had the size of the export".to_owned()),
-        (count, true) => Ok(format!("{count} coordinators have the hash that the log gives here")),
-        (_, false) => Err(format!("{}, the log gives {}", other.join(", "), ending.replayed)),
-    };
-    finding("replay-equal", result)
-}
-
-/// Who signed two verdicts has given evidence against itself.
-fn sign_once(told: &Told, ending: &Ending) -> Finding {
-    let result = match ending.fold.equivocators.as_slice() {
-        [one] if one.as_str() == told.liar => {
-            Ok(format!("leaf {} convicts {}, and nobody else", told.evidence, last(&told.liar)))
+    fn token_monotone(&self, journals: &[(String, Entry)]) -> Finding {
+        let numbers: Vec<u64> = self.decisions.iter().map(|it| it.number.get()).collect();
+        let is_gapless = numbers.iter().zip(1..).all(|(number, expected)| *number == expected);
+        ensure(is_gapless, format!("the decisions have the numbers {numbers:?}"))?;
+        for (member, entry) in journals {
+            let mut decisions = self.decisions.iter();
+            let is_logged =
+                decisions.any(|it| it.token() == entry.token && it.proposal.id() == entry.proposal);
+            ensure(is_logged, format!("{member}'s journal has the unknown token {}", entry.token))?;
         }
-        others => Err(format!("evidence against {others:?}, expected against {}", told.liar)),
-    };
-    finding("sign-once", result)
+        Ok(format!("the journals hold only the log's tokens 1.1 to 1.{}", numbers.len()))
+    }
+
+    fn no_double_execution(&self, journals: &[(String, Entry)]) -> Finding {
+        for kind in [Kind::BanPeer, Kind::ForceViewChange, Kind::DeclareDead] {
+            let proposal = &self.effective(kind)?.proposal;
+            let started = journals
+                .iter()
+                .filter(|(_, it)| it.proposal == proposal.id() && it.started.is_some());
+            let started: Vec<_> = started.map(|(member, it)| (member.as_str(), it.phase)).collect();
+            let expected: Vec<_> =
+                proposal.executor.iter().map(|it| (last(it.as_str()), Phase::Done)).collect();
+            ensure(started == expected, format!("{kind} was started by {started:?}"))?;
+        }
+        Ok("each executor ran its action once, and no other agent did".to_owned())
+    }
+
+    fn acknowledged_never_lost(&self) -> Finding {
+        let first = OPERATORS[0];
+        let is_kept = Self::operators(self.effective(Kind::DeclareDead)?).contains(&first);
+        ensure(is_kept, format!("the declaration lacks {first}'s vote"))?;
+        Ok(format!("{first}'s vote, cast before the leader was killed, is in the decision"))
+    }
+
+    fn log_append_only(&self) -> Finding {
+        for head in &self.record.heads {
+            let is_prefix = self.roots.get(&head.size) == Some(&head.root);
+            ensure(is_prefix, format!("the log has another root at size {}", head.size))?;
+        }
+        Ok("the final log extends the heads certified by the killed leader".to_owned())
+    }
+
+    fn replay_equal(&self) -> Finding {
+        let is_equal = self.reported.iter().all(|hash| *hash == self.replayed);
+        let message =
+            format!("replay gives {}, the coordinators {:?}", self.replayed, self.reported);
+        ensure(is_equal && !self.reported.is_empty(), message)?;
+        Ok(format!("replaying the log gives the state of {} coordinators", self.reported.len()))
+    }
+
+    fn sign_once(&self) -> Finding {
+        ensure(self.equivocations == 0, "the log has evidence against a Quorate key")?;
+        Ok("no agent, operator or coordinator was caught signing two conflicting texts".to_owned())
+    }
 }

@@ -1,41 +1,37 @@
-//! `quorate demo`: a real cluster, hurt and healed before your eyes.
+//! `quorate demo`: a ban, a view change and a recovery with `--single`, on one host.
 //!
-//! Coordinators, agents and members are child processes of this one, so `kill -9` is real. The demo
-//! itself only does what people do: it kills, signs as the operators, and lies as one stolen
-//! validator key. What the cluster makes of it is the product's own doing, and [`audit`] checks
-//! that from the agents' journals, the members' own records and the exported log.
-//!
-//! The origin's network has the part `demo`: no signature of a demo validates anywhere else.
+//! Coordinators, agents and the members of a [`toy`] blockchain run as child processes. The
+//! [`scenario`] injects faults and types commands, and the [`audit`] checks the results.
 
 mod audit;
 mod cluster;
-mod leash;
-mod member;
-mod observer;
-mod people;
+mod deployment;
+mod narrator;
 mod ports;
 mod process;
-mod screen;
-mod story;
-mod summary;
+mod scenario;
+mod toy;
 
-use std::io::IsTerminal;
+use std::io::IsTerminal as _;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use tokio::signal::unix::{SignalKind, signal};
 
+use self::audit::Audit;
+use self::cluster::{Cluster, failed};
+use self::narrator::{Narrator, status_command};
+use self::ports::Ports;
+use self::scenario::Scenario;
 use crate::Done;
 use crate::command::Env;
-use crate::command::service::{self, Purpose};
+use crate::command::service::{self, LogFormat, Purpose};
 use crate::exit::Exit;
-use crate::failure::{Failure, LocalReason};
-use crate::output::{Printer, time::parse_span};
+use crate::failure::Failure;
+use crate::output::time::{ms_of, parse_span, span};
 
-use cluster::Cluster;
-use screen::{Beat, Screen};
-
-/// How the demo is played.
+/// Arguments of `demo`.
 #[derive(Debug, Args)]
 #[command(
     args_conflicts_with_subcommands = true,
@@ -44,174 +40,155 @@ Examples:
   quorate demo
   quorate demo --coordinators 4 --duration 60s --assert
 
-A member dies and is restarted exactly once; a validator lies and its ban waits for the budget; the
-leading coordinator is killed and nothing is lost. All on this machine, and deleted at the end."
+Quorate guards a toy blockchain, with shortened timers. It bans a member that double-signs, forces a
+view change, rate-limits a second ban, loses its leader, restarts the only survivor with --single and
+refuses an old member. Everything runs on this host and is deleted at the end."
 )]
 pub(crate) struct DemoArgs {
     #[command(subcommand)]
     child: Option<Child>,
-    /// How long to play, the story included [default: until the story ends, or Ctrl-C on a
-    /// terminal]
+    /// Keep the cluster up for at least this long in all [default: until the scenario ends; on a
+    /// terminal, until Enter]
     #[arg(long, value_name = "SPAN", value_parser = parse_span)]
     duration: Option<Duration>,
-    /// Check the guarantees from the journals and the log; exit 3 if one does not hold
+    /// Check each effect on the members and in the log; exit 3 if a check fails
     #[arg(long = "assert")]
-    asserted: bool,
-    /// Keep everything in this directory, which must not exist
+    check: bool,
+    /// Keep all files in this directory, which must not exist
     #[arg(long, value_name = "DIR")]
     keep: Option<PathBuf>,
-    /// Who dies and who lies
+    /// Seed that chooses the Byzantine members
     #[arg(long, default_value_t = 42, value_name = "N")]
     seed: u64,
-    /// How many coordinators
+    /// Number of coordinators
     #[arg(long, default_value_t = 3, value_parser = crate::command::parse_count,
         value_name = "3|4|5|7")]
     coordinators: u16,
-    /// Print events as JSON, one object a line
+    /// Print events as JSON, one object per line
     #[arg(long)]
     json: bool,
-    /// First port; 0 takes free ones
+    /// First port; 0 picks free ones
     #[arg(long, default_value_t = crate::layout::PORT_DEFAULT, value_name = "PORT")]
     port: u16,
 }
 
 impl DemoArgs {
-    /// Whether events are printed as objects.
+    /// Returns whether `--json` is given.
     pub(crate) fn is_json(&self) -> bool {
         self.json
     }
 }
 
-/// The child processes of a demo.
+/// The demo's child processes.
 #[derive(Debug, Subcommand)]
 enum Child {
-    /// A coordinator of the demo
+    /// Run a coordinator of the demo
     #[command(hide = true)]
-    Coordinator(leash::Leashed),
-    /// An agent of the demo
+    Coordinator(ServerArgs),
+    /// Run an agent of the demo
     #[command(hide = true)]
-    Agent(leash::Leashed),
-    /// A member of the demo's guarded cluster
+    Agent(ServerArgs),
+    /// Run a member of the toy blockchain
     #[command(hide = true)]
-    Member(member::MemberArgs),
+    Member(toy::MemberArgs),
+    /// Answer one request of the exec adapter for the toy blockchain
+    #[command(hide = true)]
+    Adapter(toy::AdapterArgs),
+    /// Remove the directory of a demo once it is killed
+    #[command(hide = true)]
+    CleanUp {
+        /// Process id of the demo
+        #[arg(long)]
+        leash: u32,
+    },
 }
 
-/// Plays the demo, or one of its processes.
+#[derive(Debug, Args)]
+struct ServerArgs {
+    /// Configuration file
+    #[arg(long)]
+    config: PathBuf,
+    /// Exit when the process with this id does
+    #[arg(long)]
+    leash: u32,
+}
+
+/// Runs the demo, or one of its child processes.
 pub(crate) fn run(args: DemoArgs, env: &Env) -> Done {
-    match args.child {
-        Some(Child::Coordinator(child)) => {
-            leash::hold(child.leash);
-            service::coordinator(&child.config, Some(service::LogFormat::Json), Purpose::Demo)
+    match &args.child {
+        Some(Child::Coordinator(server)) => {
+            process::exit_with(server.leash);
+            service::coordinator(&server.config, Some(LogFormat::Json), Purpose::Demo)
         }
-        Some(Child::Agent(child)) => {
-            leash::hold(child.leash);
-            service::agent(&child.config, Some(service::LogFormat::Json), Purpose::Demo)
+        Some(Child::Agent(server)) => {
+            process::exit_with(server.leash);
+            service::agent(&server.config, Some(LogFormat::Json), Purpose::Demo)
         }
-        Some(Child::Member(child)) => member::run(&child),
-        None => play(args, env),
+        Some(Child::Member(member)) => toy::run_member(member),
+        Some(Child::Adapter(adapter)) => toy::run_adapter(adapter, env),
+        Some(Child::CleanUp { leash }) => {
+            process::clean_up_after(*leash);
+            Ok(Exit::Ok)
+        }
+        None => crate::command::block_on(async {
+            // Both are registered before the first file is written. A signal drops the cluster.
+            let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
+            let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
+            tokio::select! {
+                done = Box::pin(demo(&args, env)) => done,
+                _ = interrupt.recv() => Err(crate::remote::interrupted(None)),
+                _ = terminate.recv() => Ok(Exit::Terminated),
+            }
+        }),
     }
 }
 
-/// What the demo was asked for.
-#[derive(Debug, Clone)]
-struct Wishes {
+async fn demo(args: &DemoArgs, env: &Env) -> Done {
+    let narrator = Narrator { printer: env.printer, started: Instant::now() };
+    let ports = Ports::take(args.port, args.coordinators)?;
+    let cluster = Cluster::create(ports, args.keep.as_deref())?;
+    narrator.banner(&cluster, args.seed)?;
+    let played = async {
+        let session = cluster.session(env)?;
+        let client = session.client.clone().with_deadline(Duration::from_secs(5));
+        let scenario = Scenario { cluster: &cluster, narrator: &narrator, client };
+        let record = Box::pin(scenario.run(args.seed)).await?;
+        stay_up(args.duration, &cluster, &narrator).await?;
+        let audit = Audit::collect(&cluster, &record, &session).await?;
+        audit.summarize(&narrator)?;
+        if args.check {
+            audit.check(&narrator)?;
+        }
+        Ok::<_, Failure>(Exit::Ok)
+    };
+    played.await.map_err(|failure| cluster.keep_after(failure))
+}
+
+/// Leaves the cluster running for the rest of `duration`, or on a terminal until Enter.
+async fn stay_up(
     duration: Option<Duration>,
-    asserted: bool,
-    keep: Option<PathBuf>,
-    seed: u64,
-    coordinators: u16,
-    port: u16,
-}
-
-fn play(args: DemoArgs, env: &Env) -> Done {
-    let printer = env.printer;
-    let wishes = Wishes {
-        duration: args.duration,
-        asserted: args.asserted,
-        keep: args.keep,
-        seed: args.seed,
-        coordinators: args.coordinators,
-        port: args.port,
-    };
-    // One thread: a child is told when the thread that started it ends.
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::local(LocalReason::DemoFailed, format!("no runtime: {error}")))?;
-    runtime.block_on(async {
-        use tokio::signal::unix::{SignalKind, signal};
-        let mut terminate = signal(SignalKind::terminate()).map_err(|error| {
-            Failure::local(LocalReason::DemoFailed, format!("no signals: {error}"))
-        })?;
-        // Whichever ends first: dropping the play kills every process and removes the directory.
-        let stage = tokio::task::LocalSet::new();
-        tokio::select! {
-            done = stage.run_until(act(wishes, printer, env)) => done,
-            stopped = tokio::signal::ctrl_c() => Err(crate::remote::interrupted(stopped.err())),
-            _ = terminate.recv() => Ok(Exit::Terminated),
-        }
-    })
-}
-
-/// From the first process to the summary.
-async fn act(wishes: Wishes, printer: Printer, env: &Env) -> Done {
-    let began = Instant::now();
-    let screen = Screen::new(printer, began);
-    let mut cluster = Cluster::prepare(&wishes, env)?;
-    screen.banner(&cluster, wishes.seed)?;
-    let played = story::play(&mut cluster, &screen, wishes.seed).await;
-    let told = match played {
-        Ok(told) => told,
-        Err(failure) => {
-            screen.logs_of(&mut cluster);
-            return Err(cluster.keep_after(failure));
-        }
-    };
-    linger(&wishes, began, &screen, &cluster).await?;
-    let ending = summary::take(&mut cluster, &told, &screen).await?;
-    if !wishes.asserted {
-        return Ok(Exit::Ok);
-    }
-    let report = audit::check(&cluster, &told, &ending)?;
-    screen.report(&report)?;
-    if report.holds() {
-        return Ok(Exit::Ok);
-    }
-    let broken = report.broken().join(", ");
-    let failure = Failure::local(LocalReason::GuaranteeBroken, format!("does not hold: {broken}"));
-    Err(cluster.keep_after(failure))
-}
-
-/// Leaves the cluster up for the rest of the time asked for, or on a terminal until Ctrl-C.
-async fn linger(
-    wishes: &Wishes,
-    began: Instant,
-    screen: &Screen,
     cluster: &Cluster,
+    narrator: &Narrator,
 ) -> Result<(), Failure> {
-    let rest = match wishes.duration {
-        Some(duration) => duration.saturating_sub(began.elapsed()),
-        None if std::io::stdin().is_terminal() && std::io::stdout().is_terminal() => {
-            let status = cluster.status_command();
-            let text =
-                format!("the cluster stays up; press Enter to end it. Try, elsewhere: {status}");
-            screen.tell(Beat::Stays, text)?;
-            return enter_or_end().await;
-        }
-        None => return Ok(()),
+    let announce = |how_long: &str| {
+        narrator
+            .say("stays", &format!("The cluster stays up {how_long}. Try in another shell:"))?;
+        narrator.say("command", &status_command(cluster))
     };
-    tokio::select! {
-        () = screen.wait_out(rest) => {}
-        () = crate::output::closed() => {}
+    match duration.map(|duration| duration.saturating_sub(narrator.started.elapsed())) {
+        Some(rest) if !rest.is_zero() => {
+            announce(&format!("for {}", span(ms_of(rest))))?;
+            // Ends early if the reader of the output has gone.
+            let _ = tokio::time::timeout(rest, crate::output::closed()).await;
+        }
+        None if std::io::stdin().is_terminal() && std::io::stdout().is_terminal() => {
+            announce("until you press Enter")?;
+            // A detached thread: a pending read of `tokio::io::stdin` would block the exit on Ctrl-C.
+            let (pressed, enter) = tokio::sync::oneshot::channel();
+            std::thread::spawn(move || pressed.send(std::io::stdin().lines().next().is_some()));
+            let _ = enter.await;
+        }
+        Some(_) | None => {}
     }
     Ok(())
-}
-
-/// Waits for a line, or the end of standard input.
-async fn enter_or_end() -> Result<(), Failure> {
-    use tokio::io::AsyncBufReadExt;
-    let mut line = String::new();
-    tokio::io::BufReader::new(tokio::io::stdin()).read_line(&mut line).await.map(drop).map_err(
-        |error| Failure::local(LocalReason::DemoFailed, format!("standard input: {error}")),
-    )
 }

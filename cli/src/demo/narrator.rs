@@ -1,0 +1,124 @@
+//! The demo's output: sentences for people, or one JSON event per line.
+
+use std::time::Instant;
+
+use quorate_attest::shell;
+use serde::Serialize;
+use serde_json::{Value, json};
+
+use super::cluster::Cluster;
+use super::deployment::OPERATORS;
+use crate::failure::Failure;
+use crate::layout::Policy;
+use crate::output::time::{ms_of, span};
+use crate::output::{Format, Paper, Printer, Tone, View};
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Event<'a> {
+    /// Milliseconds since the demo started.
+    at_ms: u64,
+    event: &'a str,
+    text: &'a str,
+    #[serde(flatten)]
+    facts: Value,
+}
+
+impl View for Event<'_> {
+    fn draw(&self, paper: &mut Paper) {
+        let (seconds, text) = (self.at_ms / 1_000, self.text);
+        match self.event {
+            "chapter" => {
+                paper.line("");
+                paper.line(paper.tone(Tone::Strong, text));
+            }
+            "banner" | "summary" => text.lines().for_each(|line| paper.line(line)),
+            "command" => paper.line(format_args!("         $ {text}")),
+            "guarantee" => {
+                let holds = self.facts["holds"] == true;
+                let (tone, sign) = if holds { (Tone::Good, "✔") } else { (Tone::Bad, "✖") };
+                let name = self.facts["guarantee"].as_str().unwrap_or_default();
+                let name = paper.tone(tone, format!("{sign} {name:24}"));
+                paper.line(format_args!("  {name} {text}"));
+            }
+            _ => paper.line(format_args!("  {:02}:{:02}  {text}", seconds / 60, seconds % 60)),
+        }
+    }
+}
+
+/// Prints events with the time since the demo started.
+#[derive(Debug)]
+pub(super) struct Narrator {
+    pub(super) printer: Printer,
+    pub(super) started: Instant,
+}
+
+/// Joins names as in `n1, n2 and n3`.
+pub(super) fn list(names: &[impl AsRef<str>]) -> String {
+    let names: Vec<&str> = names.iter().map(|name| name.as_ref()).collect();
+    match names.as_slice() {
+        [first @ .., last] if !first.is_empty() => format!("{} and {last}", first.join(", ")),
+        _ => names.concat(),
+    }
+}
+
+/// Returns the command that shows the demo's status from another shell.
+pub(super) fn status_command(cluster: &Cluster) -> String {
+    let config = shell::command([cluster.client_config().to_string_lossy()]);
+    format!("QUORATE_CONFIG={config} quorate status")
+}
+
+impl Narrator {
+    /// Prints an event. Programs match on `event` and read the keys of `facts`.
+    pub(super) fn report(&self, event: &str, text: &str, facts: Value) -> Result<(), Failure> {
+        let event = Event { at_ms: ms_of(self.started.elapsed()), event, text, facts };
+        if self.printer.format() == Format::Table {
+            return self.printer.print(&event);
+        }
+        self.printer.event(&event)
+    }
+
+    /// Prints an event without facts.
+    pub(super) fn say(&self, event: &str, text: &str) -> Result<(), Failure> {
+        self.report(event, text, json!({}))
+    }
+
+    /// Introduces the deployment.
+    pub(super) fn banner(&self, cluster: &Cluster, seed: u64) -> Result<(), Failure> {
+        let (deployment, members) = (&cluster.deployment, cluster.members());
+        let (count, threshold) = (deployment.coordinators.len(), cluster.charter.threshold);
+        let tolerance = match deployment.faults {
+            0 => "A fork would be detected; --coordinators 4 prevents it.".to_owned(),
+            faults => format!("{faults} of them may be Byzantine."),
+        };
+        let (short, default) = (&deployment.policy, Policy::real(members.len()));
+        let text = format!(
+            "Quorate {version} demo. NOT FOR PRODUCTION: its signatures are valid nowhere else.\n\
+             The guarded system is a toy blockchain with the members {members}. Quorate is the real one:\n\
+             each member has an agent that observes, votes and acts, and the operators are {operators}.\n\
+             {threshold} of {count} coordinators certify each decision. {tolerance}\n\
+             Timers are shortened: the veto window is {veto} instead of {default_veto}, and cooldowns between \
+             bans and view changes are off.\n\
+             Watch from another shell: {status}",
+            version = env!("CARGO_PKG_VERSION"),
+            members = list(&members),
+            operators = list(&OPERATORS),
+            veto = span(short.veto_ms),
+            default_veto = span(default.veto_ms),
+            status = status_command(cluster),
+        );
+        let endpoints = deployment.coordinators.iter().zip(1_u16..);
+        let endpoints: Vec<_> = endpoints.map(|(it, id)| format!("{id}={}", it.client())).collect();
+        let facts = json!({
+            "seed": seed,
+            "reader": cluster.ports.reader().to_string(),
+            "endpoints": endpoints,
+            "coordinators": count,
+            "threshold": threshold,
+            "faults": deployment.faults,
+            "directory": cluster.root.display().to_string(),
+            "config": cluster.client_config().display().to_string(),
+        });
+        self.report("banner", &text, facts)
+    }
+}
