@@ -39,7 +39,7 @@ use crate::output::time::parse_span;
 use crate::signing::{self, Signer};
 
 pub(super) use build::check_time_to_live;
-pub(crate) use build::{Draft, open_draft};
+pub(super) use build::{Draft, open_draft};
 pub(super) use declare::warn_of_attestations;
 pub(super) use list::resolve;
 pub(super) use open::danger_of;
