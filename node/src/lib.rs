@@ -18,6 +18,7 @@
 //! * [`preflight`]: check-ins, the member's position, and the checks that operators see before a vote.
 //! * [`record`]: what is kept of each executed decision, before its report is signed.
 //! * [`report`], [`undo`], [`work`]: what is sent, what takes itself back, one thing at a time.
+//!   [`reapply`]: bans in force that this host lacks.
 //! * [`hold`], [`stopper`]: the own member kept stopped, and who must have heard before it starts again.
 //! * [`launch`]: a member's start settings, which the gate inspects and overrides.
 //! * [`offline`]: peer statements and emergency permits, for starts while the coordinators are down.
@@ -47,6 +48,7 @@ pub mod playbook;
 pub mod preflight;
 pub mod probe;
 pub mod quorum;
+pub mod reapply;
 pub mod record;
 pub mod report;
 pub mod stopper;

@@ -6,24 +6,28 @@
 //! cluster too, so both are asked of the verified log, not only of the own journal; and enough
 //! coordinators say each time that there is nothing newer in it, since this agent may be cut off from what
 //! the others decide. What is certified after they have answered can begin beside the undo.
+//!
+//! Under rules version 2 a ban covers the whole cluster, so another agent's decision never drops its undo:
+//! an unban makes it due at once, and a later ban postpones it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_attest::agent_statement::{Answer, Report};
+use quorate_attest::agent_statement::{Answer, Effect, Report};
 use quorate_attest::history::ClusterHistory;
 use quorate_attest::id::ClusterId;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
+use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use tokio_util::sync::CancellationToken;
 
-use crate::adapters::{Adapters, Order};
+use crate::adapters::{Adapters, Order, Prepared};
 use crate::execute::Executor;
 use crate::hold::enough;
 use crate::journal::{ArmedUndo, Entry, Journal, JournalClosed, JournalError, Phase};
-use crate::trust::View;
+use crate::trust::{BanDecision, View};
 
 /// What is to be done with an armed undo now.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,10 +43,40 @@ pub enum Due {
 /// Asks the journal and the verified log about one undo.
 #[must_use]
 pub fn due(journal: &Journal, view: &View, undo: &ArmedUndo, now: LogTime) -> Due {
+    if is_cluster_wide(view, undo) && journal.entries().any(|entry| takes_over(entry, undo)) {
+        return Due::Drop;
+    }
     match by_log(view, undo, now) {
-        Due::Now => by_journal(journal, undo, now),
+        Due::Now => by_journal(journal, view, undo, now),
         other @ (Due::Wait | Due::Drop) => other,
     }
+}
+
+/// Returns whether `undo` ends a ban under rules version 2.
+fn is_cluster_wide(view: &View, undo: &ArmedUndo) -> bool {
+    undo.prepared.action.kind == Kind::BanPeer
+        && view.history().is_some_and(|history| history.charter().is_v2())
+}
+
+/// Returns whether `entry` is a later ban or unban of the same target that this agent made effective.
+/// Such a ban has an undo of its own.
+fn takes_over(entry: &Entry, undo: &ArmedUndo) -> bool {
+    let (Some(Prepared { action, .. }), Some(sent)) = (&entry.prepared, &entry.report) else {
+        return false;
+    };
+    entry.cluster == undo.cluster
+        && entry.token > undo.token
+        && entry.proposal != undo.proposal
+        && matches!(action.kind, Kind::BanPeer | Kind::UnbanPeer)
+        && action.target == undo.prepared.action.target
+        && Signed::<Report>::parse(&sent.note)
+            .is_ok_and(|report| report.statement.effect == Effect::Effective)
+}
+
+/// Returns the ban or unban that has replaced the ban of `undo`.
+fn replaced_by<'a>(view: &'a View, undo: &ArmedUndo) -> Option<&'a BanDecision> {
+    let newest = view.bans().newest(&undo.cluster, &undo.prepared.action.target);
+    newest.filter(|newest| is_cluster_wide(view, undo) && newest.token > undo.token)
 }
 
 /// What other agents do: nothing is known of it without a fresh head.
@@ -56,13 +90,17 @@ fn by_log(view: &View, undo: &ArmedUndo, now: LogTime) -> Due {
     if slot.is_some_and(|slot| slot.proposal != undo.proposal) {
         return Due::Wait;
     }
+    if is_cluster_wide(view, undo) {
+        let is_renewed = replaced_by(view, undo).is_some_and(|later| later.bans_at(now));
+        return if is_renewed { Due::Wait } else { Due::Now };
+    }
     match history.last_on(&undo.cluster, &undo.prepared.action.target) {
         Some(last) if last.proposal == undo.proposal => Due::Now,
         Some(_) | None => Due::Drop,
     }
 }
 
-fn by_journal(journal: &Journal, undo: &ArmedUndo, now: LogTime) -> Due {
+fn by_journal(journal: &Journal, view: &View, undo: &ArmedUndo, now: LogTime) -> Due {
     // One that began and was refused before it touched anything did not change it.
     let did_something = |entry: &Entry| match (&entry.report, entry.phase) {
         (Some(sent), Phase::Done) => Signed::<Report>::parse(&sent.note)
@@ -78,10 +116,11 @@ fn by_journal(journal: &Journal, undo: &ArmedUndo, now: LogTime) -> Due {
             && did_something(entry)
     };
     let of_cluster = || journal.entries().filter(|entry| entry.cluster == undo.cluster);
-    if of_cluster().any(changed_later) {
+    if !is_cluster_wide(view, undo) && of_cluster().any(changed_later) {
         return Due::Drop;
     }
-    if now < undo.due || of_cluster().any(|entry| entry.phase.is_under_way()) {
+    let is_early = now < undo.due && replaced_by(view, undo).is_none();
+    if is_early || of_cluster().any(|entry| entry.phase.is_under_way()) {
         return Due::Wait;
     }
     Due::Now
@@ -187,12 +226,19 @@ pub async fn run_due(executor: &Executor, retries: &mut Retries) -> Result<usize
     Ok(done)
 }
 
-/// Whether the undo is due by all that can have been certified before now. Whoever cosigns a decision has
-/// applied it, and of any k that do an honest one is among those whose whole log is known here.
+/// Returns whether the undo is due by everything that was certified before now.
 async fn is_still_due(executor: &Executor, undo: &ArmedUndo) -> bool {
-    if mutant::is("undo-asks-nobody") {
-        return true;
-    }
+    mutant::is("undo-asks-nobody")
+        || confirmed_view(executor)
+            .await
+            .is_some_and(|view| by_log(&view, undo, executor.clock.now()) == Due::Now)
+}
+
+/// Returns a view with every leaf that was certified before this call, if enough coordinators answer.
+///
+/// A coordinator has applied each leaf that it cosigns, and any k cosigners include an honest one of
+/// those whose whole log is known here.
+pub(crate) async fn confirmed_view(executor: &Executor) -> Option<View> {
     let sizes = executor.quorum.log_sizes().await;
     let knows = |view: &View| {
         let Some(history) = view.history() else { return false };
@@ -201,10 +247,8 @@ async fn is_still_due(executor: &Executor, undo: &ArmedUndo) -> bool {
         known.count() >= enough(charter)
     };
     let mut view = executor.view.clone();
-    let Ok(Ok(view)) = tokio::time::timeout(CATCH_UP, view.wait_for(knows)).await else {
-        return false;
-    };
-    by_log(&view, undo, executor.clock.now()) == Due::Now
+    let known = tokio::time::timeout(CATCH_UP, view.wait_for(knows)).await.ok()?.ok()?;
+    Some(View::clone(&known))
 }
 
 /// Idempotent: an answer that leaves it open is asked again, later and later.

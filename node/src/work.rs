@@ -18,6 +18,7 @@ use crate::execute::{Executor, Halt, Settled};
 use crate::journal::{Entry, JournalError, Phase};
 use crate::offline::Statements;
 use crate::quorum::{Offered, Quorum};
+use crate::reapply::{self, Checks};
 use crate::report::{Reporter, ReporterHalt, Round};
 use crate::stopper::{Stopper, StopperHalt};
 use crate::trust::Standing;
@@ -96,7 +97,7 @@ impl Worker {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut sweep = tokio::time::interval(SWEEP);
         let mut pace = Pace::default();
-        let mut retries = Retries::default();
+        let (mut retries, mut checks) = (Retries::default(), Checks::default());
         loop {
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
@@ -104,7 +105,7 @@ impl Worker {
                 _ = tick.tick() => {}
                 changed = view.changed() => if changed.is_err() { return Ok(()) },
             }
-            let mut doing = pin!(self.once(&mut pace, &mut retries));
+            let mut doing = pin!(self.once(&mut pace, &mut retries, &mut checks));
             tokio::select! {
                 done = &mut doing => done?,
                 () = stop.cancelled() => {
@@ -115,7 +116,12 @@ impl Worker {
         }
     }
 
-    async fn once(&self, pace: &mut Pace, retries: &mut Retries) -> Result<(), WorkHalt> {
+    async fn once(
+        &self,
+        pace: &mut Pace,
+        retries: &mut Retries,
+        checks: &mut Checks,
+    ) -> Result<(), WorkHalt> {
         let view = self.executor.view.borrow().clone();
         let held = self.stopper.look(&view).await?;
         self.executor.close_ended().await?;
@@ -127,6 +133,7 @@ impl Worker {
             *pace = Pace::default();
         }
         undo::run_due(&self.executor, retries).await?;
+        reapply::check_next(&self.executor, checks).await?;
         Ok(())
     }
 

@@ -71,6 +71,18 @@ pub const ALL: &[Planted] = &[
         "an agent that is cut off ends its ban while another one acts",
     ),
     planted(
+        "lifted-ban-reapplied",
+        "authority",
+        "returning",
+        "an agent that returns applies a ban that was lifted",
+    ),
+    planted(
+        "harmful-ban-reapplied",
+        "authority",
+        "returning",
+        "an agent that returns applies a ban that was rolled back",
+    ),
+    planted(
         "threshold-minus-one",
         "authority",
         "debate",
@@ -437,6 +449,12 @@ pub const ALL: &[Planted] = &[
         "floor",
         "shortcuts",
         "a BFT cluster is taken down to a majority, below its quorum",
+    ),
+    planted(
+        "outside-voters-not-counted",
+        "floor",
+        "shortcuts",
+        "a voter that was added outside the charter does not raise the quorum",
     ),
     planted(
         "quorum-floor-not-asked",

@@ -42,7 +42,7 @@ mod systemd;
 mod systemd_bus;
 mod systemd_unit;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,7 +50,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::id::{AdapterName, Digest, ProposalId, Word};
+use quorate_attest::id::{AdapterName, Digest, MemberId, ProposalId, Word};
 use quorate_attest::number::FencingToken;
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
@@ -399,6 +399,22 @@ pub trait Adapter: Send + Sync + fmt::Debug {
 
     /// Carries the action out, within the deadline of the order.
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution;
+
+    /// Applies a ban in force that this host lacks, outside the slot. The action's `ttl-ms` is the
+    /// time that is left.
+    async fn reapply(&self, prepared: &Prepared, order: &Order) -> Execution {
+        self.execute(prepared, order).await
+    }
+
+    /// Returns the guarded system's voters that are not among the charter's `members`, and whether
+    /// each works. The agent polls the adapter that executes `remove-member`, so it must be cheap.
+    async fn voters_outside(
+        &self,
+        _members: &BTreeSet<MemberId>,
+        _deadline: Duration,
+    ) -> BTreeMap<MemberId, bool> {
+        BTreeMap::new()
+    }
 
     /// Measures the effect against the witness. Waits for the stability window, if there is one.
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict;

@@ -295,6 +295,11 @@ impl Journal {
         self.step(cluster, token, Phase::Abandoned, |_| {})
     }
 
+    /// Arms the undo of a ban that this agent is about to apply outside the slot.
+    pub(crate) fn arm(&mut self, undo: &ArmedUndo) -> Result<(), JournalFault> {
+        self.write(vec![Row::put(Table::Undo, &undo.key(), encode(undo))])
+    }
+
     /// An armed undo was carried out, or a later decision changed its target.
     ///
     /// # Errors

@@ -18,6 +18,7 @@
 
 mod amendments;
 mod anchor;
+mod bans;
 mod doubt;
 mod hearing;
 mod refused;
@@ -38,6 +39,7 @@ use quorate_attest::number::TreeSize;
 
 use self::amendments::Amendments;
 pub use self::anchor::Anchor;
+pub(crate) use self::bans::{BanDecision, Bans};
 use self::doubt::Doubt;
 pub use self::doubt::Doubted;
 use self::hearing::Hearing;
@@ -90,6 +92,7 @@ pub(super) struct Believed {
     pub(super) history: History,
     pub(super) head: CosignedHead,
     pub(super) verified: VerifiedHead,
+    pub(super) bans: Bans,
 }
 
 impl Trust {
@@ -125,12 +128,13 @@ impl Trust {
         };
         let mut bytes = pinned.history.as_slice();
         let history = History::deserialize(&mut bytes).map_err(unreadable)?;
+        let bans = Bans::read(&mut bytes).map_err(unreadable)?;
         let amendments = Amendments::read(bytes).map_err(unreadable)?;
         let verified = verify(&history, &head, CosignTime::MAX, OWN)?;
         check_root(&history, &head, OWN)?;
         let mut trust = Self { amendments, ..Self::new(anchor) };
         trust.check_anchor(&history)?;
-        trust.adopt(Believed { history, head, verified });
+        trust.adopt(Believed { history, head, verified, bans });
         Ok(trust)
     }
 
@@ -263,7 +267,7 @@ impl Trust {
     fn pump(&mut self, id: u64, now: LogTime) -> Result<Advance, TrustRefused> {
         let base = self.believed.as_ref().map(|believed| &believed.history);
         let Some(source) = self.sources.get_mut(&id) else { return Ok(Advance::default()) };
-        let reached = match source.judge(id, base) {
+        let reached = match source.judge(id, self.believed.as_ref()) {
             Ok(Some(reached)) => reached,
             Ok(None) => return Ok(Advance::default()),
             // The leaves of a fork seldom follow from these: its head may be cosigned all the same.
@@ -286,7 +290,8 @@ impl Trust {
         self.check_anchor(&reached.history)?;
         self.roots.extend(reached.roots);
         self.hearing.note(id, reached.history.charter());
-        self.adopt(Believed { history: reached.history, head: reached.head, verified });
+        let (history, head, bans) = (reached.history, reached.head, reached.bans);
+        self.adopt(Believed { history, head, verified, bans });
         self.judge_doubt()?;
         Ok(Advance { evidence: reached.evidence, grew: Growth::Larger })
     }

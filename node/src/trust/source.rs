@@ -12,7 +12,7 @@ use quorate_attest::merkle::Hash;
 use quorate_attest::number::{LeafIndex, TreeSize};
 use quorate_attest::signed::Signatures;
 
-use super::{ROOTS_MAX, TrustRefused};
+use super::{Bans, Believed, ROOTS_MAX, TrustRefused};
 
 /// Most bytes of leaves that no head covers yet.
 const PENDING_BYTES_MAX: usize = 8 << 20;
@@ -35,6 +35,7 @@ pub(super) struct Source {
 #[derive(Debug)]
 struct Ahead {
     history: History,
+    bans: Bans,
     roots: VecDeque<(TreeSize, Hash)>,
     evidence: Vec<(Digest, VerifierKey)>,
 }
@@ -43,6 +44,7 @@ struct Ahead {
 #[derive(Debug)]
 pub(super) struct Reached {
     pub(super) history: History,
+    pub(super) bans: Bans,
     pub(super) head: CosignedHead,
     pub(super) roots: VecDeque<(TreeSize, Hash)>,
     pub(super) evidence: Vec<(Digest, VerifierKey)>,
@@ -104,7 +106,7 @@ impl Source {
     pub(super) fn judge(
         &mut self,
         source_id: u64,
-        base: Option<&History>,
+        base: Option<&Believed>,
     ) -> Result<Option<Reached>, TrustRefused> {
         let Some(target) = &self.target else { return Ok(None) };
         let size = target.checkpoint.size;
@@ -121,15 +123,16 @@ impl Source {
         self.target = self.newest.take();
         Ok(self.ahead.take().zip(head).map(|(ahead, head)| Reached {
             history: ahead.history,
+            bans: ahead.bans,
             head,
             roots: ahead.roots,
             evidence: ahead.evidence,
         }))
     }
 
-    fn judged(&self, base: Option<&History>) -> TreeSize {
+    fn judged(&self, base: Option<&Believed>) -> TreeSize {
         let ahead = self.ahead.as_ref().map(|ahead| &ahead.history);
-        ahead.or(base).map_or(TreeSize::MIN, History::size)
+        ahead.or(base.map(|base| &base.history)).map_or(TreeSize::MIN, History::size)
     }
 
     /// Takes the entries of the next leaf, once all of them have arrived.
@@ -141,7 +144,7 @@ impl Source {
         Some(entries)
     }
 
-    fn record(&mut self, base: Option<&History>, entries: &[Vec<u8>]) -> Result<(), LeafRefused> {
+    fn record(&mut self, base: Option<&Believed>, entries: &[Vec<u8>]) -> Result<(), LeafRefused> {
         let mut assembler = Assembler::default();
         for entry in entries {
             if let Some(leaf) = assembler.push(entry)? {
@@ -151,17 +154,18 @@ impl Source {
         if assembler.pending() > 0 { Err(LeafError::NotCanonical.into()) } else { Ok(()) }
     }
 
-    fn append(&mut self, base: Option<&History>, leaf: &CanonicalLeaf) -> Result<(), LeafRefused> {
+    fn append(&mut self, base: Option<&Believed>, leaf: &CanonicalLeaf) -> Result<(), LeafRefused> {
         let ahead = match (&mut self.ahead, base) {
             (Some(ahead), _) => ahead,
-            (none, Some(base)) => none.insert(Ahead::on(base.clone())),
+            (none, Some(base)) => none.insert(Ahead::on(base.history.clone(), base.bans.clone())),
             (none, None) => {
                 let (history, _) = History::found(leaf, Signatures::Verify)?;
-                *none = Some(Ahead::on(history));
+                *none = Some(Ahead::on(history, Bans::default()));
                 return Ok(());
             }
         };
         ahead.history.append_canonical(leaf, Signatures::Verify)?;
+        ahead.bans.note(&ahead.history, leaf);
         let head = ahead.history.head();
         ahead.roots.push_back((head.size, head.root));
         if ahead.roots.len() > ROOTS_MAX {
@@ -197,7 +201,7 @@ impl Source {
 }
 
 impl Ahead {
-    fn on(history: History) -> Self {
-        Self { history, roots: VecDeque::new(), evidence: Vec::new() }
+    fn on(history: History, bans: Bans) -> Self {
+        Self { history, bans, roots: VecDeque::new(), evidence: Vec::new() }
     }
 }

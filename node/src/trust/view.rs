@@ -14,7 +14,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::merkle::Hash;
 use quorate_attest::number::FencingToken;
 
-use super::{Amendments, Believed, is_dated_ahead};
+use super::{Amendments, Bans, Believed, is_dated_ahead};
 use crate::journal::{Entry, Pinned};
 
 /// The rule that operators can lift for one proposal.
@@ -93,6 +93,7 @@ pub struct View {
     alarm: Option<Arc<Alarm>>,
     is_heard: bool,
     amendments: Amendments,
+    bans: Bans,
 }
 
 impl View {
@@ -104,6 +105,7 @@ impl View {
     ) -> Self {
         Self {
             amendments: amendments.clone(),
+            bans: believed.map(|believed| believed.bans.clone()).unwrap_or_default(),
             is_heard,
             history: believed.map(|believed| Arc::new(believed.history.clone())),
             head: believed.map(|believed| Arc::new(believed.verified.clone())),
@@ -115,6 +117,7 @@ impl View {
     /// Returns the verified head and history in their stored form, if there are any.
     pub(crate) fn pinned(&self) -> Option<Pinned> {
         let mut history = borsh::to_vec(self.history()?).ok()?;
+        self.bans.write(&mut history).ok()?;
         self.amendments.write(&mut history).ok()?;
         Some(Pinned { head: self.note.as_ref()?.to_vec(), history })
     }
@@ -136,6 +139,11 @@ impl View {
     #[must_use]
     pub fn history(&self) -> Option<&History> {
         self.history.as_deref()
+    }
+
+    /// Returns the bans and unbans that have not expired.
+    pub(crate) fn bans(&self) -> &Bans {
+        &self.bans
     }
 
     /// The newest head.

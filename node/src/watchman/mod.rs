@@ -12,6 +12,7 @@ mod found;
 mod guard_health;
 mod own;
 mod steps;
+mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -127,6 +128,8 @@ enum News {
     },
     /// What the adapters find, each with its remedy.
     Found(Vec<(Kind, Vec<Finding>)>),
+    /// The voters outside the charter, and whether each works.
+    Voters(BTreeMap<MemberId, bool>),
 }
 
 /// What was asked: a target, and which attempt of which step; none outside a playbook.
@@ -174,6 +177,7 @@ struct Beliefs {
     /// The time of the next look for each kind.
     look_at: BTreeMap<Kind, LogTime>,
     steps: Steps,
+    voters: voters::OutsideVoters,
 }
 
 /// Whether a call is under way; one of each kind at a time.
@@ -213,6 +217,7 @@ impl Watchman {
             looking: Asking::No,
             look_at: BTreeMap::new(),
             steps: Steps::default(),
+            voters: voters::OutsideVoters::new(),
         };
         let mut round = tokio::time::interval(self.interval);
         round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -228,6 +233,7 @@ impl Watchman {
                     self.shelf.refresh();
                     self.follow_clock(&mut beliefs);
                     self.ask(&mut beliefs, &tell);
+                    self.read_voters(&mut beliefs.voters, &tell);
                     self.look_around(&mut beliefs, &tell);
                     self.publish(&mut beliefs, &tell).await?;
                 }
@@ -314,6 +320,7 @@ impl Watchman {
                     beliefs.voted.insert(proposal);
                 }
             }
+            News::Voters(works) => beliefs.voters.take(works),
             News::GuardChecked(result) => beliefs.guard.checked(result),
             News::Recorded(proposal, result) => {
                 if let Err(why) = &result {

@@ -24,6 +24,7 @@ impl Watchman {
         let fenced = self.fenced.borrow();
         let mut facts = facts(beliefs.liveness.readings(now), (&self.member, said), &fenced);
         facts.extend(beliefs.guard.fact());
+        facts.extend(beliefs.voters.facts());
         let view = self.view.borrow();
         if let Some(history) = view.history() {
             if let Some(place) = self.adapters.place().filter(|_| history.charter().is_v2()) {

@@ -32,6 +32,7 @@ mod offline;
 mod playbook;
 mod playbook_steps;
 mod power_loss;
+mod reapply;
 mod record;
 mod reissue;
 mod reseat;

@@ -179,7 +179,7 @@ fn over(world: &mut World, of: u64, index: LeafIndex, agent: &str) {
 }
 
 /// The same, with what it reports.
-fn over_with(
+pub(crate) fn over_with(
     world: &mut World,
     of: u64,
     index: LeafIndex,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::bans::Bans;
 use super::text::{Key, Leaf, Part};
 use super::{Event, Guarantee};
 use crate::history::Act;
@@ -16,6 +17,7 @@ pub(super) struct Authority {
     voted: BTreeSet<String>,
     /// Those of them that got an override afterwards.
     overridden_late: BTreeSet<String>,
+    bans: Bans,
 }
 
 impl Guarantee for Authority {
@@ -24,7 +26,11 @@ impl Guarantee for Authority {
     }
 
     fn see(&mut self, event: &Event<'_>) -> Result<(), String> {
+        if let Event::Leaf(leaf) = event {
+            self.bans.note(leaf);
+        }
         match event {
+            Event::Reapplied(action) => self.bans.check(action),
             Event::Leaf(leaf) if leaf.kind() == "charter" => {
                 self.charter = leaf.parts[0].clone();
                 Ok(())

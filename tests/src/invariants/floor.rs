@@ -38,6 +38,8 @@ pub(super) struct Floor {
     back: BTreeMap<String, u64>,
     /// Whoever was listed as dead is no part of the majority.
     dead: BTreeSet<String>,
+    /// The number of voters outside the charter.
+    outside: usize,
     deeds: BTreeMap<u64, Deed>,
     /// Until when members may be out.
     out: BTreeMap<String, u64>,
@@ -61,6 +63,7 @@ impl Guarantee for Floor {
                 }
                 _ => {}
             },
+            Event::OutsideVoters(count) => self.outside = *count,
             Event::Down { now_ms, since, known } => {
                 let back = self.down.keys().filter(|member| !since.contains_key(*member));
                 self.back.extend(back.map(|member| (member.clone(), *now_ms)));
@@ -176,6 +179,7 @@ impl Floor {
         };
         let left = members.iter().filter(works).count();
         let voters = members.iter().filter(|member| !self.dead.contains(**member)).count();
+        let voters = voters + self.outside;
         let is_bft = self.charter.is_version_2()
             && self.charter.words("rule").any(|rule| rule == "* quorum bft");
         let quorum = if is_bft { voters - voters.saturating_sub(1) / 3 } else { voters / 2 + 1 };

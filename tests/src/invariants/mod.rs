@@ -10,6 +10,7 @@ pub mod text;
 
 mod acknowledged_never_lost;
 mod authority;
+mod bans;
 mod budget;
 mod dead_stays_dead;
 mod floor;
@@ -70,6 +71,10 @@ pub enum Event<'a> {
     Effect(&'a Action),
     /// It takes back what it did under this number: its time is over.
     Undone(&'a Action),
+    /// An agent applies the ban of this number outside the slot.
+    Reapplied(&'a Action),
+    /// The guarded system has this many voters outside the charter, none of which works.
+    OutsideVoters(usize),
     /// Which members do not work.
     Down {
         /// True time, in milliseconds since 1970.

@@ -8,7 +8,7 @@ use super::{Action, Event, Guarantee};
 
 /// An agent asks the coordinators for news before it takes something back, and waits no longer for them. What
 /// begins after they have answered can begin beside that.
-const ASKED_WITHIN_MS: u64 = 3_500;
+pub(super) const ASKED_WITHIN_MS: u64 = 3_500;
 
 /// Whose report a decision still waits for.
 #[derive(Debug, Default)]
@@ -53,14 +53,14 @@ impl Guarantee for SingleEffect {
                 }
             }
             // An executor's part of a ban may be over while another one is still at its own.
-            Event::Undone(action) => {
+            Event::Undone(action) | Event::Reapplied(action) => {
                 let is_heard = |other: &&Action| {
                     other.proposal != action.proposal
                         && other.at_ms + ASKED_WITHIN_MS < action.at_ms
                 };
                 match self.under_way.values().find(is_heard) {
                     Some(other) => Err(format!(
-                        "{} takes {} back while {} carries out {}",
+                        "{} acts on {} outside the slot while {} carries out {}",
                         action.agent, action.number, other.agent, other.number
                     )),
                     None => Ok(()),

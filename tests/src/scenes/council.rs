@@ -49,6 +49,8 @@ pub struct Council {
     pub down: BTreeMap<String, LogTime>,
     /// Members whose whole machine is off: their agents say nothing.
     pub dark: BTreeSet<String>,
+    /// Voters that the charter does not list. None of them works.
+    pub outside: BTreeSet<String>,
     /// After how long without work that is known of a member.
     pub known_down_after: Span,
     /// Every certified decision, with its place in the log.
@@ -94,6 +96,7 @@ impl Council {
             court: Court::default(),
             down: BTreeMap::new(),
             dark: BTreeSet::new(),
+            outside: BTreeSet::new(),
             decisions: Vec::new(),
             known_down_after: Span::from_secs(20),
             machines: ids.iter().map(|id| (*id, Machine::new())).collect(),
@@ -267,6 +270,7 @@ impl Council {
                 What::Effect => Event::Effect(&action),
                 What::Ended => Event::Ended(&action),
                 What::Undone => Event::Undone(&action),
+                What::Reapplied => Event::Reapplied(&action),
             });
         }
     }

@@ -13,6 +13,7 @@ use quorate_node::clock::Clock;
 use quorate_node::execute::{Deadlines, Executor, Settled};
 use quorate_node::gate::Permits;
 use quorate_node::journal::{Journal, JournalHandle, Owner};
+use quorate_node::reapply::{Checks, check_next};
 use quorate_node::record::Records;
 use quorate_node::report::Reporter;
 use quorate_node::trust::View;
@@ -94,6 +95,19 @@ impl Crew {
         let undone = runtime()
             .block_on(async { run_due(&self.executor().await, &mut Retries::default()).await });
         undone.expect("a journal that works");
+    }
+
+    /// Starts the agent, which checks up to `count` bans and applies those that it lacks.
+    ///
+    /// # Panics
+    /// It cannot start.
+    pub fn reapply_bans(&self, count: usize) {
+        runtime().block_on(async {
+            let (executor, mut checks) = (self.executor().await, Checks::default());
+            for _ in 0..count {
+                check_next(&executor, &mut checks).await.expect("a journal that works");
+            }
+        });
     }
 
     async fn work(&self) -> Settled {

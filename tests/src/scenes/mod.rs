@@ -38,6 +38,7 @@ mod no_show;
 mod offline;
 mod relapse;
 mod removed;
+mod returning;
 mod rush;
 mod second_thoughts;
 mod shortcuts;
@@ -100,6 +101,7 @@ pub const ALL: [Scene; 33] = [
         "an agent's ban ends while it is cut off and another one acts",
         late_undo::play,
     ),
+    scene("returning", "an agent returns after bans, some of which have ended", returning::play),
     scene("crash", "an agent is killed in the middle of its work, again and again", crash::play),
     scene("twin", "an agent's disk is copied after its claim, and takes its place", twin::play),
     scene("one-word", "the same, and a lying coordinator calls the claim free", twin::lied_to),

@@ -100,6 +100,10 @@ impl Council {
             true => "unreachable",
         };
         let charter = &self.founding.charter.statement;
+        let voter = |name: &String| -> Fact {
+            format!("voter {name} unreachable").parse().expect("a fact")
+        };
+        self.court.see(&Event::OutsideVoters(self.outside.len()));
         let observe = |by: &&str| {
             let fact = |member: &&str| -> Fact {
                 format!("member {member} {}", word(by, member)).parse().expect("a fact")
@@ -112,7 +116,7 @@ impl Council {
                 agent: signer.vkey().name().clone(),
                 sequence: Sequence::new(self.now.get()).expect("a sequence"),
                 observed: self.now,
-                fact: MEMBERS.iter().map(fact).collect(),
+                fact: MEMBERS.iter().map(fact).chain(self.outside.iter().map(voter)).collect(),
             })
         };
         let said: Vec<Signed<Observe>> =

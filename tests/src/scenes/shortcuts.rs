@@ -46,6 +46,12 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     council.live(Span::from_secs(20));
     let halt = propose(&mut council, Kind::Halt, "service:chain", &[]);
     carry_out(&mut council, &halt, &OPERATORS[..1]);
+    // With one added by hand, six validators need five, and that one is down.
+    council.outside.insert("n6".to_owned());
+    council.live(Span::from_secs(30));
+    let restart = propose(&mut council, Kind::Restart, "member:n1", &[]);
+    carry_out(&mut council, &restart, &MEMBERS);
+    council.outside.clear();
     // Five validators need four, and one is down.
     council.down.insert("n5".to_owned(), council.now);
     council.live(Span::from_secs(30));

@@ -45,6 +45,8 @@ pub enum What {
     Ended,
     /// Its time is over, and the agent takes it back.
     Undone,
+    /// The agent applies a ban outside the slot.
+    Reapplied,
 }
 
 /// What one agent can reach of the system. Clones are the same system; it outlives its agent.
@@ -153,6 +155,14 @@ impl Adapter for Guarded {
         self.pause(600).await;
         let answer = if mood == 2 { Answer::Unknown } else { Answer::Applied };
         Execution::new(answer, "it says so")
+    }
+
+    async fn reapply(&self, prepared: &Prepared, order: &Order) -> Execution {
+        self.tell((order.token.number.get(), order.proposal.to_string()), What::Reapplied);
+        self.pause(300).await;
+        let target = prepared.action.target.to_string();
+        *self.state.lock().await.changes.entry(target).or_default() += 1;
+        Execution::new(Answer::Applied, "it is banned")
     }
 
     async fn verify(&self, prepared: &Prepared, _: Duration) -> Verdict {

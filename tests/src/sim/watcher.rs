@@ -103,6 +103,7 @@ impl Watcher {
                 What::Effect => Event::Effect(&action),
                 What::Ended => Event::Ended(&action),
                 What::Undone => Event::Undone(&action),
+                What::Reapplied => Event::Reapplied(&action),
             });
         }
     }

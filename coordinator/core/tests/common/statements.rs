@@ -251,7 +251,7 @@ fn read_fact(fact: &str) -> Fact {
     }
     let line = match (fact.split_once(':'), fact.split_once('=')) {
         (Some((member, state)), _) => format!("member {member} {state}"),
-        (None, Some((key, value))) => format!("{key} {value}"),
+        (None, Some((key, value))) => format!("{key} {}", value.replace('=', " ")),
         (None, None) => panic!("{fact} is no fact"),
     };
     line.parse().expect("a fact")

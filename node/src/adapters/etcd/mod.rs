@@ -25,14 +25,16 @@ mod restart;
 mod roster;
 mod store;
 mod survivor;
+mod voters;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::id::MemberId;
 use quorate_attest::id::ProposalId;
 use quorate_attest::remediation::Kind;
 use tokio::task::JoinSet;
@@ -288,6 +290,14 @@ impl Adapter for EtcdAdapter {
             Err(_) => self.store.summary().await.ok().filter(|it| !it.members.is_empty())?.revision,
         };
         u64::try_from(revision).ok()
+    }
+
+    async fn voters_outside(
+        &self,
+        members: &BTreeSet<MemberId>,
+        deadline: Duration,
+    ) -> BTreeMap<MemberId, bool> {
+        self.other_voters(members, deadline).await
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

@@ -1,0 +1,238 @@
+//! An agent that was away applies the bans in force, and lifts those that ended meanwhile.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::charter::{Charter, Version};
+use quorate_attest::leaf::Leaf;
+use quorate_attest::log_time::Span;
+use quorate_attest::number::LeafIndex;
+use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
+use quorate_node::adapters::Adapters;
+use quorate_node::clock::Clock;
+use quorate_node::reapply::{self, Checks};
+use quorate_node::trust::{Anchor, Trust};
+use quorate_node::undo::{self, Retries};
+
+use crate::common::adapter::configured;
+use crate::common::scene::{Play, Stage};
+use crate::common::stand_in::StandIn;
+use crate::common::world::{World, note_signer};
+use crate::resume::over_with;
+
+/// A FAKE ban list with one entry. Its precondition always holds, as that of a careless program does.
+const PROGRAM: &str = r#"
+request=$(cat)
+listed=$(test -e "$0/listed" && echo yes || echo no)
+case $request in
+*'"call":"prepare"'*)
+    echo '{"witness":{"listed":"'$listed'"},"changes":["listed"],
+           "preconditions":[{"name":"any","held":true,"fact":""}]}' ;;
+*'"call":"verify"'*)
+    echo '{"effect":"effective","witness":{"listed":"'$listed'"},"difference":""}' ;;
+*'"call":"execute"'*)
+    echo "$request" | tee -a "$0/executed" > "$0/listed"
+    echo '{"answer":"applied","detail":""}' ;;
+*'"call":"rollback"'*)
+    rm -f "$0/listed"
+    echo '{"answer":"applied","detail":""}' ;;
+esac
+"#;
+
+/// The agent n1, which is an executor of no decision.
+struct Site {
+    directory: tempfile::TempDir,
+    world: World,
+    coordinators: StandIn,
+    stage: Stage,
+    checks: Checks,
+}
+
+impl Site {
+    fn new(version: Version) -> Self {
+        let mut world = World::new();
+        let former = world.history.charter();
+        let epoch = former.epoch.next().expect("an epoch");
+        let mut next = Charter { epoch, previous: Some(former.id()), ..former.clone() };
+        if version > Version::V1 {
+            next.set_version(version);
+        }
+        let lines = ["ana", "ben"].map(|id| note_signer("operator", id).sign(&next)).to_vec();
+        world.append(&Leaf::Charter(Signed::new(next, lines)));
+        let (directory, coordinators) =
+            (tempfile::tempdir().expect("directory"), StandIn::default());
+        let quorum = Arc::new(coordinators.clone());
+        let mut stage = Stage::new(directory.path(), &world, Play::Works, quorum);
+        let table = format!(
+            "[adapter.exec]\nkinds = [\"ban-peer\", \"unban-peer\"]\n\
+             command = [\"sh\", \"-c\", '''{PROGRAM}''', {:?}]",
+            directory.path()
+        );
+        stage.executor.adapters = Adapters::none().with(configured(Kind::BanPeer, &table));
+        Self { directory, world, coordinators, stage, checks: Checks::default() }
+    }
+
+    /// Decides an action of n2 and n3. A ban lasts 100 seconds.
+    fn decide(&mut self, kind: Kind, target: &str) -> LeafIndex {
+        let params: &[&str] = if kind == Kind::BanPeer { &["ttl-ms 100000"] } else { &[] };
+        let proposal = self.world.proposal(kind, target, &["n2", "n3"], params);
+        self.world.decide(&proposal, None)
+    }
+
+    fn report(&mut self, (number, index): (u64, LeafIndex), effects: [Effect; 2]) {
+        for (agent, effect) in ["n2", "n3"].into_iter().zip(effects) {
+            over_with(&mut self.world, number, index, agent, (Answer::Applied, effect));
+        }
+    }
+
+    fn execute(&mut self, number: u64, kind: Kind, target: &str) {
+        let index = self.decide(kind, target);
+        self.report((number, index), [Effect::Effective; 2]);
+    }
+
+    /// Lets time pass, and runs the agent on a fresh head after a restart of its trust.
+    async fn after(&mut self, seconds: u64) {
+        self.world.advance(Span::from_secs(seconds));
+        let pinned = self.world.trust().pinned().expect("a head");
+        let trust = Trust::resume(Anchor::of(&self.world.charter), &pinned).expect("it resumes");
+        self.stage.view.send_replace(trust.view());
+        self.run().await;
+    }
+
+    async fn run(&mut self) {
+        let now = self.world.now;
+        self.stage.executor.clock = Clock::new(move || now);
+        undo::run_due(&self.stage.executor, &mut Retries::default()).await.expect("no halt");
+        reapply::check_next(&self.stage.executor, &mut self.checks).await.expect("no halt");
+    }
+
+    fn list(&self) -> PathBuf {
+        self.directory.path().join("listed")
+    }
+
+    /// Returns the requests that `execute` got.
+    fn executed(&self) -> Vec<String> {
+        let requests = fs::read_to_string(self.directory.path().join("executed"));
+        requests.unwrap_or_default().lines().map(str::to_owned).collect()
+    }
+}
+
+#[tokio::test]
+async fn a_missed_ban_is_applied_once_restored_when_lost_and_ends_at_its_original_expiry() {
+    let mut site = Site::new(Version::V2);
+    site.execute(1, Kind::BanPeer, "peer:x");
+    site.after(30).await;
+    assert!(site.executed()[0].contains("70000"), "{:?}", site.executed());
+    site.after(20).await;
+    assert_eq!(site.executed().len(), 1, "it is still in effect");
+    fs::remove_file(site.list()).expect("a reboot");
+    site.after(20).await;
+    assert!(site.executed()[1].contains("30000"), "{:?}", site.executed());
+    site.after(29).await;
+    assert!(site.list().exists());
+    site.after(1).await;
+    assert!(!site.list().exists());
+    site.after(20).await;
+    assert_eq!(site.executed().len(), 2);
+}
+
+#[tokio::test]
+async fn a_ban_that_is_not_in_force_is_not_applied() {
+    type Course = fn(&mut Site);
+    let courses: [(&str, Course); 6] = [
+        ("lifted", |site| {
+            site.execute(1, Kind::BanPeer, "peer:x");
+            site.execute(2, Kind::UnbanPeer, "peer:x");
+        }),
+        ("rolled back", |site| {
+            let index = site.decide(Kind::BanPeer, "peer:x");
+            site.report((1, index), [Effect::Effective, Effect::Harmful]);
+            let last = site.world.leaves.len() - 3;
+            let Ok(Leaf::Decision(ban)) = Leaf::parse(&site.world.leaves[last]) else {
+                panic!("no decision")
+            };
+            let index = site.world.decide(&ban.proposal, Some(ban.number));
+            site.report((2, index), [Effect::Effective; 2]);
+        }),
+        ("ineffective", |site| {
+            let index = site.decide(Kind::BanPeer, "peer:x");
+            site.report((1, index), [Effect::Ineffective; 2]);
+        }),
+        ("expired", |site| {
+            site.execute(1, Kind::BanPeer, "peer:x");
+            site.world.advance(Span::from_secs(100));
+        }),
+        ("of the own member", |site| site.execute(1, Kind::BanPeer, "member:n1")),
+        ("behind a held slot", |site| {
+            site.execute(1, Kind::BanPeer, "peer:x");
+            site.decide(Kind::UnbanPeer, "peer:x");
+        }),
+    ];
+    for (name, course) in courses {
+        let mut site = Site::new(Version::V2);
+        course(&mut site);
+        site.after(1).await;
+        assert!(site.executed().is_empty(), "a ban that is {name}");
+    }
+}
+
+#[tokio::test]
+async fn under_version_1_only_executors_apply_a_ban() {
+    let mut site = Site::new(Version::V1);
+    site.execute(1, Kind::BanPeer, "peer:x");
+    site.after(1).await;
+    assert!(site.executed().is_empty());
+}
+
+#[tokio::test]
+async fn a_ban_is_applied_only_when_the_coordinators_confirm_the_head() {
+    let mut site = Site::new(Version::V2);
+    site.execute(1, Kind::BanPeer, "peer:x");
+    let newer = site.world.leaves.len() as u64 + 1;
+    site.coordinators.0.lock().await.log_sizes = Some([(1, newer), (2, newer)].into());
+    site.after(1).await;
+    assert!(site.executed().is_empty());
+    site.coordinators.0.lock().await.log_sizes = None;
+    site.after(10).await;
+    assert!(site.list().exists());
+}
+
+#[tokio::test]
+async fn a_missed_unban_lifts_the_ban_at_once() {
+    let mut site = Site::new(Version::V2);
+    site.execute(1, Kind::BanPeer, "peer:x");
+    site.after(1).await;
+    assert!(site.list().exists());
+    site.execute(2, Kind::UnbanPeer, "peer:x");
+    site.after(1).await;
+    assert!(!site.list().exists());
+}
+
+#[tokio::test]
+async fn later_decisions_on_the_target_never_make_a_ban_permanent() {
+    let mut site = Site::new(Version::V2);
+    site.execute(1, Kind::BanPeer, "member:n4");
+    site.after(50).await;
+    site.execute(2, Kind::UnbanPeer, "member:n4");
+    site.execute(3, Kind::BanPeer, "member:n4");
+    site.execute(4, Kind::Quiesce, "member:n4");
+    site.after(99).await;
+    assert!(site.list().exists(), "the second ban is in force");
+    site.after(1).await;
+    assert!(!site.list().exists());
+}
+
+#[test]
+fn tmp_write_fixture() {
+    let mut site = Site::new(Version::V2);
+    site.execute(1, Kind::BanPeer, "peer:x");
+    site.execute(2, Kind::UnbanPeer, "peer:x");
+    let all = site.world.trust().pinned().expect("a head").history;
+    let at = all.windows(13).position(|it| it == b"quorate-bans/").expect("bans");
+    if let Some(path) = std::env::var_os("BANS_FIXTURE") {
+        fs::write(path, &all[at..]).expect("write");
+    }
+}

@@ -1,0 +1,53 @@
+//! Part of **authority**: outside the slot, an agent applies only a ban that is in force.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::Action;
+use super::single_effect::ASKED_WITHIN_MS;
+use super::text::Leaf;
+
+/// The bans and unbans of the log, by proposal.
+#[derive(Debug, Default)]
+pub(super) struct Bans {
+    /// The kind and the target of each.
+    decided: BTreeMap<String, (String, String)>,
+    effective: BTreeSet<String>,
+    /// The log time at which a ban was lifted or reported harmful.
+    ended: BTreeMap<String, u64>,
+}
+
+impl Bans {
+    pub(super) fn note(&mut self, leaf: &Leaf) {
+        if let Some(proposal) = leaf.part("proposal").filter(|_| leaf.kind() == "decision") {
+            let what = (proposal.word("kind").to_owned(), proposal.word("target").to_owned());
+            self.decided.insert(proposal.digest(), what);
+        }
+        let Some(report) = leaf.part("report") else { return };
+        let id = report.word("proposal");
+        let Some((kind, target)) = self.decided.get(id) else { return };
+        let time = leaf.number("time");
+        match (kind.as_str(), report.word("effect")) {
+            ("ban-peer", "effective") => drop(self.effective.insert(id.to_owned())),
+            ("ban-peer", "harmful") => drop(self.ended.insert(id.to_owned(), time)),
+            ("unban-peer", "effective") => {
+                for ban in self.effective.iter().filter(|ban| self.decided[*ban].1 == *target) {
+                    self.ended.entry(ban.clone()).or_insert(time);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn check(
+        &self,
+        Action { agent, number, proposal, at_ms, .. }: &Action,
+    ) -> Result<(), String> {
+        if !self.effective.contains(proposal) {
+            return Err(format!("{agent} applies {number}, which is not an effective ban"));
+        }
+        if self.ended.get(proposal).is_some_and(|ended| ended + ASKED_WITHIN_MS < *at_ms) {
+            return Err(format!("{agent} applies ban {number}, which was lifted or rolled back"));
+        }
+        Ok(())
+    }
+}
