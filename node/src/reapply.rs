@@ -9,22 +9,23 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::history::ClusterHistory;
-use quorate_attest::id::ProposalId;
+use quorate_attest::id::{ProposalId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::TTL_PARAM;
 use quorate_attest::remediation::Kind;
 use quorate_proto::resolve;
 use tokio_util::sync::CancellationToken;
 
-use crate::adapters::{Adapter, Order, PrepareRefused, Prepared};
+use crate::adapters::{Adapter, Order, Prepared};
 use crate::execute::Executor;
 use crate::journal::{ArmedUndo, JournalError};
-use crate::plan::plan_of;
+use crate::plan::{Plan, plan_of};
 use crate::trust::{BanDecision, View};
 use crate::undo::{UndoHalt, confirmed_view};
 
 /// The interval between two checks of one ban.
-const INTERVAL: Span = Span::from_secs(10);
+const INTERVAL: Span = Span::from_secs(15);
+const NO_ANSWER: &str = "the adapter does not answer";
 
 /// The last check of each ban in force.
 #[derive(Debug, Default)]
@@ -37,6 +38,21 @@ struct Check {
     failure: Option<String>,
 }
 
+impl Checks {
+    fn last(&self, ban: &BanDecision) -> Option<LogTime> {
+        self.0.get(&ban.proposal).map(|check| check.at)
+    }
+
+    /// Records a check, and logs a new failure.
+    fn note(&mut self, ban: &BanDecision, at: LogTime, failure: Option<String>) {
+        let before = self.0.remove(&ban.proposal).and_then(|check| check.failure);
+        if let Some(why) = failure.as_ref().filter(|_| failure != before) {
+            tracing::warn!(token = %ban.token, why, "cannot enforce a ban on this host; retrying");
+        }
+        self.0.insert(ban.proposal, Check { at, failure });
+    }
+}
+
 /// Checks the ban that has waited longest, and applies it if this host lacks it. One ban per call keeps
 /// a slow adapter from delaying decisions. Call it from the task that executes them.
 ///
@@ -47,16 +63,28 @@ pub async fn check_next(executor: &Executor, checks: &mut Checks) -> Result<(), 
     let Some(bans) = to_enforce(executor, &view, now) else { return Ok(()) };
     let mut last = std::mem::take(&mut checks.0);
     checks.0 = bans.iter().filter_map(|ban| last.remove_entry(&ban.proposal)).collect();
-    let checked = |ban: &BanDecision| checks.0.get(&ban.proposal).map(|check| check.at);
-    let oldest = bans.into_iter().min_by_key(|ban| checked(ban));
-    let is_due = |ban: &&BanDecision| checked(ban).is_none_or(|at| now.distance(at) >= INTERVAL);
-    let Some(ban) = oldest.filter(is_due) else { return Ok(()) };
-    let failure = check(executor, &view, ban).await?.err();
-    let before = checks.0.remove(&ban.proposal).and_then(|check| check.failure);
-    if let Some(why) = failure.as_ref().filter(|_| failure != before) {
-        tracing::warn!(token = %ban.token, why, "cannot enforce a ban on this host; retrying");
+    let oldest = bans.iter().copied().min_by_key(|ban| checks.last(ban));
+    let due = oldest.filter(|ban| checks.last(ban).is_none_or(|at| now.distance(at) >= INTERVAL));
+    let line = view.history().and_then(|history| history.charter().cluster(&executor.cluster));
+    let (Some(ban), Some(line)) = (due, line) else { return Ok(()) };
+    let Ok(adapter) = executor.adapters.named_by(&line.adapter, Kind::BanPeer) else {
+        return Ok(());
+    };
+    // One reading of a list settles all bans on it, which spares a rate-limited API.
+    let targets: Vec<Word> = bans.iter().map(|ban| ban.action.target.clone()).collect();
+    let deadline = executor.deadlines.measure;
+    let listed = resolve::timeout(deadline * 2, adapter.listed(&targets, deadline)).await;
+    let listed = listed.unwrap_or_else(|_| Err(NO_ANSWER.to_owned()));
+    let is_open =
+        |ban: &BanDecision| listed.as_ref().is_ok_and(|it| !it.contains(&ban.action.target));
+    for settled in bans.iter().filter(|ban| !is_open(ban)) {
+        checks.note(settled, executor.clock.now(), listed.as_ref().err().cloned());
     }
-    checks.0.insert(ban.proposal, Check { at: executor.clock.now(), failure });
+    if is_open(ban) {
+        let plan = plan_of(&line.adapter, &ban.action);
+        let failure = check(executor, &*adapter, ban, &plan).await?.err();
+        checks.note(ban, executor.clock.now(), failure);
+    }
     Ok(())
 }
 
@@ -82,22 +110,16 @@ fn to_enforce<'a>(
 /// Checks one ban. The inner error is the reason why it is not enforced.
 async fn check(
     executor: &Executor,
-    view: &View,
+    adapter: &dyn Adapter,
     ban: &BanDecision,
+    plan: &Plan,
 ) -> Result<Result<(), String>, UndoHalt> {
-    let line = view.history().and_then(|history| history.charter().cluster(&executor.cluster));
-    let Some(system) = line.map(|line| line.adapter.clone()) else { return Ok(Ok(())) };
-    let adapter = match executor.adapters.named_by(&system, Kind::BanPeer) {
-        Ok(adapter) => adapter,
-        Err(PrepareRefused::KindUnknown { .. }) => return Ok(Ok(())),
-        Err(refused) => return Ok(Err(refused.to_string())),
-    };
-    let (plan, measure) = (plan_of(&system, &ban.action), executor.deadlines.measure);
+    let measure = executor.deadlines.measure;
     let prepared =
-        match resolve::timeout(measure * 2, adapter.prepare(&ban.action, &plan, measure)).await {
+        match resolve::timeout(measure * 2, adapter.prepare(&ban.action, plan, measure)).await {
             Ok(Ok(prepared)) => prepared,
             Ok(Err(refused)) => return Ok(Err(refused.to_string())),
-            Err(_) => return Ok(Err("the adapter does not answer".to_owned())),
+            Err(_) => return Ok(Err(NO_ANSWER.to_owned())),
         };
     // This is the usual case: a precondition fails because the target is banned already.
     if prepared.why_not().is_some() {
@@ -109,7 +131,7 @@ async fn check(
         .with(move |journal| journal.undos().find(|undo| undo.proposal == proposal).cloned());
     let armed = armed.await?;
     if let Some(undo) = &armed
-        && !is_gone(&*adapter, &undo.prepared, measure).await
+        && !is_gone(adapter, &undo.prepared, measure).await
     {
         return Ok(Ok(()));
     }
@@ -127,7 +149,7 @@ async fn check(
         let written = executor.journal.with(move |journal| journal.arm(&undo)).await?;
         written.map_err(JournalError::from)?;
     }
-    Ok(apply(&*adapter, ban, (prepared, now), executor.deadlines.execute).await)
+    Ok(apply(adapter, ban, (prepared, now), executor.deadlines.execute).await)
 }
 
 /// Returns whether a ban that this agent applied has measurably lost its effect. A program's
@@ -152,7 +174,7 @@ async fn apply(
     let order = Order { proposal, token, deadline, copy: Duration::ZERO, stop };
     let applying = adapter.reapply(&prepared, &order);
     let execution = tokio::time::timeout(deadline.saturating_mul(2), applying).await;
-    let execution = execution.map_err(|_| "the adapter does not answer".to_owned())?;
+    let execution = execution.map_err(|_| NO_ANSWER.to_owned())?;
     if !matches!(execution.answer, Answer::Applied | Answer::AlreadyApplied) {
         return Err(format!("{}: {}", execution.answer, execution.detail));
     }

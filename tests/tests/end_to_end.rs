@@ -1,6 +1,7 @@
 //! The demo's story in miniature, with real processes: a member dies and is restarted once, a validator
 //! says two things, a person votes on a machine without a network, an executor is lost for a while.
 
+mod bans;
 mod fleet;
 mod large;
 mod preflight;

@@ -375,6 +375,13 @@ impl<L: BanList> Adapter for BanAdapter<L> {
         found.collect()
     }
 
+    async fn listed(&self, targets: &[Word], deadline: Duration) -> Result<Vec<Word>, String> {
+        let banned = self.read(deadline).await?.banned;
+        let is_listed =
+            |target: &&Word| self.list.entry(target).is_ok_and(|it| banned.contains(&it));
+        Ok(targets.iter().filter(is_listed).cloned().collect())
+    }
+
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         match self.list.entry(&prepared.action.target) {
             Ok(entry) => self.run(&entry, wanted(prepared.action.kind), None, order).await,

@@ -400,6 +400,15 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// Carries the action out, within the deadline of the order.
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution;
 
+    /// Returns those of `targets` that one reading of a list shows as banned. The agent checks each
+    /// of the others with [`prepare`](Self::prepare).
+    ///
+    /// # Errors
+    /// The cause, if the list cannot be read.
+    async fn listed(&self, _targets: &[Word], _deadline: Duration) -> Result<Vec<Word>, String> {
+        Ok(Vec::new())
+    }
+
     /// Applies a ban in force that this host lacks, outside the slot. The action's `ttl-ms` is the
     /// time that is left.
     async fn reapply(&self, prepared: &Prepared, order: &Order) -> Execution {

@@ -196,7 +196,7 @@ async fn a_ban_is_applied_only_when_the_coordinators_confirm_the_head() {
     site.after(1).await;
     assert!(site.executed().is_empty());
     site.coordinators.0.lock().await.log_sizes = None;
-    site.after(10).await;
+    site.after(15).await;
     assert!(site.list().exists());
 }
 

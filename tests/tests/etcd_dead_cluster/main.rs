@@ -8,6 +8,7 @@
 //!
 //! `QUORATE_E1_RUNS=100` runs it a hundred times; `QUORATE_TEST_SEED` repeats one.
 
+mod added_by_hand;
 mod by_hand;
 mod negative;
 mod own_time;

@@ -27,7 +27,7 @@ fn text(deployment: &Deployment, arguments: &[&str]) -> String {
 }
 
 /// Opens a proposal through the CLI, and returns its id.
-fn propose(deployment: &Deployment, arguments: &[&str]) -> String {
+pub(crate) fn propose(deployment: &Deployment, arguments: &[&str]) -> String {
     let common = ["--reason", "the test", "--confirm", "-o", "json"];
     let opened = text(deployment, &[&["proposal", "create"], arguments, &common].concat());
     let opened: Value = serde_json::from_str(&opened).expect("JSON");
@@ -35,7 +35,7 @@ fn propose(deployment: &Deployment, arguments: &[&str]) -> String {
 }
 
 /// Casts every operator's approval. Votes are refused once observers or operators have decided.
-fn approve(deployment: &Deployment, id: &str) {
+pub(crate) fn approve(deployment: &Deployment, id: &str) {
     for operator in ["o1", "o2", "o3"] {
         let voted = deployment.quorate(operator, &["vote", "approve", id]);
         let words = String::from_utf8_lossy(&voted.stderr);

@@ -1,6 +1,7 @@
 //! The named adapters against small stand-ins that behave as the real systems were measured to
 //! behave, traps included. Each stand-in says so in its first line.
 
+mod address_ban;
 mod flag_adapter;
 mod forgery;
 mod guide;

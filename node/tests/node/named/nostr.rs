@@ -22,6 +22,8 @@ pub(crate) struct Relay {
     pub(crate) blocked: BTreeSet<String>,
     /// Blocks everybody, whatever its list says.
     pub(crate) blocks_all: bool,
+    /// Refuses every event with this message.
+    pub(crate) refusal: Option<&'static str>,
     events: BTreeMap<String, Value>,
 }
 
@@ -75,6 +77,17 @@ fn hear(asked: &Value, relay: &mut Relay) -> Vec<Value> {
     }
     if relay.blocks_all || relay.blocked.contains(key) {
         return no("blocked: pubkey not allowed");
+    }
+    if let Some(why) = relay.refusal {
+        return no(why);
+    }
+    // NIP-01 keeps one addressable event per address and second.
+    let is_rival = |other: &Value| {
+        let same = |field: &&str| other[*field] == event[*field];
+        other["id"] != event["id"] && ["pubkey", "kind", "tags", "created_at"].iter().all(same)
+    };
+    if event["kind"] == 30_078 && relay.events.values().any(is_rival) {
+        return no("invalid: superseded");
     }
     relay.events.insert(id.clone(), event.clone());
     vec![json!(["OK", id, true, ""])]

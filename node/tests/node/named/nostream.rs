@@ -256,6 +256,34 @@ async fn a_ban_that_shuts_others_out_is_harmful() {
 }
 
 #[tokio::test]
+async fn a_refusal_is_harm_only_if_the_ban_may_have_caused_it() {
+    for (before, after, effect) in [
+        (None, "rate-limited: slow down", Effect::Effective),
+        (None, "pow: difficulty 0 is less than 20", Effect::Effective),
+        (None, "error: no database", Effect::Effective),
+        (Some("restricted: pay first"), "restricted: pay first", Effect::Effective),
+        (Some("blocked: not a member"), "blocked: not a member", Effect::Effective),
+        (Some("rate-limited: slow down"), "blocked: not a member", Effect::Harmful),
+    ] {
+        let site = site().await;
+        let prepared = prepare(&*site.adapter, Kind::BanPeer, &target(BANNED)).await;
+        site.relay.lock().await.refusal = before;
+        assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
+        site.relay.lock().await.refusal = Some(after);
+        let verdict = site.adapter.verify(&prepared, SOON).await;
+        assert!(verdict.effect == effect && verdict.difference.contains(after), "{verdict:?}");
+    }
+}
+
+#[tokio::test]
+async fn one_reading_of_the_list_tells_which_bans_it_lacks() {
+    let site = site().await;
+    site.nostream.lock().await.list = BTreeSet::from([public(OTHER)]);
+    let targets = [BANNED, OTHER].map(|seed| target(seed).parse().expect("a word"));
+    assert_eq!(site.adapter.listed(&targets, SOON).await, Ok(targets[1..].to_vec()));
+}
+
+#[tokio::test]
 async fn nodes_half_keys_and_the_control_key_are_no_targets() {
     let site = site().await;
     let upper = target(BANNED).to_uppercase().replace("PUBKEY", "pubkey");
@@ -271,6 +299,8 @@ async fn nodes_half_keys_and_the_control_key_are_no_targets() {
 struct Nip86 {
     banned: BTreeSet<String>,
     allowed: BTreeSet<String>,
+    /// The methods of a relay without `unbanpubkey`, whose `allowpubkey` lifts a ban.
+    older: Option<&'static [&'static str]>,
 }
 
 fn manage(asked: &Asked, url: &str, site: &mut Nip86) -> Says {
@@ -286,9 +316,16 @@ fn manage(asked: &Asked, url: &str, site: &mut Nip86) -> Says {
     let call = asked.json();
     let key = call["params"][0].as_str().unwrap_or("").to_owned();
     let list = |keys: &BTreeSet<String>| {
+        if keys.is_empty() {
+            return Value::Null;
+        }
         Value::from_iter(keys.iter().map(|key| json!({ "pubkey": key, "reason": "" })))
     };
     let result = match call["method"].as_str() {
+        Some("supportedmethods") if site.older.is_some() => json!(site.older),
+        Some("allowpubkey") if site.older.is_some() => {
+            (site.banned.remove(&key) && site.allowed.insert(key)).into()
+        }
         Some("supportedmethods") => {
             json!([
                 "banpubkey",
@@ -302,7 +339,7 @@ fn manage(asked: &Asked, url: &str, site: &mut Nip86) -> Says {
             site.allowed.remove(&key);
             site.banned.insert(key).into()
         }
-        Some("unbanpubkey") => site.banned.remove(&key).into(),
+        Some("unbanpubkey") if site.older.is_none() => site.banned.remove(&key).into(),
         Some("allowpubkey") => site.allowed.insert(key).into(),
         Some("listbannedpubkeys") => list(&site.banned),
         Some("listallowedpubkeys") => list(&site.allowed),
@@ -311,7 +348,7 @@ fn manage(asked: &Asked, url: &str, site: &mut Nip86) -> Says {
     said(&json!({ "result": result }))
 }
 
-async fn nip86(seed: u8) -> (Arc<dyn Adapter>, Arc<Mutex<Nip86>>, tempfile::TempDir) {
+async fn nip86(seed: u8, more: &str) -> (Arc<dyn Adapter>, Arc<Mutex<Nip86>>, tempfile::TempDir) {
     let directory = tempfile::tempdir().expect("directory");
     let site = Arc::new(Mutex::new(Nip86::default()));
     let served = Arc::clone(&site);
@@ -323,14 +360,14 @@ async fn nip86(seed: u8) -> (Arc<dyn Adapter>, Arc<Mutex<Nip86>>, tempfile::Temp
     let (file, _) = key(directory.path(), seed);
     let table = format!(
         "[adapter.nip86]\nurl = \"http://{address}/\"\nkey_file = {file:?}\n\
-         public_url = \"https://relay.example/\"\npatience_ms = 400"
+         public_url = \"https://relay.example/\"\npatience_ms = 400\n{more}"
     );
     (configured(Kind::BanPeer, &table), site, directory)
 }
 
 #[tokio::test]
 async fn a_nip_86_ban_is_signed_and_its_way_back_restores_both_lists() {
-    let (adapter, site, _directory) = nip86(ADMIN).await;
+    let (adapter, site, _directory) = nip86(ADMIN, "").await;
     site.lock().await.allowed.insert(public(BANNED));
     let prepared = prepare(&*adapter, Kind::BanPeer, &target(BANNED)).await;
     assert_eq!(adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
@@ -343,8 +380,35 @@ async fn a_nip_86_ban_is_signed_and_its_way_back_restores_both_lists() {
 
 #[tokio::test]
 async fn a_key_that_is_no_administrators_takes_no_witness() {
-    let (adapter, _site, _directory) = nip86(OTHER).await;
+    let (adapter, _site, _directory) = nip86(OTHER, "").await;
     let refused = try_prepare(&*adapter, &action(Kind::BanPeer, &target(BANNED))).await;
     let refused = refused.expect_err("401").to_string();
     assert!(refused.contains("401"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_relay_without_unbanpubkey_lifts_by_allowpubkey_unless_that_grants_more() {
+    const PUBLIC: &[&str] = &["banpubkey", "listbannedpubkeys", "allowpubkey"];
+    const PRIVATE: &[&str] =
+        &["banpubkey", "listbannedpubkeys", "allowpubkey", "listallowedpubkeys"];
+    for (methods, was_allowed, setting, refusal) in [
+        (PUBLIC, false, "", None),
+        (PRIVATE, true, "", None),
+        (PRIVATE, false, "lift_by_allowing = true", None),
+        (PRIVATE, false, "", Some("set lift_by_allowing = true")),
+        (&PUBLIC[..2], false, "", Some("neither unbanpubkey nor allowpubkey")),
+    ] {
+        let (adapter, site, _directory) = nip86(ADMIN, setting).await;
+        let allowed = was_allowed.then(|| public(BANNED)).into_iter().collect();
+        *site.lock().await = Nip86 { older: Some(methods), allowed, ..Nip86::default() };
+        let prepared = prepare(&*adapter, Kind::BanPeer, &target(BANNED)).await;
+        if let Some(advice) = refusal {
+            assert!(prepared.why_not().is_some_and(|why| why.contains(advice)), "{prepared:?}");
+            continue;
+        }
+        assert_eq!(prepared.why_not(), None);
+        assert_eq!(adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
+        assert_eq!(adapter.rollback(&prepared, &order(SOON)).await.answer, Answer::Applied);
+        assert!(site.lock().await.banned.is_empty());
+    }
 }
