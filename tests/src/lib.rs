@@ -12,6 +12,7 @@
 //! * [`namespaces`]: machines of their own network, which can be cut from each other.
 //! * [`etcd`]: real etcd members, what they hold, a client that writes all the time; [`etcd_stage`]: a
 //!   deployment of them, and people with the command line.
+//! * [`manual`]: the commands of a manual page, run in one shell.
 //! * [`evidence`]: what the checks have measured, written into the page of the guarantees.
 //! * [`invariants`]: the thirteen guarantees, each held against everything that is seen.
 //! * [`scenario`]: courses of events that several tests need.
@@ -40,6 +41,7 @@ pub mod invariants;
 pub mod journals;
 pub mod liar;
 pub mod log;
+pub mod manual;
 pub mod mutants;
 pub mod proc;
 pub mod process;

@@ -1,4 +1,4 @@
-//! `init` for etcd and InferaDB Ledger: the agents accept what it writes, and it refuses the rest.
+//! `init` for etcd, InferaDB Ledger and neo-go: the agents accept what it writes, and it refuses the rest.
 
 use std::fs;
 use std::path::Path;
@@ -113,6 +113,11 @@ fn input_that_no_agent_could_use_is_refused_with_its_cause() {
         ("etcd", &["--members", "n1=::1:2379,n2,n3"], "in brackets"),
         ("etcd", &["--members", "n1=a:1,n2=a:1,n3"], "also the address"),
         ("etcd", &["--port", "9001"], "also the address"),
+        ("etcd", &["--neo-config=/c"], "--adapter neo only"),
+        ("neo", &["--neo-config=/c"], "P2P address 127.0.0.1:9002 of n1 is used twice"),
+        ("neo", &["--neo-config=/c", "--p2p=n9=a:1"], "no member of that name"),
+        ("neo", &["--neo-config=/c", "--validator-keys=n1=02ab"], "66 hexadecimal digits"),
+        ("neo", &["--neo-config=/dev/null"], "no ProtocolConfiguration.Magic"),
         ("etcd", &["--data-dir", "/srv"], "would share it"),
         ("etcd", &["--data-dir", "/{name}"], "the only placeholder"),
         ("etcd", &["--data-dir", "/{member}", "--forensic-dir", "/{member}/x"], "is inside"),
@@ -125,4 +130,42 @@ fn input_that_no_agent_could_use_is_refused_with_its_cause() {
         assert!(error["message"].to_string().contains(cause), "{more:?}: {error}");
         assert_eq!(fs::read_dir(directory.path()).expect("a directory").count(), 0, "{more:?}");
     }
+}
+
+#[test]
+fn neo_gets_its_keys_and_p2p_addresses_from_the_validators_files_or_from_flags() {
+    let files = tempfile::tempdir().expect("a directory");
+    let config = "ProtocolConfiguration: {Magic: 7, TimePerBlock: 15s}\nApplicationConfiguration:\n  \
+                  P2P: {Addresses: [':20333']}\n  Consensus: {UnlockWallet: {Path: wallet.json}}";
+    let script = "DCECN+IvF+UyABBIMLNe9sXb4ggYElc1AywEuFOFcQ4PelNBVuezJw==";
+    let wallet = serde_json::json!({"accounts": [{"contract": {"script": script}}]});
+    fs::write(files.path().join("n2.yml"), config).expect("written");
+    fs::write(files.path().join("wallet.json"), wallet.to_string()).expect("written");
+    let template = format!("{}/{{member}}.yml", text(files.path()));
+    // The first is the base point of secp256r1, the second its double.
+    let keys = "n1=036b17d1f2e12c4247f8bce6e563a440f277037d812deb33a0f4a13945d898c296,\
+                n3=037cf27b188d034f7e8a52380304b51ac3c08969e277f21b35a60b48fc47669978";
+    let flags = ["--members", "n1,n2,n3", "--neo-config", &template, "--p2p", "n3=n3:7"];
+    let run = |more: &[&str]| {
+        let directory = tempfile::tempdir().expect("a directory");
+        let said = init(directory.path(), "neo", &[&flags[..], more].concat()).good();
+        let read = |name| fs::read_to_string(directory.path().join("prod/agent-n2").join(name));
+        said + &read("agent.toml").expect("a file") + &read("neo.toml").expect("a file")
+    };
+
+    let all = run(&["--validator-keys", keys]);
+    for expected in [
+        "view-change.toml",
+        "jsonrpc://n2:10332/#getblockcount",
+        "verify_ms = 270000",
+        "{ member = \"n2\", key = \"0237e22f17e53200104830b35ef6c5dbe20818125735032c04b85385710e0f7a53\" }",
+        "[adapter.nftables.members]\n\"n2\" = \"n2:20333\"\n\"n1\" = \"n1:10333\"\n\"n3\" = \"n3:7\"\n",
+    ] {
+        assert!(all.contains(expected), "{expected} is missing in {all}");
+    }
+    let all = run(&[]);
+    assert!(all.contains("add --validator-keys") && !all.contains("\n[evidence]"), "{all}");
+    let (said, config) = configured("neo", &[]);
+    assert!(said["warnings"].to_string().contains("without --neo-config"), "{said}");
+    assert!(config.adapter.is_empty());
 }

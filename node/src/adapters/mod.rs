@@ -262,9 +262,6 @@ pub struct Finding {
     pub evidence: Vec<Digest>,
 }
 
-/// The time that each candidate of a view change has to propose it before the next one may.
-pub(crate) const TURN: Duration = Duration::from_secs(2);
-
 /// What an adapter says of itself.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
@@ -395,6 +392,12 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// a second for that kind, and every five seconds for others.
     async fn find(&self, _kind: Kind, _deadline: Duration) -> Vec<Finding> {
         Vec::new()
+    }
+
+    /// Returns whether this agent's own member still takes part in consensus during `stall`, which
+    /// [`find`](Self::find) returned. If so, its agent lets the other candidates go first.
+    async fn takes_part(&self, _stall: &Finding, _deadline: Duration) -> bool {
+        false
     }
 
     /// Carries the action out, within the deadline of the order.

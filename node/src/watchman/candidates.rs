@@ -2,7 +2,8 @@
 //!
 //! An adapter that finds a stall lists the candidates, best first. A candidate's own agent proposes
 //! for it, so a lost host holds up no other candidate. Each agent waits one [`TURN`] for every untried
-//! candidate ahead of its own, and holds back while a view change is open or running.
+//! candidate ahead of its own, and a whole round more if its validator still takes part in consensus.
+//! All hold back while a view change is open or running.
 
 use quorate_attest::history::History;
 use quorate_attest::id::Word;
@@ -12,9 +13,10 @@ use quorate_attest::remediation::Kind;
 use super::automatic::Wish;
 use super::found::Found;
 use super::{Beliefs, Watchman};
-use crate::adapters::TURN;
 
 const KIND: Kind = Kind::ForceViewChange;
+/// The time that a candidate's agent has to propose before the next one may.
+const TURN: Span = Span::from_secs(2);
 
 impl Watchman {
     /// Returns the view change that this agent should propose now, with its target.
@@ -39,10 +41,14 @@ impl Watchman {
         // Every candidate has a first attempt before any has a second.
         due.sort_by_key(|(found, wish)| (wish.rung.as_ref().map(|it| it.attempt), found.rank));
         let place = if lists_own { due.iter().position(|(found, _)| is_own(found))? } else { 0 };
+        let count = due.len();
         let (found, wish) = due.into_iter().nth(place)?;
-        // An adapter may name only other members; their own agents still come first.
-        let wait =
-            if lists_own { turns(place) } else { turns(2) + self.stagger(history.charter()).get() };
+        let wait = match (lists_own, found.takes_part) {
+            (true, false) => turns(place),
+            (true, true) => turns(count + place),
+            // An adapter may name only other members; their own agents still come first.
+            (false, _) => turns(count + 1) + self.stagger(history.charter()).get(),
+        };
         let start = self.last_attempt(history).map_or(found.since, |end| end.max(found.since));
         let is_due = now >= start.saturating_add(Span::from_millis(wait));
         is_due.then(|| (found.finding.target.clone(), wish))
@@ -69,5 +75,5 @@ impl Watchman {
 
 /// Returns the length of `count` turns in milliseconds.
 fn turns(count: usize) -> u64 {
-    u64::try_from(TURN.as_millis().saturating_mul(count as u128)).unwrap_or(u64::MAX)
+    TURN.get().saturating_mul(count as u64)
 }

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 use super::automatic::Wish;
 use super::{Asking, Beliefs, News, Watchman, beside};
-use crate::adapters::Finding;
+use crate::adapters::{Adapter, Finding};
 use crate::config::Automation;
 use crate::playbook::Due;
 
@@ -33,7 +33,28 @@ pub(super) struct Found {
     pub(super) finding: Finding,
     /// Its place in the adapter's answer.
     pub(super) rank: usize,
+    /// Whether this agent's own member still takes part in the stalled consensus.
+    pub(super) takes_part: bool,
     pub(super) since: LogTime,
+}
+
+/// One adapter's answer for one kind.
+pub(super) struct Look {
+    kind: Kind,
+    findings: Vec<Finding>,
+    takes_part: bool,
+}
+
+async fn look(adapter: &dyn Adapter, kind: Kind) -> Look {
+    let found = tokio::time::timeout(LOOK, adapter.find(kind, LOOK)).await;
+    let findings = found.unwrap_or_default();
+    let takes_part = match findings.first() {
+        Some(stall) if kind == Kind::ForceViewChange => {
+            tokio::time::timeout(LOOK, adapter.takes_part(stall, LOOK)).await.unwrap_or_default()
+        }
+        Some(_) | None => false,
+    };
+    Look { kind, findings, takes_part }
 }
 
 /// By the remedy and whom it concerns.
@@ -69,32 +90,29 @@ impl Watchman {
         beside(async move {
             let mut all = Vec::new();
             for (kind, adapter) in adapters {
-                let found = tokio::time::timeout(LOOK, adapter.find(kind, LOOK)).await;
-                all.push((kind, found.unwrap_or_default()));
+                all.push(look(&*adapter, kind).await);
             }
             let _stopped = tell.send(News::Found(all)).await;
         });
     }
 
     /// What is found now; what has changed begins anew.
-    pub(super) fn take_found(&self, beliefs: &mut Beliefs, found: Vec<(Kind, Vec<Finding>)>) {
+    pub(super) fn take_found(&self, beliefs: &mut Beliefs, looks: Vec<Look>) {
         let now = self.clock.now();
-        let was_sought = |kind: Kind| found.iter().any(|(sought, _)| *sought == kind);
-        let (before, others): (AllFound, AllFound) = std::mem::take(&mut beliefs.found)
-            .into_iter()
-            .partition(|((kind, _), _)| was_sought(*kind));
-        beliefs.found = others;
         beliefs.looking = Asking::No;
-        let all =
-            found.into_iter().flat_map(|(kind, all)| all.into_iter().map(move |one| (kind, one)));
-        for (rank, (kind, finding)) in all.enumerate() {
-            let place = (kind, finding.target.clone());
-            let known = before.get(&place).filter(|known| known.finding == finding);
-            if known.is_none() {
-                tracing::info!(%kind, target = %finding.target, signal = finding.signal, "found");
+        for Look { kind, findings, takes_part } in looks {
+            let all = std::mem::take(&mut beliefs.found).into_iter();
+            let (before, others): (AllFound, AllFound) = all.partition(|((of, _), _)| *of == kind);
+            beliefs.found = others;
+            for (rank, finding) in findings.into_iter().enumerate() {
+                let place = (kind, finding.target.clone());
+                let known = before.get(&place).filter(|known| known.finding == finding);
+                if known.is_none() {
+                    tracing::info!(%kind, target = %finding.target, signal = finding.signal, "found");
+                }
+                let since = known.map_or(now, |known| known.since);
+                beliefs.found.insert(place, Found { finding, rank, takes_part, since });
             }
-            let since = known.map_or(now, |known| known.since);
-            beliefs.found.insert(place, Found { finding, rank, since });
         }
     }
 

@@ -29,7 +29,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::found::AllFound;
 use self::guard_health::GuardHealth;
-use crate::adapters::{Adapters, Finding};
+use crate::adapters::Adapters;
 use crate::clock::{Clock, Steps};
 use crate::config::Automation;
 use crate::detect::{Agreement, Change, Liveness, PeerFact, Settings};
@@ -127,7 +127,7 @@ enum News {
         question: Question,
     },
     /// What the adapters find, each with its remedy.
-    Found(Vec<(Kind, Vec<Finding>)>),
+    Found(Vec<found::Look>),
     /// The voters outside the charter, and whether each works.
     Voters(BTreeMap<MemberId, bool>),
 }

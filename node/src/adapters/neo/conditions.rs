@@ -13,7 +13,6 @@ use super::{
     ALONE, Action, Finding, HEIGHT, Held, NeoAdapter, Precondition, PrepareRefused, STALLED,
     VERIFY_BLOCKS, ask_within,
 };
-use crate::adapters::TURN;
 
 /// Three views of dBFT: block time × (2 + 4 + 8).
 const STALL_BLOCKS: u32 = 14;
@@ -103,7 +102,7 @@ impl NeoAdapter {
     }
 
     /// Reads this validator's part in the round after `height` from neo-go's log.
-    async fn round(&self, height: u64) -> Result<Round, String> {
+    pub(super) async fn round(&self, height: u64) -> Result<Round, String> {
         let files = self.files.clone().ok_or("set adapter.neo.committed or saves_context")?;
         let read = tokio::task::spawn_blocking(move || consensus_log::read(&files.log()?, height));
         read.await.map_err(|why| why.to_string())?
@@ -146,9 +145,6 @@ impl NeoAdapter {
     }
 
     /// Lists the candidates of a stall, the primary first; none unless the own validator may be restarted.
-    ///
-    /// A validator whose log shows a working consensus reports the stall one turn per validator later,
-    /// so that those that are stuck go first.
     pub(super) async fn candidates(&self, chain: &Chain<'_>) -> Option<Vec<Finding>> {
         let height = chain.height()?;
         let primaries = chain.primaries(height);
@@ -170,13 +166,6 @@ impl NeoAdapter {
                     "cannot propose a view change for this validator"
                 );
             }
-            return None;
-        }
-        let turns = TURN.saturating_mul(u32::try_from(chain.validators()).ok()?);
-        let later = self.threshold(chain.block_time()).ok()?.saturating_add(turns);
-        if chain.stalled(height, later) < chain.needed()
-            && self.round(height).await == Ok(Round::Waiting)
-        {
             return None;
         }
         let finding = |node: &Node| {

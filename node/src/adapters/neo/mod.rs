@@ -373,6 +373,12 @@ impl Adapter for NeoAdapter {
         }
     }
 
+    async fn takes_part(&self, stall: &Finding, _deadline: Duration) -> bool {
+        let height = stall.params.first().and_then(|height| height.value.as_str().parse().ok());
+        let Some(height) = height else { return false };
+        self.round(height).await == Ok(consensus_log::Round::Waiting)
+    }
+
     async fn prepare(
         &self,
         action: &Action,

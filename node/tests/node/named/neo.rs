@@ -66,7 +66,7 @@ fn rpc(asked: &Asked, at: usize, net: &Net) -> Says {
     let height = HEIGHT + u64::from(moved) - behind;
     let forked = net.forks == Some(at) && net.signalled.exists();
     let hash = |height: u64| format!("0x{height:x}{}", if forked { "f" } else { "" });
-    let peer = |other: usize| json!({ "address": "10.0.0.1", "port": 20_000 + other });
+    let peer = |other: usize| json!({ "address": "127.0.0.1", "port": 20_000 + other });
     let apart = |other: usize| net.alone.contains(&at) != net.alone.contains(&other);
     let peers: Vec<Value> =
         (0..N).filter(|other| *other != at && !apart(*other)).map(peer).collect();
@@ -81,7 +81,7 @@ fn rpc(asked: &Asked, at: usize, net: &Net) -> Says {
         }),
         Some("getpeers") => json!({ "connected": peers, "unconnected": [], "bad": [] }),
         Some("getversion") => {
-            json!({ "protocol": { "validatorscount": N, "msperblock": 1_000 } })
+            json!({ "tcpport": 20_000 + at, "protocol": { "validatorscount": N, "msperblock": 1_000 } })
         }
         _ => return said(&json!({ "error": { "code": -32_601 } })),
     };
@@ -97,6 +97,11 @@ async fn site(extra: &str) -> Site {
 }
 
 async fn site_of(program: &str, extra: &str) -> Site {
+    site_at(program, extra, Some("127.0.0.1")).await
+}
+
+/// `host` is the host in every node's `p2p`; without one the key is left out.
+async fn site_at(program: &str, extra: &str, host: Option<&str>) -> Site {
     let directory = tempfile::tempdir().expect("directory");
     let signalled = directory.path().join("signalled");
     let net = Arc::new(Mutex::new(Net {
@@ -122,7 +127,8 @@ async fn site_of(program: &str, extra: &str) -> Site {
         .enumerate()
         .map(|(at, address)| {
             let (member, port) = (at + 1, 20_000 + at);
-            format!("{{ member = \"n{member}\", rpc = \"http://{address}\", p2p = \"10.0.0.1:{port}\" }}")
+            let p2p = host.map_or_else(String::new, |host| format!(", p2p = \"{host}:{port}\""));
+            format!("{{ member = \"n{member}\", rpc = \"http://{address}\"{p2p} }}")
         })
         .collect();
     let node = directory.path().join("node");
@@ -193,11 +199,10 @@ async fn a_stall_that_this_validator_may_end_is_found_with_its_height() {
     let found = async |site: &Site, kind| site.adapter.find(kind, SOON).await;
     let site = told(r#"{"committed":false}"#).await;
     let stalls = found(&site, Kind::ForceViewChange).await;
-    assert_eq!(stalls.len(), 1, "{stalls:?}");
-    assert_eq!(
-        (stalls[0].signal.as_str(), &stalls[0].target),
-        ("consensus-stalled", &force().target)
-    );
+    let targets: Vec<&str> = stalls.iter().map(|stall| stall.target.as_str()).collect();
+    // The primary of block 101 is validator 101 mod 4, and each further view takes the one before.
+    assert_eq!(targets, ["member:n2", "member:n1", "member:n4", "member:n3"]);
+    assert_eq!(stalls[0].signal, "consensus-stalled");
     assert_eq!(stalls[0].params, force().params);
     assert!(found(&site, Kind::Restart).await.is_empty());
     site.net.lock().await.silent.extend([1, 2]);
@@ -381,5 +386,93 @@ async fn a_restarted_node_that_stays_behind_is_not_healed() {
     assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
     site.net.lock().await.behind = 0;
     let verdict = site.adapter.verify(&prepared, SOON).await;
+    assert_eq!(verdict.effect, Effect::Ineffective, "level, but no new block: {verdict:?}");
+    assert!(verdict.difference.contains("stalled"), "{verdict:?}");
+    fs::write(site.directory.path().join("signalled"), "").expect("the chain goes on");
+    let verdict = site.adapter.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
+}
+
+/// A neo-go with these lines in its `ProtocolConfiguration` and this log, and no program of the user's.
+async fn logging(protocol: &str, log: &[&str]) -> (Site, tempfile::TempDir) {
+    let files = tempfile::tempdir().expect("a directory");
+    let (config, path) = (files.path().join("node.yml"), files.path().join("node.log"));
+    let text = format!(
+        "ProtocolConfiguration:\n  Magic: 7\n  {protocol}\nApplicationConfiguration:\n  LogPath: {}\n",
+        path.display()
+    );
+    fs::write(&config, text).expect("written");
+    fs::write(&path, log.join("\n")).expect("written");
+    (site(&format!("config_file = \"{}\"", config.display())).await, files)
+}
+
+const ROUND_100: &str = "INFO\tinitializing dbft\t{\"height\": 100, \"view\": 0}";
+const ROUND_101: &str = "2026-01-01T00:00:00.000Z\tINFO\tinitializing dbft\t{\"height\": 101}";
+const COMMIT_100: &str = "INFO\tsending Commit\t{\"height\": 100, \"view\": 0}";
+const COMMIT_101: &str = r#"{"level":"INFO","msg":"sending Commit","height":101,"view":0}"#;
+const STORED_99: &str = "INFO\tpersisted to disk\t{\"blockHeight\": 99}";
+const STORED_100: &str = "INFO\tpersisted to disk\t{\"blockHeight\": 100}";
+const TIMEOUT: &str = "INFO\tskip change view\t{\"nc\": 0, \"nf\": 2}";
+const STOPPED: &str = "INFO\tstopping consensus service";
+
+#[tokio::test]
+async fn the_log_shows_a_commit_and_proves_its_absence_only_if_it_covers_the_round() {
+    for (log, wanted) in [
+        (&[ROUND_100, COMMIT_100, ROUND_101][..], None),
+        (&[ROUND_100, STOPPED, STORED_100], None),
+        (&[STORED_99, STORED_99, STORED_100], None),
+        (&[ROUND_100, ROUND_101, COMMIT_101], Some(Held::No)),
+        // Neither a restart nor a late write hides the commit.
+        (&[ROUND_100, ROUND_101, COMMIT_101, STOPPED, ROUND_101], Some(Held::No)),
+        (&[ROUND_100, ROUND_101, COMMIT_101, STORED_99, STORED_100], Some(Held::No)),
+        // Rotated during the round, no longer written to, and empty.
+        (&[ROUND_101, TIMEOUT], Some(Held::Unknown)),
+        (&[ROUND_100, COMMIT_100], Some(Held::Unknown)),
+        (&[], Some(Held::Unknown)),
+    ] {
+        let (site, _files) = logging("", log).await;
+        let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
+        let unmet = prepared.unmet().map(|unmet| (unmet.name.as_str(), unmet.held));
+        assert_eq!(unmet, wanted.map(|held| ("not-committed", held)), "{log:?}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_validator_that_logs_timeouts_counts_as_working() {
+    for (log, works) in [
+        (&[ROUND_100, ROUND_101, TIMEOUT][..], true),
+        (&[ROUND_100, ROUND_101, TIMEOUT, STOPPED], false),
+        (&[TIMEOUT, ROUND_100, ROUND_101], false),
+    ] {
+        let (site, _files) = logging("", log).await;
+        let found = site.adapter.find(Kind::ForceViewChange, SOON).await;
+        assert_eq!(site.adapter.takes_part(&found[0], SOON).await, works, "{log:?}");
+    }
+}
+
+/// The fake chain's newest block is 60 s old.
+#[tokio::test]
+async fn the_stall_threshold_allows_for_an_idle_chain() {
+    for (setting, wanted) in [
+        ("MaxTimePerBlock: 20s", None),
+        ("MaxTimePerBlock: 1m30s", Some(Held::No)),
+        ("MaxTimePerBlock: soon", Some(Held::Unknown)),
+    ] {
+        let (site, _files) = logging(setting, &[ROUND_100, ROUND_101]).await;
+        let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
+        let unmet = prepared.unmet().map(|unmet| (unmet.name.as_str(), unmet.held));
+        assert_eq!(unmet, wanted.map(|held| ("height-unchanged", held)), "{setting}");
+        let found = site.adapter.find(Kind::ForceViewChange, SOON).await;
+        assert_eq!(found.is_empty(), wanted.is_some(), "{setting}");
+    }
+}
+
+#[tokio::test]
+async fn peers_are_recognized_by_host_name_or_without_a_p2p_address() {
+    for (host, wanted) in [(Some("localhost"), None), (None, None), (Some("127.0.0.2"), Some(()))] {
+        let site = site_at("neo-rs", "saves_context = true", host).await;
+        let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
+        let unmet = prepared.unmet().map(|unmet| unmet.name.as_str());
+        assert_eq!(unmet, wanted.map(|()| "validators-connected"), "{host:?}");
+    }
 }

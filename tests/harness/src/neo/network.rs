@@ -187,6 +187,11 @@ impl Network {
         }
     }
 
+    /// Turns consensus off in a validator's file, so that no signal or restart brings it back.
+    pub fn disable_consensus(&self, at: usize) {
+        self.validators[at].configure(&self.protocol, false);
+    }
+
     /// Kills a validator.
     pub fn kill(&mut self, at: usize) {
         self.processes[at] = None;

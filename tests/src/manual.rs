@@ -1,0 +1,79 @@
+//! Runs the commands of a manual page as a reader pastes them: every block, in order, in one shell.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use crate::binary;
+
+/// The time from an empty directory to the last command.
+const TIMEOUT: &str = "10m";
+
+fn docs() -> std::path::PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("docs")
+}
+
+/// Reads a page below `docs`.
+///
+/// # Panics
+/// There is none.
+#[must_use]
+pub fn page(name: &str) -> String {
+    std::fs::read_to_string(docs().join(name)).expect("a page of the manual")
+}
+
+/// Returns the lines behind `$` in `console` blocks, with the lines that continue them.
+///
+/// # Panics
+/// A block does not begin with a command.
+#[must_use]
+pub fn commands(page: &str) -> Vec<String> {
+    let mut commands: Vec<String> = Vec::new();
+    let mut inside = false;
+    for line in page.lines() {
+        if line.starts_with("```") {
+            inside = line == "```console";
+        } else if let Some(command) = line.strip_prefix("$ ").filter(|_| inside) {
+            commands.push(command.to_owned());
+        } else if inside {
+            let last = commands.last_mut().expect("a block begins with a command");
+            last.push('\n');
+            last.push_str(line);
+        }
+    }
+    commands
+}
+
+/// Runs `commands` in an empty directory that has `docs`, with this build's `quorate` on the `PATH`.
+/// The last command must end every process; it also runs after a failure.
+///
+/// # Panics
+/// A command fails; the message has the whole output.
+#[must_use]
+pub fn run(commands: &[String]) -> Output {
+    let place = tempfile::tempdir().expect("a directory");
+    std::os::unix::fs::symlink(docs(), place.path().join("docs")).expect("a link");
+    let (last, typed) = commands.split_last().expect("commands");
+    let script = format!(
+        "set -euo pipefail\nend() {{ {last} || true; wait; }}\ntrap end EXIT\nset -x\n{}\n",
+        typed.join("\n")
+    );
+    let programs = place.path().join("bin");
+    std::fs::create_dir(&programs).expect("a directory");
+    std::os::unix::fs::symlink(binary::quorate(), programs.join("quorate")).expect("a link");
+    let path = format!("{}:{}", programs.display(), std::env::var("PATH").expect("PATH"));
+    let output = Command::new("timeout")
+        .args([TIMEOUT, "bash", "-c", &script])
+        .current_dir(place.path())
+        .env("PATH", path)
+        .env_remove("QUORATE_CONFIG")
+        .output()
+        .expect("bash runs");
+    assert!(output.status.success(), "{}\n{}", output.status, transcript(&output));
+    output
+}
+
+/// Returns standard output followed by standard error, which has the commands.
+#[must_use]
+pub fn transcript(output: &Output) -> String {
+    [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes)).join("\n")
+}
