@@ -76,7 +76,6 @@ fn member(
             "log_file": format!("../logs/{name}.log"),
         },
         "gate": { "directory": data },
-        "evidence": { "format": "exec", "command": adapter },
         "adapter": { "exec": {
             "command": adapter,
             "kinds": ["declare-dead", "force-view-change"],
@@ -85,6 +84,7 @@ fn member(
             "start_alone": { "forensic_dir": "data/copies" },
         } },
     });
+    let evidence = json!({ "evidence": { "format": "exec", "command": adapter } });
     Ok(Member {
         name: name.parse()?,
         domain: None,
@@ -96,8 +96,10 @@ fn member(
             file: "exec.toml".to_owned(),
             text: toml::to_string(&tables)?,
             access: String::new(),
+            agent_tables: format!("\n{}", toml::to_string(&evidence)?),
             unit: None,
             first_start: Vec::new(),
+            warnings: Vec::new(),
         }),
     })
 }
