@@ -2,6 +2,7 @@
 
 mod input;
 mod neo;
+mod probe;
 mod system;
 
 use std::collections::BTreeSet;
@@ -48,17 +49,17 @@ pub(crate) struct InitArgs {
     /// The guarded cluster
     #[arg(long, value_name = "NAME")]
     cluster: ClusterId,
-    /// Members and their client addresses, one agent each [default address: the name, with port
-    /// 2379 for etcd, 50051 for inferadb-ledger, 10332 for neo, else 80]
+    /// Members and their client addresses or probe URLs, one agent each [default address: the name,
+    /// with port 2379 for etcd, 50051 for inferadb-ledger, 10332 for neo, else 80]
     #[arg(long, value_delimiter = ',', required = true, value_name = "NAME[=HOST:PORT],…")]
     members: Vec<NamedMember>,
     /// Adapter that executes remediations, such as `process` or `etcd`
     #[arg(long, default_value = "process", value_name = "NAME")]
     adapter: AdapterName,
-    /// Health check of a member; may contain {member} and {address} [default: the adapter's own,
-    /// else tcp://{address}]
+    /// Health check of a member, repeatable; may contain {member} and {address} [default: the
+    /// adapter's own, the member's URL, redis or postgres on their ports, else tcp://{address}]
     #[arg(long, value_name = "URL")]
-    probe: Option<String>,
+    probe: Vec<String>,
     /// Start command of a member, split at spaces and run without a shell; may contain {member}
     /// and {address} [default for etcd, inferadb-ledger and neo: generated]
     #[arg(long, value_name = "COMMAND")]
@@ -91,6 +92,8 @@ pub(crate) struct InitArgs {
 struct NamedMember {
     name: MemberId,
     address: Option<String>,
+    /// The address, if it was given as a URL such as `redis://host:port`.
+    url: Option<String>,
 }
 
 impl FromStr for NamedMember {
@@ -98,9 +101,9 @@ impl FromStr for NamedMember {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let (name, address) = text.split_once('=').unwrap_or((text, ""));
-        let (name, address) = (name.trim(), address.trim());
+        let (name, (address, url)) = (name.trim(), probe::split(address.trim()));
         let address = (!address.is_empty()).then(|| address.to_owned());
-        Ok(Self { name: name.parse()?, address })
+        Ok(Self { name: name.parse()?, address, url: url.map(str::to_owned) })
     }
 }
 
@@ -171,6 +174,7 @@ pub(crate) fn run(args: InitArgs, env: &Env) -> Done {
     warnings.extend(input::warnings(&args));
     let includes = deployment.members.iter().filter_map(|member| member.include.as_ref());
     warnings.extend(includes.flat_map(|it| it.warnings.clone()).collect::<BTreeSet<_>>());
+    warnings.extend(probe::warning(&args, &deployment.members));
     if System::of(args.adapter.as_str()).is_some_and(|it| args.system.lacks_scratch_vault(it)) {
         warnings
             .push("without --scratch-vault the agents cannot recover a dead cluster".to_owned());
@@ -286,6 +290,10 @@ fn members(args: &InitArgs, coordinators: &[Addresses]) -> Result<Vec<Member>, F
     let mut members: Vec<Member> =
         each.map(|(named, address)| member(args, &named.name, address)).collect();
     match (system, incomplete(args)) {
+        (Some(_), _) if args.members.iter().any(|named| named.url.is_some()) => {
+            let message = format!("--members: with --adapter {}, give HOST:PORT", args.adapter);
+            return Err(Failure::usage(message).help("leave out the URL's scheme and path"));
+        }
         (Some(system), None) => {
             let named = members.iter().zip(&addresses);
             let named: Vec<Named<'_>> = named
@@ -294,7 +302,7 @@ fn members(args: &InitArgs, coordinators: &[Addresses]) -> Result<Vec<Member>, F
             let all = args.system.members(system, &named, coordinators)?;
             for (member, own) in members.iter_mut().zip(&all) {
                 member.include = Some(system.include(&args.adapter, own, &all));
-                if args.probe.is_none() {
+                if args.probe.is_empty() {
                     member.probe = system.probe(own);
                 }
             }
@@ -309,7 +317,7 @@ fn members(args: &InitArgs, coordinators: &[Addresses]) -> Result<Vec<Member>, F
         (Some(_) | None, _) => {}
     }
     for Member { name, probe, .. } in &members {
-        probe.parse::<Probe>().map_err(|why| {
+        probe.split('\n').try_for_each(|one| one.parse::<Probe>().map(drop)).map_err(|why| {
             Failure::usage(format!("the probe of {name} is invalid: {why}"))
                 .help("check --probe and the member's address in --members")
         })?;
@@ -320,12 +328,10 @@ fn members(args: &InitArgs, coordinators: &[Addresses]) -> Result<Vec<Member>, F
 fn member(args: &InitArgs, name: &MemberId, address: &str) -> Member {
     let filled = |text: &str| text.replace("{member}", name.as_str()).replace("{address}", address);
     let command = args.command.as_deref().unwrap_or_default();
-    let is_neo = System::of(args.adapter.as_str()) == Some(System::Neo);
-    let probe = if is_neo { "jsonrpc://{address}/#getblockcount" } else { "tcp://{address}" };
     Member {
         name: name.clone(),
         domain: None,
-        probe: filled(args.probe.as_deref().unwrap_or(probe)),
+        probe: filled(&probe::of(args, name, address)),
         command: command.split_whitespace().map(filled).collect(),
         pid_file: PathBuf::from("data/member.pid"),
         ban_list: None,

@@ -55,6 +55,8 @@ pub(crate) enum Command {
     /// Open, show and end proposals
     #[command(subcommand)]
     Proposal(proposal::Verb),
+    /// Restart members that may be working, one at a time
+    Restart(proposal::restart::RestartArgs),
     /// Vote on a proposal, also signed on another machine
     #[command(subcommand)]
     Vote(vote::Verb),
@@ -127,6 +129,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Gate(args) => gate::run(&args, &env),
         Command::Permit(verb) => permit::run(verb, &env),
         Command::Proposal(verb) => block_on(proposal::run(verb, &env)),
+        Command::Restart(args) => block_on(proposal::restart::run(args, &env)),
         Command::Vote(verb) => block_on(vote::run(verb, &env)),
         Command::Decision(verb) => block_on(decision::run(verb, &env)),
         Command::Log(verb) => block_on(log::run(verb, &env)),

@@ -7,6 +7,7 @@ pub(super) mod list;
 mod open;
 mod preflight;
 mod rejoin;
+pub(super) mod restart;
 mod rung;
 mod seat;
 pub(super) mod successor;

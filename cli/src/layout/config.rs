@@ -10,6 +10,14 @@ pub(super) fn quoted(text: &str) -> String {
     toml::Value::String(text.to_owned()).to_string()
 }
 
+/// Formats a member's probe as a string, or its several probes as a list.
+fn probes(member: &Member) -> String {
+    match member.probe.lines().map(quoted).collect::<Vec<_>>().as_slice() {
+        [one] => one.clone(),
+        several => format!("[{}]", several.join(", ")),
+    }
+}
+
 /// Appends `key = "value"`.
 fn line(file: &mut String, key: &str, value: &str) {
     // Writing to a String cannot fail.
@@ -85,7 +93,7 @@ pub(super) fn agent(deployment: &Deployment, own: &Member) -> String {
         "\n# How its own member is asked whether it works, and when silence becomes a suspicion.\n\
          [probe]\naddress = {}\ninterval_ms = {}\ntimeout_ms = {}\n\
          failures = {}\nfreshness_ms = {}\n",
-        quoted(&own.probe),
+        probes(own),
         patience.probe_interval_ms,
         patience.probe_timeout_ms,
         patience.failures,
@@ -114,7 +122,7 @@ pub(super) fn agent(deployment: &Deployment, own: &Member) -> String {
             file,
             "\n[[peer]]\nmember = {}\nprobe = {}\n",
             quoted(peer.name.as_str()),
-            quoted(&peer.probe)
+            probes(peer)
         );
     }
     file

@@ -93,7 +93,7 @@ pub(crate) struct Member {
     pub name: MemberId,
     /// Its failure domain.
     pub domain: Option<Domain>,
-    /// How its own agent and its peers' agents ask whether it works.
+    /// The addresses of its probes, one per line.
     pub probe: String,
     /// How its agent starts it again; empty: the agent cannot.
     pub command: Vec<String>,

@@ -48,7 +48,7 @@ fn listeners(deployment: &Deployment) -> Option<Vec<Addresses>> {
 /// Returns the host and port in a member's probe URL. Without one, its name is its host.
 fn endpoint(member: &Member) -> (&str, Option<u16>) {
     let rest = member.probe.split_once("://").map_or("", |(_, rest)| rest);
-    let authority = rest.split(['/', '?']).next().unwrap_or_default();
+    let authority = rest.split(['/', '?', '#', '\n']).next().unwrap_or_default();
     let port = authority.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));
     let host = port.map_or(authority, |(host, _)| host).trim_matches(['[', ']']);
     (if host.is_empty() { member.name.as_str() } else { host }, port.map(|(_, port)| port))

@@ -71,6 +71,23 @@ fn the_ledger_is_founded_once_and_joins_otherwise() {
 }
 
 #[test]
+fn probes_speak_the_members_protocol_and_there_may_be_several() {
+    let probes = |options: &[&str]| {
+        let (_, config) = configured("process", options);
+        let peers = config.probe.peers.iter().map(|(_, probe)| probe);
+        config.probe.own.iter().chain(peers).map(ToString::to_string).collect::<Vec<_>>()
+    };
+    assert_eq!(
+        probes(&["--members", "n1=http://a:81/ready,n2=b:6379,n3=c:5432,n4=grpc://d:9,n5=e:9"]),
+        ["redis://b:6379", "http://a:81/ready", "postgres://c:5432", "grpc://d:9/", "tcp://e:9"]
+    );
+    let several = ["--probe=redis://{address}", "--probe=command:///opt/{member}"];
+    assert_eq!(probes(&several)[0], "redis://127.0.0.1:9002 and command:///opt/n2");
+    let (said, _) = configured("process", &["--command=server"]);
+    assert!(said["warnings"].to_string().contains("hung member"), "{said}");
+}
+
+#[test]
 fn an_ipv6_host_may_be_in_brackets() {
     let directory = tempfile::tempdir().expect("a directory");
     init(directory.path(), "process", &["--hosts", "[::1]"]).good();
@@ -96,7 +113,8 @@ fn input_that_no_agent_could_use_is_refused_with_its_cause() {
     let directory = tempfile::tempdir().expect("a directory");
     for (adapter, more, cause) in [
         ("process", &["--probe", "tcp://{adress}"][..], "the probe of n1"),
-        ("process", &["--probe", "redis://{address}"], "the probe of n1"),
+        ("process", &["--probe", "memcached://{address}"], "the probe of n1"),
+        ("etcd", &["--members", "n1=http://a:1,n2,n3"], "give HOST:PORT"),
         ("process", &["--hosts", "a:7700"], "without a port"),
         ("process", &["--hosts", "10.0.0.256"], "not a host name"),
         ("process", &["--members", "n1,n2,n1"], "names n1 twice"),

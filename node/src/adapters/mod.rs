@@ -31,11 +31,13 @@ mod orphan;
 mod parameters;
 mod preflight;
 mod process;
+mod procfs;
 mod qfs;
 mod registry;
 mod restart;
 mod service;
 mod setban;
+mod startup;
 mod supervisor;
 mod survivor;
 mod systemd;
@@ -52,7 +54,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::{AdapterName, Digest, MemberId, ProposalId, Word};
 use quorate_attest::number::FencingToken;
-use quorate_attest::proposal::{Param, Proposal};
+use quorate_attest::proposal::{PLANNED_PARAM, Param, Proposal};
 use quorate_attest::remediation::Kind;
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
@@ -100,6 +102,12 @@ impl Action {
             target: proposal.target.clone(),
             params: params.cloned().collect(),
         }
+    }
+
+    /// Returns whether this is a planned restart, whose member may be working.
+    #[must_use]
+    pub fn is_planned_restart(&self) -> bool {
+        self.kind == Kind::Restart && self.param(PLANNED_PARAM) == Some("yes")
     }
 
     /// The first word of the parameter `key`, if the action has it.
@@ -462,6 +470,15 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// Returns the judge of restarts that another adapter carries out on this cluster's members.
     fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
         None
+    }
+
+    /// Records that the member has just answered this agent's probe, which ends its startup.
+    fn note_answer(&self) {}
+
+    /// Returns whether the member has started recently and has not answered since. Only a planned
+    /// restart interrupts a startup.
+    async fn is_starting(&self) -> bool {
+        false
     }
 
     /// Stops the member beside this agent, where this adapter runs it.

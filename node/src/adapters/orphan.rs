@@ -4,11 +4,10 @@
 //! operators abandon the action, everything that carries it is killed with its group *before* the
 //! target is probed: otherwise an effect could still come after the outcome was reported.
 
-use std::fs;
-
 use quorate_attest::id::ProposalId;
-use quorate_proto::file;
 use rustix::process::{Pid, Signal};
+
+use super::procfs;
 
 /// The environment variable that names the proposal.
 pub(super) const ORDER: &str = "QUORATE_ORDER";
@@ -16,14 +15,9 @@ pub(super) const ORDER: &str = "QUORATE_ORDER";
 /// Kills every process that carries `proposal`, with its group. Returns how many were found.
 pub fn kill_orphans(proposal: &ProposalId) -> usize {
     let wanted = format!("{ORDER}={proposal}");
-    let Ok(entries) = fs::read_dir("/proc") else { return 0 };
-    let carries = |pid: &i32| {
-        file::read(format!("/proc/{pid}/environ"), file::SYSTEM_BYTES_MAX)
-            .is_ok_and(|bytes| bytes.split(|byte| *byte == 0).any(|var| var == wanted.as_bytes()))
-    };
-    let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
+    let pids = procfs::all().map(|stat| stat.running.pid);
     let mut found = 0;
-    for pid in pids.filter(carries).filter_map(Pid::from_raw) {
+    for pid in pids.filter(|pid| procfs::carries(*pid, &wanted)).filter_map(Pid::from_raw) {
         found += 1;
         kill(pid);
     }

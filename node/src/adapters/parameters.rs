@@ -4,7 +4,7 @@
 //! playbook is held against them where it is written, and again where an agent loads it, and not only
 //! when its step is due and nothing can be prepared.
 
-use quorate_attest::proposal::{Param, TTL_PARAM};
+use quorate_attest::proposal::{PLANNED_PARAM, Param, TTL_PARAM};
 use quorate_attest::remediation::Kind;
 
 /// One parameter of a kind.
@@ -72,6 +72,7 @@ pub struct Carrier {
 
 /// What the log's own rules read, whichever adapter acts.
 const COMMON: &[Parameter] = &[
+    Parameter::optional(Kind::Restart, PLANNED_PARAM, "`yes` restarts a member that works"),
     Parameter::required(Kind::BanPeer, TTL_PARAM, "milliseconds until the ban ends by itself"),
     Parameter::optional(Kind::IsolateMember, TTL_PARAM, "milliseconds until it ends by itself"),
     Parameter::required(Kind::DeclareDead, "survivor", "the one member that may start alone"),

@@ -12,10 +12,11 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use tokio::time::Instant;
 
-use super::supervisor::{ProcessConfig, Running, Supervisor, SupervisorError};
+use super::startup::Startup;
+use super::supervisor::{KILL_GRACE_MS, ProcessConfig, Running, Supervisor, SupervisorError};
 use super::{
     Action, Adapter, Description, Execution, Held, Observation, Order, Parameters, Precondition,
-    PrepareRefused, Prepared, Verdict,
+    PrepareRefused, Prepared, Verdict, procfs,
 };
 use crate::plan::Plan;
 use crate::probe::{Probe, Reading};
@@ -30,6 +31,8 @@ const POLL: Duration = Duration::from_millis(50);
 const LOOK_AGAIN: Duration = Duration::from_millis(200);
 /// How long one answer may take within it.
 const ANSWER: Duration = Duration::from_secs(3);
+/// The timeout of the last probe before the stop. A hung member must not use up the deadline.
+const RECHECK: Duration = Duration::from_secs(2);
 
 /// Restarts one local process and checks that it stays up.
 #[derive(Debug, Clone)]
@@ -37,14 +40,17 @@ pub struct ProcessAdapter {
     supervisor: Supervisor,
     target: String,
     health: Option<Probe>,
+    startup: Startup,
 }
 
 impl ProcessAdapter {
     /// An adapter for `member` of `cluster`; `health` is how the member shows that it works.
     #[must_use]
     pub fn new(cluster: &str, member: &str, config: ProcessConfig, health: Option<Probe>) -> Self {
+        let addresses = health.iter().flat_map(Probe::authorities).map(str::to_owned).collect();
         Self {
-            supervisor: Supervisor::new(config, &format!("{cluster}/{member}")),
+            startup: Startup::new(config.start_ms),
+            supervisor: Supervisor::new(config, &format!("{cluster}/{member}")).serving(addresses),
             target: format!("member:{member}"),
             health,
         }
@@ -85,47 +91,74 @@ impl ProcessAdapter {
         Witness::default().with(PROCESS, process).with(ANSWERS, answers)
     }
 
-    /// A restart is due if the process is gone, or is there and does not answer. One that cannot be found
-    /// and answers was started by somebody else: a second one beside it is no restart.
-    fn conditions(&self, now: &Witness) -> Vec<Precondition> {
+    /// A restart is due if the process is gone, or does not answer although its startup is over. A
+    /// member that answers while its process is not found never gets a second one.
+    fn conditions(&self, action: &Action, now: &Witness) -> Vec<Precondition> {
         let gone = now.get(PROCESS) == &Measure::Absent;
         let answering = now.get(ANSWERS).value() == Some("yes");
-        let held = match (gone, answering) {
-            (true, true) => Held::Unknown,
-            (true, false) => Held::Yes,
-            (false, false) if self.health.is_some() => Held::Yes,
-            (false, _) => Held::No,
+        let config = self.supervisor.config();
+        let (held, advice) = match (gone, answering) {
+            (true, true) => {
+                let file = config.pid_file.display();
+                (Held::Unknown, format!("; write the id of the member's process to {file}"))
+            }
+            (true, false) => (Held::Yes, String::new()),
+            (false, _) if action.is_planned_restart() => (Held::Yes, String::new()),
+            (false, false) if self.is_in_startup() => {
+                (Held::No, format!("; it is still starting (start_ms = {})", config.start_ms))
+            }
+            (false, false) if self.health.is_some() || self.is_paused() => {
+                (Held::Yes, String::new())
+            }
+            (false, _) => (Held::No, "; `quorate restart` restarts a member that works".to_owned()),
         };
-        let fact = format!("process {}, answers {}", now.get(PROCESS), now.get(ANSWERS));
-        vec![Precondition { name: "not-answering".into(), held, fact }]
+        let name = if action.is_planned_restart() { "process-known" } else { "not-answering" };
+        let fact = format!("process {}, answers {}{advice}", now.get(PROCESS), now.get(ANSWERS));
+        vec![Precondition { name: name.into(), held, fact }]
     }
 
-    /// Stops the measured process, if it is still there, and starts another.
-    async fn replace(&self, before: Option<Running>) -> Result<Running, SupervisorError> {
+    fn is_in_startup(&self) -> bool {
+        self.health.is_some() && self.supervisor.find().is_some_and(|it| self.startup.lasts(it))
+    }
+
+    fn is_paused(&self) -> bool {
+        self.supervisor.find().and_then(|it| procfs::stat(it.pid)).is_some_and(|it| it.is_paused)
+    }
+
+    /// Stops the measured process, if it is still there, and starts another. The grace leaves time for
+    /// SIGKILL and the start within `deadline`.
+    async fn replace(
+        &self,
+        before: Option<Running>,
+        deadline: Duration,
+    ) -> Result<Running, SupervisorError> {
         if let Some(running) = before {
-            self.supervisor.stop(running).await?;
+            let grace = deadline.saturating_sub(Duration::from_millis(KILL_GRACE_MS));
+            self.supervisor.stop_for_restart(running, grace.max(deadline / 2)).await?;
         }
         self.supervisor.start().await
     }
 
     async fn run(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let (begin, recheck) = (Instant::now(), RECHECK.min(order.deadline / 4));
         let before = prepared.witness.get(PROCESS).value().map(str::to_owned);
         let now = self.supervisor.find();
         // Proof by probe: another process than the one measured runs already and answers.
         if let Some(running) = now
             && Some(running.text()) != before
-            && self.answers_now(order.deadline).await
+            && self.answers_now(recheck).await
         {
             return Execution::new(Answer::AlreadyApplied, format!("{} runs", running.text()));
         }
-        let measured = self.measure(order.deadline).await;
-        if let Some(unmet) = self.conditions(&measured).iter().find(|c| c.held != Held::Yes) {
+        let conditions = self.conditions(&prepared.action, &self.measure(recheck).await);
+        if let Some(unmet) = conditions.iter().find(|it| it.held != Held::Yes) {
             return Execution::new(Answer::RefusedPrecondition, unmet.fact.clone());
         }
+        let (now, left) = (self.supervisor.find(), order.deadline.saturating_sub(begin.elapsed()));
         let replaced = tokio::select! {
             // Stopped by operators, or too late: what was begun may or may not have happened.
             () = order.stop.cancelled() => return self.give_up(now, "abandoned").await,
-            replaced = tokio::time::timeout(order.deadline, self.replace(now)) => replaced,
+            replaced = tokio::time::timeout(left, self.replace(now, left)) => replaced,
         };
         match replaced {
             Err(_) => self.give_up(now, "the deadline passed").await,
@@ -161,20 +194,39 @@ impl ProcessAdapter {
         }
     }
 
-    /// Waits for the first answer, then for the stability window, in which one and the same process answers
-    /// whenever it is asked: one that answers once and hangs is not healed.
-    async fn stays(&self, running: Running, deadline: Duration) -> Result<(), String> {
-        let config = self.supervisor.config();
-        let begin = Instant::now() + Duration::from_millis(config.start_ms).min(deadline);
-        while !self.answers_now(Duration::from_secs(1)).await {
-            if self.supervisor.find() != Some(running) {
-                return Err(format!("process {} ended during its start", running.text()));
-            }
-            if Instant::now() >= begin {
-                return Err(format!("it does not answer {} ms after its start", config.start_ms));
+    /// Waits for a process that answers throughout a stability window, and returns it. Within
+    /// `start_ms`, the start command may hand over to a daemon.
+    async fn settles(&self, deadline: Duration) -> Result<Running, String> {
+        let end = Instant::now() + self.startup.limit.min(deadline);
+        loop {
+            let why = match self.supervisor.find() {
+                None => "its process ended during its start".to_owned(),
+                Some(running) if self.answers_now(ANSWER).await => {
+                    let Err(why) = self.stays(running, deadline).await else { return Ok(running) };
+                    if self.supervisor.find() == Some(running)
+                        || !self.supervisor.start_has_not_failed()
+                    {
+                        return Err(why);
+                    }
+                    why
+                }
+                Some(_) => {
+                    let limit = self.startup.limit.as_millis();
+                    format!("it does not answer {limit} ms after its start (start_ms)")
+                }
+            };
+            let may_come =
+                self.supervisor.start_has_not_failed() || self.supervisor.find().is_some();
+            if !may_come || Instant::now() >= end {
+                return Err(why);
             }
             tokio::time::sleep(POLL).await;
         }
+    }
+
+    /// Waits for the stability window, in which the same process must answer every probe.
+    async fn stays(&self, running: Running, deadline: Duration) -> Result<(), String> {
+        let config = self.supervisor.config();
         let end = Instant::now() + Duration::from_millis(config.stable_ms).min(deadline);
         loop {
             if self.supervisor.find() != Some(running) {
@@ -228,7 +280,7 @@ impl Adapter for ProcessAdapter {
     ) -> Result<Prepared, PrepareRefused> {
         self.check_target(action)?;
         let witness = self.measure(deadline).await;
-        let preconditions = self.conditions(&witness);
+        let preconditions = self.conditions(action, &witness);
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
     }
 
@@ -238,27 +290,34 @@ impl Adapter for ProcessAdapter {
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
         let before = prepared.witness.get(PROCESS).value().map(str::to_owned);
-        let (effect, difference) = match self.supervisor.find() {
-            None if before.is_some() && prepared.witness.get(ANSWERS).value() == Some("yes") => {
-                (Effect::Harmful, "it answered before and is gone".to_owned())
-            }
-            None => (Effect::Ineffective, "it does not run".to_owned()),
+        let settled = match self.supervisor.find() {
             Some(running) if Some(running.text()) == before => {
-                (Effect::Ineffective, format!("process {} was never replaced", running.text()))
+                Err(format!("process {} was never replaced", running.text()))
             }
-            Some(running) => match self.stays(running, deadline).await {
-                Ok(()) => (
-                    Effect::Effective,
-                    format!(
-                        "process {} in place of {}",
-                        running.text(),
-                        prepared.witness.get(PROCESS)
-                    ),
-                ),
-                Err(why) => (Effect::Ineffective, why),
-            },
+            None if !self.supervisor.start_has_not_failed() => Err("it does not run".to_owned()),
+            Some(_) | None => self.settles(deadline).await,
         };
-        Verdict { effect, after: self.measure(deadline).await, difference }
+        let after = self.measure(RECHECK.min(deadline)).await;
+        let answers = |witness: &Witness| witness.get(ANSWERS).value() == Some("yes");
+        let (effect, difference) = match settled {
+            Ok(running) => {
+                let old = prepared.witness.get(PROCESS);
+                (Effect::Effective, format!("process {} in place of {old}", running.text()))
+            }
+            Err(why) if answers(&prepared.witness) && after.get(PROCESS) == &Measure::Absent => {
+                (Effect::Harmful, format!("it answered before and is gone: {why}"))
+            }
+            Err(why) => (Effect::Ineffective, why),
+        };
+        Verdict { effect, after, difference }
+    }
+
+    fn note_answer(&self) {
+        self.startup.note_answer();
+    }
+
+    async fn is_starting(&self) -> bool {
+        self.is_in_startup()
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {

@@ -106,6 +106,14 @@ impl Adapter for JudgedRestart {
         self.restarter.goes_on(kind)
     }
 
+    fn note_answer(&self) {
+        self.restarter.note_answer();
+    }
+
+    async fn is_starting(&self) -> bool {
+        self.restarter.is_starting().await
+    }
+
     async fn stop_member(&self, deadline: Duration) -> Halted {
         self.restarter.stop_member(deadline).await
     }

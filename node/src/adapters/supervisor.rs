@@ -1,41 +1,49 @@
-//! The supervisor of one local process: find it, stop it with its group, start it.
+//! The supervisor of the member's local process: finds it, stops it with all its children, starts it.
 //!
-//! A process is named by its id *and* its start time, because ids are used again. It is started in
-//! a process group of its own, so that it outlives this agent and dies with all its children when
-//! it is stopped. Every start carries the marker `QUORATE_MEMBER` in its environment: a crash
-//! between the start and the write of the pid file leaves a process that is still found.
+//! The process starts in a group of its own, so that it outlives the agent. It carries the marker
+//! `QUORATE_MEMBER` in its environment, by which it is found if its pid file is lost or if it
+//! daemonizes.
 
-use std::ffi::OsString;
-use std::io::Write as _;
+mod command;
+mod family;
+mod pid_file;
+
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering::SeqCst};
 use std::time::Duration;
 use std::{fs, io};
 
-use quorate_proto::file;
 use rustix::process::{Pid, Signal};
 use serde::Deserialize;
 use thiserror::Error;
-use tokio::process::Command;
+use tokio::process::{Child, Command};
 use tokio::time::Instant;
 
-use crate::probe::Reading;
+use self::family::{Denied, Family};
+use self::pid_file::PidFile;
+pub(crate) use self::pid_file::process_of;
+use super::procfs;
+pub use super::procfs::Running;
 
 /// The environment variable by which a started member is found again.
 const MARKER: &str = "QUORATE_MEMBER";
+/// The time that processes get to end after SIGKILL.
+pub(super) const KILL_GRACE_MS: u64 = 5_000;
+/// The time that a daemon gets to finish forking after its start command has exited.
+const FORKING: Duration = Duration::from_millis(200);
 
-/// The variable and the value that mark the process of `member`, written `cluster/member`.
+/// Returns the variable and the value that mark the process of `member`, written `cluster/member`.
 ///
-/// The pid file is part of it: two deployments on one machine may have members of one name, and
-/// neither's agent may touch the other's.
+/// The value includes the pid file, because two deployments on one host may have members of the same
+/// name.
 #[must_use]
 pub fn process_marker(member: &str, pid_file: &Path) -> (&'static str, String) {
     let path = std::path::absolute(pid_file).unwrap_or_else(|_| pid_file.to_owned());
     (MARKER, format!("{member} {}", path.display()))
 }
-/// How often a state that is waited for is looked at.
-const POLL: Duration = Duration::from_millis(20);
 
 /// The process this agent may restart: the table `[member_process]`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -43,7 +51,7 @@ const POLL: Duration = Duration::from_millis(20);
 pub struct ProcessConfig {
     /// Program and arguments. No shell is involved.
     pub command: Vec<String>,
-    /// Where the process id is kept; a pid file written by somebody else may hold the id alone.
+    /// The pid file. The agent writes it, and also reads one that the member or a script wrote.
     pub pid_file: PathBuf,
     /// Working directory of the process.
     #[serde(default)]
@@ -60,18 +68,10 @@ pub struct ProcessConfig {
     /// Milliseconds for which a restarted process must live and answer, to count as healed.
     #[serde(default = "default_stable_ms")]
     pub stable_ms: u64,
-    /// Milliseconds after a start within which it must answer its probe for the first time.
+    /// Milliseconds after a start within which it must first answer its probe. Until then it is not
+    /// restarted.
     #[serde(default = "default_start_ms")]
     pub start_ms: u64,
-}
-
-impl ProcessConfig {
-    /// The program the process runs as: the first word, or what a gate in front of it becomes.
-    fn program(&self) -> Option<&String> {
-        let behind = self.command.iter().position(|word| word == "--").map(|at| at + 1);
-        let gate = self.command.get(1).is_some_and(|word| word == "gate");
-        behind.filter(|_| gate).and_then(|at| self.command.get(at)).or(self.command.first())
-    }
 }
 
 fn default_stop_grace_ms() -> u64 {
@@ -84,30 +84,6 @@ fn default_stable_ms() -> u64 {
 
 fn default_start_ms() -> u64 {
     10_000
-}
-
-/// A running process, named beyond doubt.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Running {
-    /// Its id, which is also the id of its process group when this supervisor started it.
-    pub pid: i32,
-    /// Clock ticks after boot at which it started.
-    pub start: u64,
-}
-
-impl Running {
-    /// `pid start`, as a witness keeps it.
-    #[must_use]
-    pub fn text(self) -> String {
-        format!("{} {}", self.pid, self.start)
-    }
-
-    fn parse(text: &str) -> Option<Self> {
-        let mut words = text.split_whitespace();
-        let pid = words.next()?.parse().ok().filter(|pid| *pid > 1)?;
-        let start = words.next()?.parse().ok()?;
-        words.next().is_none().then_some(Self { pid, start })
-    }
 }
 
 /// What is known of the process.
@@ -161,82 +137,125 @@ pub enum SupervisorError {
     },
 }
 
+fn denied((pid, source): Denied) -> SupervisorError {
+    SupervisorError::Signal { pid, source }
+}
+
 /// Finds, stops and starts the one process it was configured for.
 #[derive(Debug, Clone)]
 pub struct Supervisor {
     config: ProcessConfig,
+    /// `QUORATE_MEMBER=…`.
     marker: String,
+    /// The addresses at which the member is probed, as `host:port`.
+    addresses: Vec<String>,
+    /// The id of the last start command; 0 if there was none or it has failed.
+    launched: Arc<AtomicI32>,
 }
 
 impl Supervisor {
-    /// A supervisor for `member`, written `cluster/member`.
+    /// Creates a supervisor for `member`, written `cluster/member`.
     #[must_use]
     pub fn new(config: ProcessConfig, member: &str) -> Self {
-        let (_, marker) = process_marker(member, &config.pid_file);
-        Self { config, marker }
+        let (name, value) = process_marker(member, &config.pid_file);
+        let marker = format!("{name}={value}");
+        Self { config, marker, addresses: Vec::new(), launched: Arc::default() }
     }
 
-    /// The configuration.
+    /// Sets the member's addresses, which help to recognize a process that others started.
+    pub(super) fn serving(self, addresses: Vec<String>) -> Self {
+        Self { addresses, ..self }
+    }
+
+    /// Returns the configuration.
     #[must_use]
     pub fn config(&self) -> &ProcessConfig {
         &self.config
     }
 
-    /// The process as it is now, `None` if it does not run.
-    ///
-    /// A pid file with a start time names a process beyond doubt; one with an id alone is believed
-    /// only if that process runs the configured program. Otherwise the marker is looked for.
+    /// Returns the member's main process: the one that the pid file names, or else the oldest one with
+    /// the marker. Children that a crashed main process left in its group do not count.
     #[must_use]
     pub fn find(&self) -> Option<Running> {
-        self.by_pid_file().or_else(|| find_marked(&self.marker))
+        let file = PidFile::read(&self.config.pid_file);
+        let named = file.and_then(|file| file.process().filter(|it| self.is_member(&file, *it)));
+        named.or_else(|| {
+            let ended = file.map(|file| file.pid).filter(|pid| procfs::alive(*pid).is_none());
+            self.oldest_marked(ended)
+        })
     }
 
-    /// What is known of the process now: one that cannot be found is not one that has ended.
+    /// Returns what is known of the member's processes. One that cannot be found may still run.
     #[must_use]
     pub fn look(&self) -> Found {
-        if let Some(running) = self.find() {
+        if let Some(running) = self.find().or_else(|| self.family(None).oldest()) {
             return Found::Running(running);
         }
-        let Ok(text) = file::read_text(&self.config.pid_file, file::LINE_BYTES_MAX) else {
-            return Found::Unknown;
-        };
-        let ended = match Running::parse(&text) {
-            Some(_) => true,
-            // An id alone that is taken may be another program's, or this one under another name.
-            None => matches!(text.trim().parse(), Ok(pid) if pid > 1 && alive(pid).is_none()),
-        };
-        if ended { Found::Ended } else { Found::Unknown }
-    }
-
-    fn by_pid_file(&self) -> Option<Running> {
-        let text = file::read_text(&self.config.pid_file, file::LINE_BYTES_MAX).ok()?;
-        if let Some(named) = Running::parse(&text) {
-            return alive(named.pid).filter(|found| *found == named);
+        // An id that is in use may be another program's, or the member's under another name.
+        match PidFile::read(&self.config.pid_file) {
+            Some(file) if file.process().is_none() => Found::Ended,
+            Some(_) | None => Found::Unknown,
         }
-        let pid: i32 = text.trim().parse().ok().filter(|pid| *pid > 1)?;
-        let arguments = file::read(format!("/proc/{pid}/cmdline"), file::SYSTEM_BYTES_MAX).ok()?;
-        let program = self.config.program()?;
-        // An interpreter may stand before the program of a script.
-        let runs =
-            arguments.split(|byte| *byte == 0).take(2).any(|word| word == program.as_bytes());
-        runs.then(|| alive(pid)).flatten()
     }
 
-    /// Signals the process alone, not its group.
+    /// Returns whether the process with the id of `file` is the member. Without the marker, that takes
+    /// two of three signs, because the id may have been reused: the process is older than the file, it
+    /// runs the configured command, it listens at the member's address.
+    fn is_member(&self, file: &PidFile, running: Running) -> bool {
+        // Start times count from the boot, so they identify a process only within one boot.
+        if file.start.is_some() && file.written.is_some() {
+            return true;
+        }
+        let is_older = file.start.is_some() || file.postdates(running);
+        let (pid, runs) = (running.pid, self.runs_command(running.pid));
+        (is_older && runs)
+            || procfs::carries(pid, &self.marker)
+            || ((is_older || runs) && self.listens(pid))
+    }
+
+    fn runs_command(&self, pid: i32) -> bool {
+        command::runs(&self.config.command, &procfs::command_line(pid))
+    }
+
+    fn listens(&self, pid: i32) -> bool {
+        self.addresses.iter().any(|address| procfs::listens(pid, address))
+    }
+
+    fn oldest_marked(&self, except_group: Option<i32>) -> Option<Running> {
+        procfs::all()
+            .filter(|it| Some(it.group) != except_group)
+            .map(|stat| stat.running)
+            .filter(|running| procfs::carries(running.pid, &self.marker))
+            .min_by_key(|running| (running.start, running.pid))
+    }
+
+    /// Collects the processes of `root`, and those left in the group of a main process that crashed.
+    fn family(&self, root: Option<Running>) -> Family<'_> {
+        let file = PidFile::read(&self.config.pid_file);
+        let ended = file.filter(|file| file.written.is_some() && procfs::alive(file.pid).is_none());
+        let is_ours =
+            |pid| procfs::carries(pid, &self.marker) || self.runs_command(pid) || self.listens(pid);
+        let group = ended.map(|file| file.pid).filter(|group| {
+            procfs::all().any(|stat| stat.group == *group && is_ours(stat.running.pid))
+        });
+        Family::of(&self.marker, root, group)
+    }
+
+    /// Signals the process alone, not its children.
     ///
     /// # Errors
     /// [`SupervisorError::Signal`] if it is refused.
     pub(super) fn tell(&self, running: Running, signal: Signal) -> Result<(), SupervisorError> {
-        let refused = |source: io::Error| SupervisorError::Signal { pid: running.pid, source };
-        let pid = Pid::from_raw(running.pid).filter(|_| alive(running.pid) == Some(running));
+        let refused = |source: io::Error| denied((running.pid, source));
+        let pid = Pid::from_raw(running.pid).filter(|_| running.is_alive());
         let gone = || refused(io::Error::other("it has ended"));
         rustix::process::kill_process(pid.ok_or_else(gone)?, signal).map_err(|e| refused(e.into()))
     }
 
-    /// Stops `running` and its process group: SIGTERM, the grace, SIGKILL.
+    /// Stops `running` with its group and its descendants: SIGTERM, the grace, SIGKILL.
     ///
     /// # Errors
-    /// [`SupervisorError`] if it cannot be signalled or does not end.
+    /// [`SupervisorError`] if one of them cannot be signalled or does not end.
     pub async fn stop(&self, running: Running) -> Result<(), SupervisorError> {
         self.stop_within(running, Duration::MAX).await
     }
@@ -247,51 +266,68 @@ impl Supervisor {
         running: Running,
         grace: Duration,
     ) -> Result<(), SupervisorError> {
-        signal(running, Signal::TERM)?;
-        let grace = grace.min(Duration::from_millis(self.config.stop_grace_ms));
-        if self.gone_within(running, grace).await {
-            return Ok(());
-        }
-        self.kill(running).await
+        self.terminate(Some(running), &[Signal::TERM], grace).await
     }
 
-    /// Kills `running` and its process group at once.
+    /// Stops `running` like [`Self::stop_within`], and wakes a paused process so that it can shut down
+    /// in order. A member that must not serve again is never woken.
+    pub(super) async fn stop_for_restart(
+        &self,
+        running: Running,
+        grace: Duration,
+    ) -> Result<(), SupervisorError> {
+        self.terminate(Some(running), &[Signal::TERM, Signal::CONT], grace).await
+    }
+
+    /// Kills `running` with its group and its descendants at once.
     ///
     /// # Errors
-    /// [`SupervisorError`] if it cannot be signalled or does not end.
+    /// [`SupervisorError`] if one of them cannot be signalled or does not end.
     pub async fn kill(&self, running: Running) -> Result<(), SupervisorError> {
-        const GRACE_MS: u64 = 5_000;
-        signal(running, Signal::KILL)?;
-        if self.gone_within(running, Duration::from_millis(GRACE_MS)).await {
+        self.terminate(Some(running), &[Signal::KILL], Duration::ZERO).await
+    }
+
+    async fn terminate(
+        &self,
+        root: Option<Running>,
+        signals: &[Signal],
+        grace: Duration,
+    ) -> Result<(), SupervisorError> {
+        // A successor carries the marker too, and the caller does not mean that one.
+        if root.is_some_and(|root| !root.is_alive()) && self.find().is_some() {
             return Ok(());
         }
-        Err(SupervisorError::Unkillable { pid: running.pid, grace_ms: GRACE_MS })
-    }
-
-    async fn gone_within(&self, running: Running, grace: Duration) -> bool {
-        let end = Instant::now() + grace;
-        while alive(running.pid) == Some(running) {
-            if Instant::now() >= end {
-                return false;
-            }
-            tokio::time::sleep(POLL).await;
+        let mut family = self.family(root);
+        signals.iter().try_for_each(|signal| family.signal(*signal)).map_err(denied)?;
+        let grace = grace.min(Duration::from_millis(self.config.stop_grace_ms));
+        if family.oldest().is_none() || family.ends_within(grace).await {
+            return Ok(());
         }
-        true
+        match family.kill(Duration::from_millis(KILL_GRACE_MS)).await.map_err(denied)? {
+            Some(Running { pid, .. }) => {
+                Err(SupervisorError::Unkillable { pid, grace_ms: KILL_GRACE_MS })
+            }
+            None => Ok(()),
+        }
     }
 
-    /// Starts the process in a group of its own and writes the pid file.
+    /// Starts the process in a group of its own and writes the pid file. Children that a crashed
+    /// predecessor left behind are stopped first, because they may hold its ports and locks.
     ///
     /// # Errors
     /// [`SupervisorError`] if it cannot be started, or its pid file cannot be written.
     pub async fn start(&self) -> Result<Running, SupervisorError> {
         let (program, arguments) =
             self.config.command.split_first().ok_or(SupervisorError::NoCommand)?;
+        if self.find().is_none() {
+            self.terminate(None, &[Signal::TERM], Duration::MAX).await?;
+        }
         let failed = |source| SupervisorError::Start { program: program.clone(), source };
         let mut command = Command::new(program);
         command
             .args(arguments)
             .envs(&self.config.environment)
-            .env(MARKER, &self.marker)
+            .envs(self.marker.split_once('='))
             .stdin(Stdio::null())
             .stdout(self.output().map_err(failed)?)
             .stderr(self.output().map_err(failed)?)
@@ -300,107 +336,49 @@ impl Supervisor {
         if let Some(directory) = &self.config.directory {
             command.current_dir(directory);
         }
-        let mut child = command.spawn().map_err(failed)?;
+        let path = &self.config.pid_file;
+        let before = PidFile::read(path);
+        let child = command.spawn().map_err(failed)?;
+        // The child is not reaped yet, so its start time can be read even if it has exited.
         let started = child
             .id()
-            .and_then(|pid| i32::try_from(pid).ok())
-            .and_then(alive)
-            .ok_or_else(|| failed(io::Error::other("it ended at once")))?;
-        // Somebody has to wait for it, or it stays a zombie and looks alive to careless probes.
-        drop(tokio::spawn(async move { child.wait().await }));
-        self.write_pid_file(started).map_err(|source| SupervisorError::PidFile {
-            path: self.config.pid_file.clone(),
-            source,
-        })?;
+            .and_then(|pid| procfs::unreaped(i32::try_from(pid).ok()?))
+            .ok_or_else(|| failed(io::Error::other("it is not in /proc")))?;
+        self.launched.store(started.pid, SeqCst);
+        // A fast daemon may have written the file itself.
+        let is_unchanged = PidFile::read(path) == before;
+        let written = if is_unchanged { pid_file::write(path, started) } else { Ok(()) };
+        drop(tokio::spawn(self.clone().reap(child, started)));
+        written.map_err(|source| SupervisorError::PidFile { path: path.clone(), source })?;
         Ok(started)
+    }
+
+    /// Returns whether the last start command still runs or has exited with 0. In the second case its
+    /// daemon may yet appear.
+    pub(super) fn start_has_not_failed(&self) -> bool {
+        self.launched.load(SeqCst) != 0
+    }
+
+    /// Waits for the start command. If it daemonized and the daemon keeps no pid file, records the daemon.
+    async fn reap(self, mut child: Child, started: Running) {
+        let begin = Instant::now();
+        let succeeded = child.wait().await.is_ok_and(|status| status.success());
+        if !succeeded || begin.elapsed() > Duration::from_millis(self.config.start_ms) {
+            let _superseded = self.launched.compare_exchange(started.pid, 0, SeqCst, SeqCst);
+            return;
+        }
+        tokio::time::sleep(FORKING).await;
+        let path = &self.config.pid_file;
+        if let Some(daemon) = self.oldest_marked(None)
+            && PidFile::read(path).is_some_and(|file| file.pid == started.pid)
+            && let Err(error) = pid_file::write(path, daemon)
+        {
+            tracing::warn!(path = %path.display(), %error, "cannot write the daemon's pid file");
+        }
     }
 
     fn output(&self) -> io::Result<Stdio> {
         let Some(path) = &self.config.log_file else { return Ok(Stdio::null()) };
         Ok(fs::OpenOptions::new().create(true).append(true).mode(0o640).open(path)?.into())
     }
-
-    /// Temporary file, fsync, rename, fsync of the directory: the file is whole or the old one.
-    fn write_pid_file(&self, running: Running) -> io::Result<()> {
-        let path = &self.config.pid_file;
-        let mut name = path.file_name().map(OsString::from).unwrap_or_default();
-        name.push(".new");
-        let temporary = path.with_file_name(name);
-        let mut file = fs::File::create(&temporary)?;
-        writeln!(file, "{} {}", running.pid, running.start)?;
-        file.sync_all()?;
-        fs::rename(&temporary, path)?;
-        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        fs::File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
-    }
-}
-
-/// Signals the whole group if the process leads one, else the process alone.
-fn signal(running: Running, signal: Signal) -> Result<(), SupervisorError> {
-    let refused = |source: rustix::io::Errno| SupervisorError::Signal {
-        pid: running.pid,
-        source: source.into(),
-    };
-    let Some(pid) = Pid::from_raw(running.pid) else { return Ok(()) };
-    if alive(running.pid) != Some(running) {
-        return Ok(());
-    }
-    let leads = rustix::process::getpgid(Some(pid)).is_ok_and(|group| group == pid);
-    let sent = if leads {
-        rustix::process::kill_process_group(pid, signal)
-    } else {
-        rustix::process::kill_process(pid, signal)
-    };
-    match sent {
-        Ok(()) | Err(rustix::io::Errno::SRCH) => Ok(()),
-        Err(errno) => Err(refused(errno)),
-    }
-}
-
-/// The process `pid` if it runs and is no zombie.
-fn alive(pid: i32) -> Option<Running> {
-    let stat = file::read_text(format!("/proc/{pid}/stat"), file::LINE_BYTES_MAX).ok()?;
-    // The command's name stands in brackets and may hold anything: read after the last bracket.
-    let (_, fields) = stat.rsplit_once(')')?;
-    let mut fields = fields.split_whitespace();
-    let state = fields.next()?;
-    // The first thread becomes a zombie before the others have ended and released ports and locks.
-    let has_threads = fields.nth(16)?.parse::<u64>().ok()? > 1;
-    let start = fields.nth(1)?.parse().ok()?;
-    (has_threads || !matches!(state, "Z" | "X")).then_some(Running { pid, start })
-}
-
-/// The oldest process that carries our marker: the leader of its group, not one of its children.
-fn find_marked(member: &str) -> Option<Running> {
-    let wanted = format!("{MARKER}={member}");
-    let entries = fs::read_dir("/proc").ok()?;
-    entries
-        .flatten()
-        .filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok())
-        .filter(|pid| {
-            file::read(format!("/proc/{pid}/environ"), file::SYSTEM_BYTES_MAX).is_ok_and(|bytes| {
-                bytes.split(|byte| *byte == 0).any(|var| var == wanted.as_bytes())
-            })
-        })
-        .filter_map(alive)
-        .min_by_key(|running| (running.start, running.pid))
-}
-
-/// Whether the process of a pid file runs: the `process` probe.
-///
-/// With a start time in the file it must be that very process; an id alone is taken at its word. A file
-/// that is missing or names none says nothing: the process may run for others.
-#[must_use]
-pub(crate) fn process_of(pid_file: &Path) -> Reading {
-    let Ok(text) = file::read_text(pid_file, file::LINE_BYTES_MAX) else {
-        return Reading::Unreachable;
-    };
-    let found = match Running::parse(&text) {
-        Some(named) => alive(named.pid).filter(|found| *found == named),
-        None => match text.trim().parse() {
-            Ok(pid) if pid > 1 => alive(pid),
-            Ok(_) | Err(_) => return Reading::Unreachable,
-        },
-    };
-    if found.is_some() { Reading::Up } else { Reading::Down }
 }

@@ -16,11 +16,12 @@ use tokio::time::Instant;
 use zbus::OwnedObjectPath;
 
 use super::registry::{AdapterConfigError, Site, Table};
-use super::systemd_bus::{BusFailed, State, call, connect, within};
+use super::startup::Startup;
+use super::systemd_bus::{BusFailed, State, call, connect, reset_failed, within};
 use super::systemd_unit::MemberUnit;
 use super::{
     Action, Adapter, Description, Execution, Held, Observation, Order, Parameters, Precondition,
-    PrepareRefused, Prepared, Verdict,
+    PrepareRefused, Prepared, Verdict, procfs,
 };
 use crate::plan::Plan;
 use crate::probe::Probe;
@@ -128,7 +129,7 @@ pub(super) fn build(
     Ok(Arc::new(SystemdAdapter {
         address: config.address,
         units,
-        start: Duration::from_millis(config.start_ms),
+        startup: Startup::new(config.start_ms),
         stable: Duration::from_millis(config.stable_ms),
     }))
 }
@@ -137,7 +138,7 @@ pub(super) fn build(
 struct SystemdAdapter {
     address: String,
     units: BTreeMap<String, Unit>,
-    start: Duration,
+    startup: Startup,
     stable: Duration,
 }
 
@@ -171,7 +172,35 @@ impl SystemdAdapter {
     /// Queues a job that restarts or stops the unit.
     async fn job(&self, method: &str, unit: &Unit) -> Result<OwnedObjectPath, BusFailed> {
         let bus = connect(&self.address).await?;
+        if method == "RestartUnit" {
+            reset_failed(&bus, &unit.name).await;
+        }
         call(&bus, method, &(unit.name.as_str(), "replace")).await
+    }
+
+    fn member_unit(&self) -> Option<&Unit> {
+        self.units.iter().find(|(target, _)| target.starts_with("member:")).map(|(_, unit)| unit)
+    }
+
+    /// Returns whether systemd is still starting the member's unit, or its process is in its startup.
+    fn is_in_startup(&self, state: &State) -> bool {
+        let process = i32::try_from(state.pid).ok().and_then(procfs::alive);
+        (state.active == "activating" && state.job != 0)
+            || process.is_some_and(|running| self.startup.lasts(running))
+    }
+
+    /// A restart is due if it is planned, or if the unit does not work although its startup is over.
+    fn condition(&self, action: &Action, unit: &Unit, state: &State) -> Precondition {
+        let (name, held, why) = if action.is_planned_restart() {
+            ("planned", Held::Yes, "")
+        } else if state.works() {
+            ("not-working", Held::No, " works")
+        } else if action.kind == Kind::Restart && self.is_in_startup(state) {
+            ("not-working", Held::No, " is still starting")
+        } else {
+            ("not-working", Held::Yes, "")
+        };
+        Precondition { name: name.into(), held, fact: format!("{}{why}: {state:?}", unit.name) }
     }
 
     /// systemd knows its own processes: a loaded unit that had one and is inactive without has stopped.
@@ -204,11 +233,14 @@ impl SystemdAdapter {
             Ok(now) => now,
             Err(failed) => return Execution::new(Answer::RefusedPrecondition, failed.text()),
         };
-        if now.works() {
-            // Proof by what runs: another start than the one of the witness.
-            let other = prepared.witness.get("started").value() != Some(&now.started.to_string());
-            let answer = if other { Answer::AlreadyApplied } else { Answer::RefusedPrecondition };
-            return Execution::new(answer, format!("{} works: {now:?}", unit.name));
+        // Proof by what runs: another start than the one of the witness.
+        if now.works() && prepared.witness.get("started").value() != Some(&now.started.to_string())
+        {
+            return Execution::new(Answer::AlreadyApplied, format!("{} works: {now:?}", unit.name));
+        }
+        let condition = self.condition(&prepared.action, unit, &now);
+        if condition.held != Held::Yes {
+            return Execution::new(Answer::RefusedPrecondition, condition.fact);
         }
         let restarted = tokio::select! {
             () = order.stop.cancelled() => return Execution::new(Answer::Unknown, "abandoned"),
@@ -230,14 +262,19 @@ impl SystemdAdapter {
         deadline: Duration,
     ) -> Result<(Effect, State, String), String> {
         let now = Instant::now();
-        let (begin, last) = (now + self.start.min(deadline), now + deadline);
+        let (begin, last) = (now + self.startup.limit.min(deadline), now + deadline);
         let first = loop {
             let now = self.look(unit).await.map_err(BusFailed::text)?;
             let other = before.get("started").value() != Some(&now.started.to_string());
-            if other && now.works() {
+            // A member that is loading its data answers, but does not confirm its health yet.
+            let is_loading = match unit.probe.as_ref().filter(|_| other && now.works()) {
+                Some(probe) => Instant::now() < begin && !probe.confirms_health(LOOK).await,
+                None => false,
+            };
+            if other && now.works() && !is_loading {
                 break now;
             }
-            if Instant::now() >= begin && !now.is_changing() {
+            if Instant::now() >= begin && !now.is_changing() && !is_loading {
                 let broke =
                     before.get("active").value() == Some("active") && now.active != "active";
                 let effect = if broke { Effect::Harmful } else { Effect::Ineffective };
@@ -313,11 +350,7 @@ impl Adapter for SystemdAdapter {
         let unit = self.unit(action)?;
         let state = within(deadline, self.look(unit)).await;
         let state = state.map_err(|failed| PrepareRefused::NoWitness { why: failed.text() })?;
-        let condition = Precondition {
-            name: "not-working".into(),
-            held: if state.works() { Held::No } else { Held::Yes },
-            fact: format!("{}: {state:?}", unit.name),
-        };
+        let condition = self.condition(action, unit, &state);
         Ok(Prepared {
             action: action.clone(),
             plan: plan.clone(),
@@ -351,9 +384,17 @@ impl Adapter for SystemdAdapter {
         }
     }
 
+    fn note_answer(&self) {
+        self.startup.note_answer();
+    }
+
+    async fn is_starting(&self) -> bool {
+        let Some(unit) = self.member_unit() else { return false };
+        self.state(unit).await.is_ok_and(|state| self.is_in_startup(&state))
+    }
+
     async fn stop_member(&self, deadline: Duration) -> Halted {
-        let own = self.units.iter().find(|(target, _)| target.starts_with("member:"));
-        let Some((_, unit)) = own else {
+        let Some(unit) = self.member_unit() else {
             return Halted::Unknown("[adapter.systemd] names no unit of it".to_owned());
         };
         match self.halt(unit, deadline).await {

@@ -39,11 +39,17 @@ impl State {
         }
         // First the job: one that ends between the two has left its state behind.
         let (job, _): (u32, OwnedObjectPath) = property(&bus, &path, UNIT, "Job").await?;
+        let active: String = property(&bus, &path, UNIT, "ActiveState").await?;
+        let mut started: u64 = property(&bus, &path, SERVICE, "ExecMainStartTimestamp").await?;
+        if started == 0 && active == "active" {
+            // A forking service whose main process systemd could not determine.
+            started = property(&bus, &path, UNIT, "ActiveEnterTimestamp").await?;
+        }
         Ok(Self {
             job,
-            active: property(&bus, &path, UNIT, "ActiveState").await?,
+            active,
             pid: property(&bus, &path, SERVICE, "MainPID").await?,
-            started: property(&bus, &path, SERVICE, "ExecMainStartTimestamp").await?,
+            started,
             restarts: property(&bus, &path, SERVICE, "NRestarts").await?,
             answers: None,
         })
@@ -60,8 +66,10 @@ impl State {
         self.pid == 0 && self.job == 0 && matches!(self.active.as_str(), "inactive" | "failed")
     }
 
+    /// Returns whether it is active and answers. A oneshot unit that stands for other units, such as
+    /// Debian's `postgresql.service`, has no main process.
     pub(super) fn works(&self) -> bool {
-        self.active == "active" && self.pid != 0 && self.answers.is_none_or(|r| r == Reading::Up)
+        self.active == "active" && self.answers.is_none_or(|r| r == Reading::Up)
     }
 
     pub(super) fn witness(&self) -> Witness {
@@ -142,6 +150,13 @@ pub(super) async fn call<B: Serialize + DynamicType + Sync>(
     body: &B,
 ) -> Result<OwnedObjectPath, BusFailed> {
     Ok(send(bus, method, body).await?.body().deserialize()?)
+}
+
+/// Clears a unit's failures, which count towards its start limit even for a requested start.
+pub(super) async fn reset_failed(bus: &Connection, unit: &str) {
+    if let Err(failed) = send(bus, "ResetFailedUnit", &unit).await {
+        tracing::debug!(unit, why = failed.text(), "start limit not reset");
+    }
 }
 
 /// Calls a method of the manager.

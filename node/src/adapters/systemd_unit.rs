@@ -9,7 +9,9 @@ use quorate_proto::file;
 use tokio::time::Instant;
 use zbus::OwnedObjectPath;
 
-use super::systemd_bus::{BusFailed, SERVICE, State, call, connect, property, send, within};
+use super::systemd_bus::{
+    BusFailed, SERVICE, State, call, connect, property, reset_failed, send, within,
+};
 use crate::launch::Launch;
 
 const POLL: Duration = Duration::from_millis(100);
@@ -38,9 +40,7 @@ impl MemberUnit {
     pub(super) async fn start(&self) -> Result<(), String> {
         let start = async {
             let bus = connect(&self.address).await?;
-            if let Err(failed) = send(&bus, "ResetFailedUnit", &self.name.as_str()).await {
-                tracing::debug!(unit = self.name, why = failed.text(), "start limit not reset");
-            }
+            reset_failed(&bus, &self.name).await;
             call(&bus, "StartUnit", &(self.name.as_str(), "replace")).await
         };
         self.ask("start", start).await.map(drop)

@@ -10,10 +10,34 @@ use super::{ConfigError, named, span};
 use crate::probe::{Fence, Probe};
 use crate::transport::{Access, AccessInvalid};
 
+/// One probe of a member, or several that must all pass.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(untagged, expecting = "a probe's address, or a list of addresses")]
+enum Addresses {
+    One(String),
+    Several(Vec<String>),
+}
+
+impl Addresses {
+    fn parse(&self, key: &str) -> Result<Probe, ConfigError> {
+        let parse = |address: &str| {
+            address.parse().map_err(|source| ConfigError::Probe { key: key.to_owned(), source })
+        };
+        match self {
+            Self::One(address) => parse(address),
+            // An empty list is refused like an empty address.
+            Self::Several(all) if all.is_empty() => parse(""),
+            Self::Several(all) => {
+                all.iter().map(|one| parse(one)).collect::<Result<_, _>>().map(Probe::All)
+            }
+        }
+    }
+}
+
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(super) struct ProbeTable {
-    address: Option<String>,
+    address: Option<Addresses>,
     interval_ms: u64,
     timeout_ms: u64,
     failures: u32,
@@ -40,7 +64,7 @@ impl Default for ProbeTable {
 #[serde(deny_unknown_fields)]
 pub(super) struct PeerTable {
     member: String,
-    probe: String,
+    probe: Addresses,
     /// Replaces `probe.tls` for this peer.
     tls: Option<config::Value>,
     /// Replaces `probe.auth` for this peer.
@@ -106,21 +130,18 @@ impl ProbeTable {
         if self.freshness_ms < run_ms {
             return Err(ConfigError::Freshness { freshness_ms: self.freshness_ms, run_ms });
         }
-        let parse = |key: String, address: &str| {
-            address.parse::<Probe>().map_err(|source| ConfigError::Probe { key, source })
-        };
         let refused = |table: &str, invalid: AccessInvalid| ConfigError::Access {
             table: table.to_owned(),
             source: invalid,
         };
         let shared = Access::new(base, self.tls.clone(), self.auth.clone())
             .map_err(|invalid| refused("[probe]", invalid))?;
-        let own = self.address.as_deref().map(|address| parse("probe.address".into(), address));
+        let own = self.address.as_ref().map(|address| address.parse("probe.address"));
         let own = own.transpose()?.map(|probe| probe.with(&shared));
         let peers: Vec<(MemberId, Probe)> = peers
             .iter()
             .map(|peer| {
-                let probe = parse(format!("peer.probe of {}", peer.member), &peer.probe)?;
+                let probe = peer.probe.parse(&format!("peer.probe of {}", peer.member))?;
                 let refused = |invalid| refused(&format!("[[peer]] {}", peer.member), invalid);
                 let auth = peer.auth.as_ref().or(self.auth.as_ref()).cloned();
                 let access = Access::new(base, peer.tls.clone(), auth).map_err(refused)?;

@@ -166,6 +166,14 @@ impl Executor {
         let Some(line) = charter.cluster(&proposal.cluster) else {
             return never("the charter lost its cluster".into());
         };
+        // Only an operator's signature justifies stopping a member that works (*authority*).
+        let votes = &order.decision().votes.lines;
+        let has_voted = |name: &KeyName| votes.iter().any(|vote| vote.name == name.as_str());
+        if order.action.is_planned_restart()
+            && !charter.operator.iter().any(|line| has_voted(line.key.name()))
+        {
+            return never("no operator has approved this planned restart".into());
+        }
         let here = plan_of(&line.adapter, &order.action);
         if let Err(differs) = plan::check(&here, proposal.plan, proposal.rollback()) {
             return never(differs.to_string());

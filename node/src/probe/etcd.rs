@@ -8,12 +8,10 @@ use std::time::Duration;
 use quorate_proto::foreign::etcd::StatusRequest;
 use quorate_proto::foreign::etcd::maintenance_client::MaintenanceClient;
 
+use super::grpc::has_answered;
 use crate::transport::{Failure, Server};
 
 pub(super) async fn check(server: &Server, deadline: Duration) -> Result<bool, Failure> {
     let status = |it| async move { MaintenanceClient::new(it).status(StatusRequest {}).await };
-    match server.grpc(deadline, status).await {
-        Ok(_) | Err(Failure::Status { .. } | Failure::Denied(_)) => Ok(true),
-        Err(failure) => Err(failure),
-    }
+    has_answered(server.grpc(deadline, status).await)
 }

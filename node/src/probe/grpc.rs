@@ -21,3 +21,11 @@ pub(super) async fn check(
     let call = |channel: Authorized| async move { HealthClient::new(channel).check(request).await };
     Ok(server.grpc_authorized(deadline, call).await?.status() == ServingStatus::Serving)
 }
+
+/// Counts every answer of the server as health, an error or a demand for a login too.
+pub(super) fn has_answered<T>(result: Result<T, Failure>) -> Result<bool, Failure> {
+    match result {
+        Ok(_) | Err(Failure::Status { .. } | Failure::Denied(_)) => Ok(true),
+        Err(failure) => Err(failure),
+    }
+}

@@ -5,7 +5,8 @@
 //! page that is a constant says nothing), `grpc://host:port/service` (`grpc.health.v1` says serving),
 //! `jsonrpc://host:port/path#method` (the call has a result), `process:///path/to/pid-file` (the
 //! process of the file runs), `command:///path/to/program` (it says so by its exit code).
-//! `etcd://host:port` (etcd answers at all). `https`, `grpcs`, `etcds` and `jsonrpcs` are the same over TLS.
+//! `etcd://`, `inferadb://`, `redis://` and `postgres://host:port` (the server answers in its protocol).
+//! An `s` after the scheme selects TLS, except for `postgres`.
 
 mod command;
 mod etcd;
@@ -13,6 +14,9 @@ mod fence;
 mod grpc;
 mod http;
 mod json_rpc;
+mod ledger;
+mod postgres;
+mod redis;
 mod remote;
 mod tcp;
 
@@ -21,6 +25,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
+use futures::future::join_all;
 use quorate_proto::resolve;
 use thiserror::Error;
 
@@ -59,9 +64,25 @@ pub struct Examination {
     /// The reading.
     pub reading: Reading,
     /// The TLS, authentication or configuration error that kept the probe from checking a member
-    /// that accepts connections. The reading is then *up*: the member is alive, and a restart would
-    /// not fix the probe.
+    /// that accepts connections, or the member's statement that it is still starting. The reading is
+    /// then *up*: the member is alive, and a restart would not help.
     pub warning: Option<String>,
+}
+
+impl Examination {
+    fn of(is_healthy: bool) -> Self {
+        Self { reading: if is_healthy { Reading::Up } else { Reading::Down }, warning: None }
+    }
+
+    fn starting(why: &str) -> Self {
+        Self { reading: Reading::Up, warning: Some(why.to_owned()) }
+    }
+
+    /// Returns the worse of two results: *down*, then *unreachable*, then *up* with a warning.
+    fn or_worse(self, other: Self) -> Self {
+        let rank = |it: &Self| (it.reading == Reading::Down, it.reading, it.warning.is_some());
+        if rank(&other) > rank(&self) { other } else { self }
+    }
 }
 
 /// Whether anybody is at a member's address, well or not: *down* may be a process that runs.
@@ -90,8 +111,10 @@ pub enum Probe {
     Process(PathBuf),
     /// A program ends with 0.
     Command(PathBuf),
-    /// A gRPC server with TLS settings or credentials.
+    /// A gRPC server or a database, with TLS settings or credentials.
     Remote(Remote),
+    /// Each of these probes reads *up*. They run concurrently.
+    All(Vec<Probe>),
 }
 
 fn is_authority(text: &str) -> bool {
@@ -116,7 +139,8 @@ fn advice(address: &str) -> String {
         return format!(": {CREDENTIALS_IN_URL}");
     }
     " is none of tcp://host:port, http(s)://host:port/path, grpc(s)://host:port/service, \
-     jsonrpc(s)://host:port/path#method, etcd(s)://host:port, process:///path, command:///path"
+     jsonrpc(s)://host:port/path#method, etcd(s)://host:port, inferadb(s)://host:port, \
+     redis(s)://host:port, postgres://host:port, process:///path, command:///path"
         .to_owned()
 }
 
@@ -160,6 +184,9 @@ impl fmt::Display for Probe {
             Self::Grpc(authority, service) => write!(out, "grpc://{authority}/{service}"),
             Self::JsonRpc(address, method) => write!(out, "jsonrpc{}://{address}#{method}", tls()),
             Self::Remote(remote) => remote.fmt(out),
+            Self::All(all) => {
+                out.write_str(&all.iter().map(Self::to_string).collect::<Vec<_>>().join(" and "))
+            }
             Self::Process(path) => write!(out, "process://{}", path.display()),
             Self::Command(path) => write!(out, "command://{}", path.display()),
         }
@@ -174,6 +201,7 @@ impl Probe {
             Self::Http(address) => Self::Http(address.with(access)),
             Self::JsonRpc(address, method) => Self::JsonRpc(address.with(access), method),
             Self::Remote(remote) => Self::Remote(remote.with(access)),
+            Self::All(all) => Self::All(all.into_iter().map(|one| one.with(access)).collect()),
             Self::Grpc(..) if access.has_auth() => Remote::parse("grpc", &self.to_string())
                 .map_or(self, |remote| Self::Remote(remote.with(access))),
             Self::Grpc(..) | Self::Tcp(_) | Self::Process(_) | Self::Command(_) => self,
@@ -186,6 +214,7 @@ impl Probe {
         match self {
             Self::Http(address) | Self::JsonRpc(address, _) => address.server().is_secure(),
             Self::Remote(remote) => remote.server.is_secure(),
+            Self::All(all) => all.iter().any(Self::uses_tls),
             Self::Grpc(..) | Self::Tcp(_) | Self::Process(_) | Self::Command(_) => false,
         }
     }
@@ -202,26 +231,50 @@ impl Probe {
 
     /// Asks once, like [`Self::read`], and also reports why health could not be checked.
     pub async fn examine(&self, deadline: Duration) -> Examination {
+        let each: Vec<_> = self.parts().into_iter().map(|one| one.examine_one(deadline)).collect();
+        let worst = join_all(each).await.into_iter().reduce(Examination::or_worse);
+        worst.unwrap_or(Examination { reading: Reading::Unreachable, warning: None })
+    }
+
+    /// Returns the single probes that this one consists of.
+    fn parts(&self) -> Vec<&Self> {
+        if let Self::All(all) = self {
+            all.iter().flat_map(Self::parts).collect()
+        } else {
+            vec![self]
+        }
+    }
+
+    /// Returns every `host:port` that is probed.
+    pub(crate) fn authorities(&self) -> impl Iterator<Item = &str> {
+        self.parts().into_iter().filter_map(Self::authority)
+    }
+
+    async fn examine_one(&self, deadline: Duration) -> Examination {
         let plain = |reading| Examination { reading, warning: None };
         let asked = Box::pin(async {
             let checked = match self {
                 Self::Tcp(address) => return plain(tcp::read(address).await),
                 Self::Process(path) => return plain(crate::adapters::process_of(path)),
                 Self::Command(path) => return plain(command::read(path).await),
-                Self::Http(address) => http::check(address).await,
-                Self::JsonRpc(address, method) => json_rpc::check(address, method).await,
+                Self::All(_) => return plain(Reading::Unreachable),
+                Self::Http(address) => http::check(address).await.map(Examination::of),
+                Self::JsonRpc(address, method) => {
+                    json_rpc::check(address, method).await.map(Examination::of)
+                }
                 Self::Remote(remote) => remote.check(deadline).await,
                 Self::Grpc(authority, service) => {
                     match Server::new(&format!("http://{authority}"), &Access::default()) {
-                        Ok(server) => grpc::check(&server, service, deadline).await,
+                        Ok(server) => {
+                            grpc::check(&server, service, deadline).await.map(Examination::of)
+                        }
                         Err(why) => Err(Failure::Silent(why)),
                     }
                 }
             };
             match checked {
-                Ok(true) => plain(Reading::Up),
-                Ok(false)
-                | Err(Failure::Refused(_) | Failure::Malformed(_) | Failure::Status { .. }) => {
+                Ok(examination) => examination,
+                Err(Failure::Refused(_) | Failure::Malformed(_) | Failure::Status { .. }) => {
                     plain(Reading::Down)
                 }
                 Err(Failure::Silent(_) | Failure::Broken(_)) => plain(Reading::Unreachable),
@@ -242,14 +295,29 @@ impl Probe {
             Self::Tcp(authority) | Self::Grpc(authority, _) => Some(authority),
             Self::Http(address) | Self::JsonRpc(address, _) => Some(address.server().authority()),
             Self::Remote(remote) => Some(remote.server.authority()),
-            Self::Process(_) | Self::Command(_) => None,
+            Self::Process(_) | Self::Command(_) | Self::All(_) => None,
         }
     }
 
     /// Looks once whether anybody is there, whatever it would answer. Takes at most `deadline`, plus the name lookup.
     pub async fn presence(&self, deadline: Duration) -> Presence {
+        let each: Vec<_> =
+            self.parts().into_iter().map(|one| one.presence_of_one(deadline)).collect();
+        let found = join_all(each).await;
+        // Only an address can show that nobody is there.
+        let nobody = found.iter().filter(|it| **it == Presence::Nobody).count();
+        if found.contains(&Presence::Somebody) {
+            Presence::Somebody
+        } else if nobody > 0 && nobody == self.authorities().count() {
+            Presence::Nobody
+        } else {
+            Presence::Unknown
+        }
+    }
+
+    async fn presence_of_one(&self, deadline: Duration) -> Presence {
         let Some(authority) = self.authority() else {
-            let works = self.read(deadline).await == Reading::Up;
+            let works = self.examine_one(deadline).await.reading == Reading::Up;
             return if works { Presence::Somebody } else { Presence::Unknown };
         };
         let found = resolve::timeout(deadline, tcp::read(authority)).await;
@@ -288,6 +356,10 @@ mod tests {
             "https://a:443/health",
             "jsonrpcs://a:10331/#getblockcount",
             "jsonrpc://a:10332/#getblockcount",
+            "redis://a:6379",
+            "rediss://a:6379",
+            "postgres://a:5432",
+            "inferadb://a:50051",
             "process:///run/n1.pid",
             "command:///bin/true",
         ] {

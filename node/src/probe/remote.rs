@@ -1,9 +1,9 @@
-//! Probes of a server that speaks a protocol on top of gRPC, with TLS settings and credentials.
+//! Probes of a server that speaks gRPC or a database's protocol, with TLS settings and credentials.
 
 use std::fmt;
 use std::time::Duration;
 
-use super::{etcd, grpc};
+use super::{Examination, etcd, grpc, ledger, postgres, redis};
 use crate::transport::{Access, Failure, Server};
 
 /// A server and the protocol in which its health is checked.
@@ -19,17 +19,32 @@ enum Protocol {
     Grpc(String),
     /// etcd's status call.
     Etcd,
+    /// InferaDB Ledger's health call.
+    Ledger,
+    /// Redis's `PING`.
+    Redis,
+    /// PostgreSQL's startup message.
+    Postgres,
 }
 
 impl Remote {
     /// Parses an address whose scheme is `scheme`.
     pub(super) fn parse(scheme: &str, address: &str) -> Option<Self> {
-        let plain = scheme.strip_suffix('s').unwrap_or(scheme);
-        let (server, rest) = Server::split(address, plain, false).ok()?;
-        let protocol = match plain {
-            "grpc" => Protocol::Grpc(rest.strip_prefix('/').unwrap_or(rest).to_owned()),
-            "etcd" if rest.is_empty() || rest == "/" => Protocol::Etcd,
+        let (plain, protocol) = match scheme {
+            "grpc" | "grpcs" => ("grpc", Protocol::Grpc(String::new())),
+            "etcd" | "etcds" => ("etcd", Protocol::Etcd),
+            "inferadb" | "inferadbs" => ("inferadb", Protocol::Ledger),
+            "redis" | "rediss" => ("redis", Protocol::Redis),
+            "postgres" | "postgresql" => (scheme, Protocol::Postgres),
             _ => return None,
+        };
+        let (server, rest) = Server::split(address, plain, false).ok()?;
+        let rest = rest.strip_prefix('/').unwrap_or(rest);
+        let protocol = match protocol {
+            Protocol::Grpc(_) => Protocol::Grpc(rest.to_owned()),
+            Protocol::Etcd | Protocol::Ledger if !rest.is_empty() => return None,
+            // A connection URL may name a database, which the probe does not need.
+            Protocol::Etcd | Protocol::Ledger | Protocol::Redis | Protocol::Postgres => protocol,
         };
         Some(Self { server, protocol })
     }
@@ -38,12 +53,17 @@ impl Remote {
         Self { server: self.server.with(access), ..self }
     }
 
-    /// Returns whether the member reports that it is healthy.
-    pub(super) async fn check(&self, deadline: Duration) -> Result<bool, Failure> {
-        match &self.protocol {
-            Protocol::Grpc(service) => grpc::check(&self.server, service, deadline).await,
-            Protocol::Etcd => etcd::check(&self.server, deadline).await,
-        }
+    /// Asks the member for its health.
+    pub(super) async fn check(&self, deadline: Duration) -> Result<Examination, Failure> {
+        let server = &self.server;
+        let is_healthy = match &self.protocol {
+            Protocol::Grpc(service) => grpc::check(server, service, deadline).await,
+            Protocol::Etcd => etcd::check(server, deadline).await,
+            Protocol::Ledger => ledger::check(server, deadline).await,
+            Protocol::Redis => return redis::check(server).await,
+            Protocol::Postgres => return postgres::check(server).await,
+        };
+        is_healthy.map(Examination::of)
     }
 }
 
@@ -52,6 +72,9 @@ impl fmt::Display for Remote {
         match &self.protocol {
             Protocol::Grpc(service) => write!(out, "{}/{service}", self.server.url("grpc")),
             Protocol::Etcd => out.write_str(&self.server.url("etcd")),
+            Protocol::Ledger => out.write_str(&self.server.url("inferadb")),
+            Protocol::Redis => out.write_str(&self.server.url("redis")),
+            Protocol::Postgres => out.write_str(&self.server.url("postgres")),
         }
     }
 }

@@ -297,12 +297,37 @@ impl Bench<'_> {
             .map_err(|refused| not_due(refused.to_string()))
     }
 
+    /// Approves an operator's planned restart if the member is failing anyway, or if a majority answers
+    /// without it. Version 1 would decide before the operator has voted, so there only operators vote.
+    fn planned_restart(&self, proposal: &Proposal, member: &MemberId) -> Result<Ballot, Abstains> {
+        let charter = self.history.charter();
+        if !charter.is_v2() || charter.operator(&proposal.proposer).is_none() {
+            let why =
+                "observers approve a planned restart only for an operator, under rules version 2";
+            return Err(Abstains::NotInForce { why: why.into() });
+        }
+        let dead = self.history.tombstoned(self.cluster);
+        let live = charter.members(self.cluster).filter(|line| !dead.contains(&line.member));
+        let live: Vec<&MemberId> = live.map(|line| &line.member).collect();
+        let answers = |other: &MemberId| self.liveness.view(other, self.now) == MemberView::Up;
+        let others = live.iter().filter(|other| **other != member && answers(other)).count();
+        let is_failing = matches!(self.liveness.view(member, self.now), MemberView::Suspected(_));
+        if is_failing || others * 2 > live.len() {
+            return Ok(Ballot::Approve);
+        }
+        let why = format!("without {member}, {others} of {} members answer", live.len());
+        Err(Abstains::NotInForce { why })
+    }
+
     /// A restart: the member was silent often enough, freshly, and it is not this agent that is cut
     /// off. Only the member's own agents may carry it out.
     fn restart(&self, proposal: &Proposal, member: &MemberId) -> Result<Ballot, Abstains> {
         let target = proposal.target.to_string();
         if !can_perform(self.history.charter(), proposal) {
             return Err(Abstains::Executors { target });
+        }
+        if proposal.is_planned_restart() {
+            return self.planned_restart(proposal, member);
         }
         let suspicion = match self.liveness.view(member, self.now) {
             MemberView::Suspected(suspicion) => suspicion,

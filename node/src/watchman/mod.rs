@@ -130,6 +130,8 @@ enum News {
     Found(Vec<found::Look>),
     /// The voters outside the charter, and whether each works.
     Voters(BTreeMap<MemberId, bool>),
+    /// Whether the own member is still starting.
+    Starting(bool),
 }
 
 /// What was asked: a target, and which attempt of which step; none outside a playbook.
@@ -178,6 +180,8 @@ struct Beliefs {
     look_at: BTreeMap<Kind, LogTime>,
     steps: Steps,
     voters: voters::OutsideVoters,
+    /// Whether the own member was still starting at its last failed probe.
+    is_starting: bool,
 }
 
 /// Whether a call is under way; one of each kind at a time.
@@ -218,6 +222,7 @@ impl Watchman {
             look_at: BTreeMap::new(),
             steps: Steps::default(),
             voters: voters::OutsideVoters::new(),
+            is_starting: false,
         };
         let mut round = tokio::time::interval(self.interval);
         round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
@@ -242,6 +247,9 @@ impl Watchman {
                     // The reading may be from before a step backward.
                     let at = at.min(self.clock.now());
                     let change = beliefs.liveness.observe(&member, reading, at);
+                    if member == self.member {
+                        self.follow_startup(&mut beliefs, reading, &tell);
+                    }
                     if change == Change::New {
                         tracing::info!(%member, reading = reading.word(), "seen");
                         self.publish(&mut beliefs, &tell).await?;
@@ -328,6 +336,7 @@ impl Watchman {
                 }
                 beliefs.guard.note(result);
             }
+            News::Starting(is_starting) => beliefs.is_starting = is_starting,
             News::Found(found) => self.take_found(beliefs, found),
             News::Opened { question } => {
                 // Not again at once, whatever came of it: the machine has its reasons.

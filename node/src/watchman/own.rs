@@ -2,8 +2,10 @@
 
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::log_time::LogTime;
+use quorate_attest::remediation::Kind;
+use tokio::sync::mpsc;
 
-use super::{Beliefs, Watchman};
+use super::{Beliefs, News, Watchman, beside};
 use crate::hold::{Standstill, Told, enough};
 use crate::observe::{Observer, add_place, facts, fit};
 use crate::offline::report_roster;
@@ -11,6 +13,25 @@ use crate::probe::Reading;
 use crate::quorum::Taken;
 
 impl Watchman {
+    /// Passes an answer of the own member to its adapter, or asks the adapter whether it is starting.
+    pub(super) fn follow_startup(
+        &self,
+        beliefs: &mut Beliefs,
+        reading: Reading,
+        tell: &mpsc::Sender<News>,
+    ) {
+        let Ok(adapter) = self.adapters.of(Kind::Restart) else { return };
+        if reading == Reading::Up {
+            adapter.note_answer();
+            beliefs.is_starting = false;
+            return;
+        }
+        let tell = tell.clone();
+        beside(async move {
+            let _stopped = tell.send(News::Starting(adapter.is_starting().await)).await;
+        });
+    }
+
     /// The facts to sign now. A standstill that the own probe contradicts is not among them.
     pub(super) fn own_facts(
         &self,
@@ -29,6 +50,9 @@ impl Watchman {
         if let Some(history) = view.history() {
             if let Some(place) = self.adapters.place().filter(|_| history.charter().is_v2()) {
                 add_place(&mut facts, place);
+            }
+            if beliefs.is_starting && !runs && history.charter().is_v2() {
+                facts.extend(format!("starting {}", self.member).parse::<Fact>().ok());
             }
             // Nothing is decided for a silent agent, so one without probes still reports.
             if facts.is_empty() && history.charter().is_v2() {

@@ -15,12 +15,12 @@ use quorate_node::witness::Measure;
 
 const SOON: Duration = Duration::from_secs(5);
 
-fn is_alive(pid: i32) -> bool {
+pub(crate) fn is_alive(pid: i32) -> bool {
     fs::read_to_string(format!("/proc/{pid}/stat"))
         .is_ok_and(|stat| !stat.rsplit(')').next().unwrap_or("").trim_start().starts_with('Z'))
 }
 
-fn process(directory: &Path, command: &[&str]) -> ProcessConfig {
+pub(crate) fn process(directory: &Path, command: &[&str]) -> ProcessConfig {
     ProcessConfig {
         command: command.iter().map(ToString::to_string).collect(),
         pid_file: directory.join("pid"),
@@ -118,6 +118,9 @@ async fn a_hung_process_that_ignores_sigterm_is_killed_with_its_children() {
     eventually("the child runs", || fs::read_to_string(&child_file).is_ok_and(|s| !s.is_empty()))
         .await;
     let child: i32 = fs::read_to_string(&child_file).expect("read").trim().parse().expect("pid");
+    // It answered once, so it is not starting any more. Start times are rounded to clock ticks.
+    tokio::time::sleep(Duration::from_millis(50)).await;
+    reaper.0.note_answer();
     let prepared = prepare(&reaper.0, Kind::Restart, &target(directory.path())).await;
     let executed = reaper.0.execute(&prepared, &order(SOON)).await;
     assert_eq!(executed.answer, Answer::Applied, "{executed:?}");

@@ -37,5 +37,6 @@ mod record;
 mod reissue;
 mod reseat;
 mod resume;
+mod supervise;
 mod trust;
 mod vote;

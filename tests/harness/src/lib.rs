@@ -2,14 +2,17 @@
 //!
 //! * [`ports`]: free ports. [`namespaces`]: hosts with addresses of their own.
 //! * [`neo`]: four real neo-go validators, alone or guarded by Quorate.
+//! * [`redis`]: three real Redis servers, guarded by a [`deployment`].
 //!
 //! Every call blocks, and panics with the facts if it cannot go on. The crate depends on no other crate
 //! of the workspace, so it turns on none of their test-only features in the benchmarks.
 
 mod daemon;
+pub mod deployment;
 pub mod namespaces;
 pub mod neo;
 pub mod ports;
+pub mod redis;
 
 use std::time::{Duration, Instant};
 

@@ -4,6 +4,7 @@
 
 mod clocks;
 mod corrected;
+mod redis;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

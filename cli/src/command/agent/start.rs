@@ -86,11 +86,11 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> Done {
     };
     let log = supervisor.config().log_file.as_deref().filter(|_| needs_permit);
     let log = log.map(permit::GateLog::from_now);
-    let running = supervisor.start().await.map_err(|error| failed(error.to_string()))?;
+    supervisor.start().await.map_err(|error| failed(error.to_string()))?;
     tokio::time::sleep(WATCHED).await;
-    if supervisor.find() != Some(running) {
-        return Err(failed("its process ended at once".to_owned()));
-    }
+    // A member that daemonizes has another id by now.
+    let running =
+        supervisor.find().ok_or_else(|| failed("its process ended at once".to_owned()))?;
     if let Some(log) = log {
         env.printer.say_lines(log.request().await);
     }

@@ -49,8 +49,8 @@ pub(super) fn warnings(args: &InitArgs) -> Vec<String> {
                 .to_owned(),
         );
     }
-    for (flag, text) in [("--command", &args.command), ("--probe", &args.probe)] {
-        let names = text.iter().flat_map(|text| text.split('{').skip(1));
+    for (flag, texts) in [("--command", args.command.as_slice()), ("--probe", &args.probe[..])] {
+        let names = texts.iter().flat_map(|text| text.split('{').skip(1));
         let unknown = names.filter_map(|rest| Some(rest.split_once('}')?.0)).find(|name| {
             let is_word = !name.is_empty() && name.chars().all(char::is_alphabetic);
             is_word && !matches!(*name, "member" | "address")

@@ -66,13 +66,16 @@ pub(in crate::command) fn question(
     }
 }
 
+/// Returns the key name under which the session opens proposals.
+pub(super) fn proposer(session: &Session) -> Result<KeyName, Failure> {
+    let name = session.identity.as_ref().map(quorate_proto::identity::Identity::key_name);
+    name.ok_or_else(|| Failure::local(LocalReason::ConfigInvalid, "proposing needs an identity"))
+}
+
 pub(super) async fn create(args: CreateArgs, env: &Env) -> Done {
     let session = env.session()?;
     let charter = session.charter().await?;
-    let proposer =
-        session.identity.as_ref().map(quorate_proto::identity::Identity::key_name).ok_or_else(
-            || Failure::local(LocalReason::ConfigInvalid, "proposing needs an identity"),
-        )?;
+    let proposer = proposer(&session)?;
     let signer = args.approve.then(|| Signer::of(args.key.as_deref(), &session.context));
     let signer = signer.transpose()?;
     let declare = declared(&args, &session, &charter).await?;
@@ -190,7 +193,7 @@ fn loss_param(accepted: AcceptedLoss) -> Result<Param, Failure> {
 }
 
 /// Casts the proposer's vote, and brings `response` up to date.
-async fn approve(
+pub(super) async fn approve(
     proposal: &quorate_attest::proposal::Proposal,
     signer: &Signer,
     session: &Session,

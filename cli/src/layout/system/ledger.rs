@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::{Start, SystemMember, quoted};
 
 pub(super) fn probe(member: &SystemMember) -> String {
-    format!("tcp://{}", member.client)
+    format!("{}://{}", if member.is_tls() { "inferadbs" } else { "inferadb" }, member.client)
 }
 
 /// Builds the start command; `mode` is `--single` to found a cluster, or `--join`.

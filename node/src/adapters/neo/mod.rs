@@ -355,6 +355,14 @@ impl Adapter for NeoAdapter {
         Description { system: "neo n3".into(), judges: kinds.clone(), kinds, gaps }
     }
 
+    fn note_answer(&self) {
+        self.process.note_answer();
+    }
+
+    async fn is_starting(&self) -> bool {
+        self.process.is_starting().await
+    }
+
     fn parameters(&self) -> Parameters {
         PARAMETERS
     }

@@ -42,6 +42,8 @@ struct Unit {
     command: std::sync::OnceLock<Vec<String>>,
     /// It has failed so often that systemd refuses to start it.
     at_start_limit: AtomicBool,
+    /// It is a oneshot with `RemainAfterExit=`, which has no main process.
+    is_oneshot: AtomicBool,
 }
 
 impl Unit {
@@ -93,7 +95,8 @@ impl Manager {
     }
 
     async fn restart_unit(&self, name: String, mode: String) -> zbus::fdo::Result<OwnedObjectPath> {
-        assert_eq!((name.as_str(), mode.as_str()), ("postgresql.service", "replace"));
+        assert!(["postgresql.service", "member.service"].contains(&name.as_str()), "{name}");
+        assert_eq!(mode, "replace");
         if self.0.denies.load(SeqCst) {
             return Err(zbus::fdo::Error::AccessDenied("polkit".into()));
         }
@@ -110,7 +113,7 @@ impl Manager {
                 unit.start();
                 unit.job.store(0, SeqCst);
             }));
-        } else if !self.0.stuck.load(SeqCst) {
+        } else if !self.0.stuck.load(SeqCst) && !self.0.at_start_limit.load(SeqCst) {
             self.0.start();
         }
         if self.0.loops.load(SeqCst) {
@@ -159,7 +162,8 @@ struct ServicePage(Arc<Unit>);
 impl ServicePage {
     #[zbus(property, name = "MainPID")]
     fn main_pid(&self) -> u32 {
-        if self.0.active.load(SeqCst) { self.0.pid.load(SeqCst) } else { 0 }
+        let has_process = self.0.active.load(SeqCst) && !self.0.is_oneshot.load(SeqCst);
+        if has_process { self.0.pid.load(SeqCst) } else { 0 }
     }
 
     #[zbus(property)]
@@ -313,6 +317,31 @@ async fn a_unit_that_works_is_left_alone() {
     let executed = site.adapter.execute(&prepared, &order(SOON)).await;
     assert_eq!(executed.answer, Answer::RefusedPrecondition, "{executed:?}");
     assert_eq!(site.unit.jobs.load(SeqCst), 0);
+}
+
+#[tokio::test]
+async fn a_oneshot_unit_at_its_start_limit_is_restarted_and_then_left_alone() {
+    let site = site().await;
+    site.unit.is_oneshot.store(true, SeqCst);
+    site.unit.at_start_limit.store(true, SeqCst);
+    let prepared = prepare(&*site.adapter, Kind::RestartDependency, TARGET).await;
+    assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
+    let verdict = site.adapter.verify(&prepared, SOON).await;
+    assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
+    let again = prepare(&*site.adapter, Kind::RestartDependency, TARGET).await;
+    assert_eq!(again.unmet().map(|unmet| unmet.held), Some(Held::No));
+}
+
+#[tokio::test]
+async fn a_planned_restart_replaces_a_unit_that_works() {
+    let site = site().await;
+    site.unit.start();
+    let prepared =
+        try_prepare(&*site.adapter, &crate::supervise::planned()).await.expect("prepared");
+    assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
+    assert_eq!(site.adapter.verify(&prepared, SOON).await.effect, Effect::Effective);
+    assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::AlreadyApplied);
+    assert_eq!(site.unit.jobs.load(SeqCst), 1);
 }
 
 /// A queued job, and `active` at every look: the naive answers.

@@ -1,0 +1,25 @@
+//! One of three Redis servers is frozen with SIGSTOP. The figure is the time until it serves again.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use quorate_harness::poll;
+use quorate_harness::redis::Guarded;
+
+use super::Scenario;
+
+pub(super) const SCENARIO: Scenario =
+    Scenario { name: "hung-restart", figure: "hung_restart_seconds", limit: 45.0, measure };
+
+fn measure(quorate: &Path, directory: &Path) -> Result<f64> {
+    let guarded = Guarded::start(quorate, directory, &[]);
+    let frozen = guarded.deployment.pid("n2");
+    guarded.freeze("n2");
+    let begin = Instant::now();
+    let is_replaced = || guarded.serves("n2") && guarded.deployment.pid("n2") != frozen;
+    let taken = poll(Duration::from_secs(180), || is_replaced().then(|| begin.elapsed()));
+    let taken = taken.context("the member was not restarted")?;
+    ensure!(guarded.serves("n1") && guarded.serves("n3"), "another member does not serve");
+    Ok(taken.as_secs_f64())
+}

@@ -1,0 +1,108 @@
+//! Three real Redis servers, guarded by what `quorate init` writes for `redis://` members.
+//!
+//! They are started by hand, daemonize, write their own pid files, and overwrite their command line and
+//! environment, as packaged Redis does.
+
+use std::io::{Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use crate::daemon::Daemon;
+use crate::deployment::Deployment;
+use crate::{ports, wait_until};
+
+/// The members of the cluster `cache`.
+pub const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
+
+/// The servers, their agents and the coordinators. Dropping it kills every process.
+#[derive(Debug)]
+pub struct Guarded {
+    agents: Vec<Daemon>,
+    /// The coordinators and the command line.
+    pub deployment: Deployment,
+    dir: PathBuf,
+    first_port: u16,
+}
+
+impl Guarded {
+    /// Starts everything in `dir`. `variables`, each `NAME=value`, are set for the agents.
+    ///
+    /// # Panics
+    /// Redis or the deployment does not start.
+    #[must_use]
+    pub fn start(quorate: &Path, dir: &Path, variables: &[&str]) -> Self {
+        let (dir, first_port) = (dir.canonicalize().expect("a directory"), ports::block(3));
+        let each = || MEMBERS.into_iter().zip(first_port..);
+        let members: Vec<_> =
+            each().map(|(name, port)| format!("{name}=redis://127.0.0.1:{port}")).collect();
+        let (members, command) =
+            (members.join(","), format!("redis-server {}/{{member}}.conf", dir.display()));
+        let mut options = vec!["--network", "example.org/redis", "--cluster", "cache"];
+        options.extend(["--members", &members, "--command", &command]);
+        let deployment = Deployment::start(quorate, &dir, &options);
+        let mut this = Self { agents: Vec::new(), deployment, dir, first_port };
+        let prefix: Vec<String> = ["env"].iter().chain(variables).map(|it| (*it).into()).collect();
+        for (name, port) in each() {
+            let config = format!(
+                "bind 127.0.0.1\nport {port}\ndaemonize yes\nsave \"\"\ndir {}\npidfile {}\n",
+                this.dir.display(),
+                this.deployment.pid_file(name).display()
+            );
+            std::fs::write(this.config(name), config).expect("a configuration");
+            let status = Command::new("redis-server").arg(this.config(name)).status();
+            assert!(status.expect("redis-server is installed").success());
+            wait_until("Redis serves", Duration::from_secs(60), || this.serves(name));
+        }
+        this.agents = MEMBERS.map(|name| this.deployment.run(&prefix, "agent", name)).into();
+        MEMBERS.into_iter().for_each(|name| this.deployment.await_agent(name));
+        this
+    }
+
+    /// Returns the path of a member's `redis.conf`.
+    #[must_use]
+    pub fn config(&self, member: &str) -> PathBuf {
+        self.dir.join(format!("{member}.conf"))
+    }
+
+    /// Returns whether a member answers `PING` within a second.
+    #[must_use]
+    pub fn serves(&self, member: &str) -> bool {
+        let ping = || {
+            let (_, port) = MEMBERS.into_iter().zip(self.first_port..).find(|it| it.0 == member)?;
+            let mut stream = TcpStream::connect((Ipv4Addr::LOCALHOST, port)).ok()?;
+            stream.set_read_timeout(Some(Duration::from_secs(1))).ok()?;
+            stream.write_all(b"PING\r\n").ok()?;
+            let mut answer = [0; 5];
+            stream.read_exact(&mut answer).ok().map(|()| answer)
+        };
+        ping() == Some(*b"+PONG")
+    }
+
+    /// Freezes a member with SIGSTOP.
+    ///
+    /// # Panics
+    /// It does not run.
+    pub fn freeze(&self, member: &str) {
+        self.signal(member, Signal::STOP).expect("a running member");
+    }
+
+    fn signal(&self, member: &str, signal: Signal) -> Option<()> {
+        let pid = self.deployment.pid(member)?;
+        // Redis works in its `dir`, which tells it from a process that reuses the id.
+        std::fs::read_link(format!("/proc/{pid}/cwd")).ok().filter(|cwd| *cwd == self.dir)?;
+        kill_process(Pid::from_raw(pid)?, signal).ok()
+    }
+}
+
+impl Drop for Guarded {
+    fn drop(&mut self) {
+        self.agents.clear();
+        for member in MEMBERS {
+            let _killed = self.signal(member, Signal::KILL);
+        }
+    }
+}
