@@ -1,4 +1,4 @@
-//! What can be typed: the options every command knows, and the groups that several share.
+//! Command-line parsing: the global options, and option groups that several commands share.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -14,7 +14,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{ColorChoice, Format, Printer, TimeFormat, time::parse_span};
 
-/// A distributed, Raft-replicated recovery coordinator: every act a certified decision.
+/// A Raft-replicated recovery coordinator: it acts only on voted, certified decisions.
 #[derive(Debug, Parser)]
 #[command(
     name = "quorate",
@@ -28,19 +28,19 @@ Examples:
   quorate init ./prod --network example.org/prod --cluster shop --members n1,n2,n3,n4,n5
   quorate status --watch
 
-`quorate help exit-codes` and `quorate help reasons` list what scripts may rely on."
+`quorate help exit-codes` and `quorate help reasons` list the codes that scripts can rely on."
 )]
 pub(crate) struct Cli {
-    /// Options that every command knows.
+    /// The global options.
     #[command(flatten)]
     pub global: Global,
-    /// The noun and its verb.
+    /// The subcommand.
     #[command(subcommand)]
     pub command: Command,
 }
 
 impl Cli {
-    /// The printer for this command line: `demo --json` asks for objects a line in its own words.
+    /// Returns the printer for this command line. `demo --json` implies JSON lines.
     pub(crate) fn printer(&self) -> Printer {
         let Global { output, color, time_format, .. } = self.global;
         let is_json = matches!(&self.command, Command::Demo(demo) if demo.is_json());
@@ -50,10 +50,10 @@ impl Cli {
     }
 }
 
-/// Options that every command knows.
+/// Options that every command accepts.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Global {
-    /// How the answer is printed
+    /// Output format
     #[arg(
         short,
         long,
@@ -66,7 +66,7 @@ pub(crate) struct Global {
         help_heading = "Output"
     )]
     pub output: Format,
-    /// When colours are used; NO_COLOR and TERM=dumb are honoured
+    /// When to use colours; NO_COLOR and TERM=dumb are honoured
     #[arg(
         long,
         global = true,
@@ -77,7 +77,7 @@ pub(crate) struct Global {
         help_heading = "Output"
     )]
     pub color: ColorChoice,
-    /// How times are shown in tables
+    /// Format of times in tables
     #[arg(
         long,
         global = true,
@@ -87,15 +87,15 @@ pub(crate) struct Global {
         help_heading = "Output"
     )]
     pub time_format: TimeFormat,
-    /// Options for commands that ask coordinators.
+    /// Options for commands that call coordinators.
     #[command(flatten)]
     pub connection: Connection,
 }
 
-/// Whom to ask, and as whom.
+/// The coordinators to call, and the identity to call them with.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Connection {
-    /// Coordinators to ask, each as ID=HOST:PORT
+    /// Coordinators to connect to, each as ID=HOST:PORT
     #[arg(
         long,
         global = true,
@@ -106,7 +106,7 @@ pub(crate) struct Connection {
         help_heading = "Connection"
     )]
     pub endpoints: Vec<String>,
-    /// Directory of the caller's identity: tls.pem, tls.key, ca.pem, and key.pem to sign with
+    /// Directory with the caller's tls.pem, tls.key, ca.pem and signing key, key.pem
     #[arg(
         long,
         global = true,
@@ -116,7 +116,7 @@ pub(crate) struct Connection {
         help_heading = "Connection"
     )]
     pub identity: Option<PathBuf>,
-    /// Named context of the client's configuration file
+    /// Context to use from the client configuration file
     #[arg(
         long,
         global = true,
@@ -126,7 +126,7 @@ pub(crate) struct Connection {
         help_heading = "Connection"
     )]
     pub context: Option<String>,
-    /// The client's configuration file [default: $XDG_CONFIG_HOME/quorate/config.toml]
+    /// Client configuration file [default: $XDG_CONFIG_HOME/quorate/config.toml]
     #[arg(
         long,
         global = true,
@@ -136,53 +136,53 @@ pub(crate) struct Connection {
         help_heading = "Connection"
     )]
     pub client_config: Option<PathBuf>,
-    /// Read what any coordinator has applied, without a quorum; the answer names its age
+    /// Read from any coordinator, without a quorum; the output shows the data's age
     #[arg(long, global = true, help_heading = "Connection")]
     pub stale: bool,
-    /// How long one call may take
+    /// Timeout of one call
     #[arg(long, global = true, value_name = "SPAN", default_value = "10s",
         value_parser = parse_span,
         help_heading = "Connection")]
     pub timeout: Duration,
 }
 
-/// Options of verbs that change something.
+/// Options of commands that change state.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Mutation {
-    /// Answer what would happen, by the server's own code path, and change nothing
+    /// Have the server validate the request and show the result, without changing anything
     #[arg(long)]
     pub dry_run: bool,
-    /// Repeat a request whose outcome is unknown: one id, one effect
+    /// Idempotency key, for safely retrying a request whose outcome is unknown
     #[arg(long, value_name = "UUID")]
     pub request_id: Option<uuid::Uuid>,
 }
 
 impl Mutation {
-    /// The request's id: the one given, or a new one.
+    /// Returns the given request id, or a new one.
     pub(crate) fn request_id(&self) -> String {
         self.request_id.unwrap_or_else(uuid::Uuid::new_v4).to_string()
     }
 }
 
-/// What must hold when the request is carried out, checked by the server in the same command.
+/// Preconditions that the server checks atomically with the request.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Expect {
-    /// Charter epoch that must be in force
+    /// Fail unless this charter epoch is in force
     #[arg(long, value_name = "EPOCH")]
     pub expect_epoch: Option<u64>,
-    /// Coordinator that must lead
+    /// Fail unless this coordinator is the leader
     #[arg(long, value_name = "ID")]
     pub expect_leader: Option<u64>,
-    /// Highest fencing token of the cluster, as INCARNATION.NUMBER
+    /// Fail unless this is the cluster's highest fencing token, as INCARNATION.NUMBER
     #[arg(long, value_name = "TOKEN")]
     pub expect_token: Option<String>,
-    /// Members of the cluster that must have answered lately, exactly
+    /// Fail unless exactly this many members have answered recently
     #[arg(long, value_name = "N")]
     pub expect_answering: Option<u32>,
 }
 
 impl Expect {
-    /// As it travels; `confirmed` is the cluster's name that the person typed.
+    /// Builds the API message. `confirmed` holds the cluster name that the operator typed.
     pub(crate) fn message(&self, confirmed: Option<&Confirmation>) -> Expectations {
         Expectations {
             epoch: self.expect_epoch,
@@ -194,25 +194,25 @@ impl Expect {
     }
 }
 
-/// The confirmation of a dangerous act, for use without a terminal.
+/// The non-interactive confirmation of a dangerous action.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Confirmation {
-    /// Confirm without a question; irreversible acts want the cluster's name: --confirm=CLUSTER
+    /// Skip the prompt; an irreversible action needs the cluster's name: --confirm=CLUSTER
     #[arg(long, num_args = 0..=1, require_equals = true, value_name = "CLUSTER")]
     pub confirm: Option<Option<String>>,
 }
 
-/// Waiting for what was started.
+/// The `--wait` option.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Wait {
-    /// Wait until it has ended, printing each change [default span: 5m]
+    /// Wait for completion and print each change [default timeout: 5m]
     #[arg(long, num_args = 0..=1, require_equals = true, value_name = "SPAN",
         value_parser = parse_span)]
     pub wait: Option<Option<Duration>>,
 }
 
 impl Wait {
-    /// How long to wait, if at all.
+    /// Returns the timeout, or `None` without `--wait`.
     pub(crate) fn span(&self) -> Option<Duration> {
         self.wait.map(|span| span.unwrap_or(Duration::from_secs(300)))
     }
@@ -280,7 +280,7 @@ fn sanitise(error: &mut clap::Error) -> bool {
     !changed.is_empty()
 }
 
-/// Prints why the command line is refused, or the help that was asked for.
+/// Prints a usage error, or the requested help.
 pub(crate) fn refused(mut error: clap::Error) -> Exit {
     let is_help = matches!(
         error.kind(),
@@ -293,14 +293,15 @@ pub(crate) fn refused(mut error: clap::Error) -> Exit {
     match format_typed(typed_words()).filter(|format| *format != Format::Table).or(own_format) {
         Some(format) if !is_help => {
             let message = error.to_string();
-            // What follows the first empty line is the usage, which a program does not read.
+            // The usage text follows the first empty line, and is left out of machine-readable
+            // errors.
             let words: Vec<&str> =
                 message.lines().take_while(|line| !line.is_empty()).map(str::trim).collect();
             let words = words.join(" ");
             let failure = Failure::usage(words.trim_start_matches("error: ")).help("quorate help");
             Printer::new(format, ColorChoice::Never, TimeFormat::Iso8601).fail(&failure);
         }
-        // A closed pipe leaves nobody to tell.
+        // A closed pipe is not an error here.
         Some(_) | None => drop(error.print()),
     }
     if error.kind() == ErrorKind::DisplayHelp || error.kind() == ErrorKind::DisplayVersion {
@@ -310,8 +311,8 @@ pub(crate) fn refused(mut error: clap::Error) -> Exit {
     }
 }
 
-/// The format that a command line or the environment asks for, whether the line parses as a whole
-/// or not; `None` where nothing asks.
+/// Returns the output format set by the arguments or the environment, even if the command line does
+/// not parse.
 fn format_typed(arguments: impl Iterator<Item = String>) -> Option<Format> {
     use clap::ValueEnum;
     let mut typed = std::env::var("QUORATE_OUTPUT").ok();

@@ -1,8 +1,8 @@
-//! The closing checklist of an incident: what passed by machine, and what an operator signs off.
+//! The closing checklist of an incident: automatic checks, and the operator's sign-off of the rest.
 //!
-//! A check passes by machine only from what agents signed, verified here and fresh: never from
-//! silence, and never because a coordinator says so. Whatever no agent measures is said to be not
-//! measured, and closing the incident needs an operator who names it; the names go into the signed act.
+//! A check passes automatically only on fresh observations whose agent signatures were verified
+//! here, never on silence or a coordinator's assertion. An operator must name every other check to
+//! close the incident, and those names become part of the signed act.
 
 mod sign_off;
 mod signed;
@@ -22,60 +22,60 @@ use crate::failure::Failure;
 use crate::output::{Paper, Tone};
 use crate::view::{at, last};
 
-/// Observers that must say that a member is up.
+/// The number of observers that must report a member as up.
 const OBSERVERS: usize = 2;
 
-/// How a check stands.
+/// The result of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub(crate) enum Standing {
-    /// Fresh signed facts say so.
+    /// Fresh signed facts confirm it.
     Passed,
-    /// They say otherwise, or not enough of them say anything.
+    /// The facts contradict it, or there are too few.
     Failed,
-    /// No machine measures it.
+    /// No agent measures it.
     NotMeasured,
 }
 
-/// One check of the list.
+/// One check and its result.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Checked {
     pub(crate) check: String,
     pub(crate) standing: Standing,
-    /// What was measured.
+    /// The measured value.
     pub(crate) value: String,
-    /// Who says so.
+    /// The agents that reported it.
     pub(crate) by: Vec<String>,
-    /// The oldest of the facts it rests on.
+    /// The time of the oldest supporting fact.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) at: Option<quorate_proto::wkt::Timestamp>,
 }
 
-/// What the checks are judged by.
+/// The inputs of the checks.
 struct Seen<'s> {
     charter: &'s Charter,
     cluster: &'s ClusterId,
-    /// What the incident's ladder acts on.
+    /// The target of the incident's playbook.
     target: &'s str,
-    /// Those that are not tombstoned.
+    /// The members without a tombstone.
     living: Vec<&'s MemberId>,
-    /// Fresh and signed.
+    /// Fresh, verified facts.
     facts: Vec<Said>,
 }
 
-/// Whose incident it is, by the charter and the log that the caller trusts.
+/// The incident's cluster and target, from the trusted charter and log.
 pub(crate) struct Of<'a> {
     pub(crate) charter: &'a Charter,
     pub(crate) cluster: &'a ClusterId,
     /// Its tombstoned members.
     pub(crate) dead: &'a BTreeSet<MemberId>,
-    /// What its ladder acts on.
+    /// The target of its playbook.
     pub(crate) target: &'a str,
 }
 
-/// The checklist of an incident as it stands; empty where its playbook has none in the log. The
-/// coordinator that is asked can leave facts out, and make none up.
+/// Evaluates an incident's checklist, which is empty if the log holds none for its playbook. The
+/// coordinator can omit facts but cannot forge them.
 pub(crate) async fn of(
     session: &Session,
     of: &Of<'_>,
@@ -86,7 +86,7 @@ pub(crate) async fn of(
     }
     let request = ListFactsRequest {
         cluster: of.cluster.to_string(),
-        // What says nothing new is held by each coordinator and replicated by none.
+        // Unchanged observations are not replicated, so only a stale read returns them.
         consistency: Consistency::Stale.into(),
         ..ListFactsRequest::default()
     };
@@ -117,7 +117,8 @@ impl Seen<'_> {
         }
     }
 
-    /// Every member that is not tombstoned is up for two observers, and for nobody otherwise.
+    /// Checks that two observers see each member without a tombstone as up, and that none
+    /// disagrees.
     fn members_healthy(&self, check: &str) -> Checked {
         let says = |member: &MemberId, up: bool| {
             let of = self.facts.iter().filter(|said| said.member == member.as_str());
@@ -135,7 +136,7 @@ impl Seen<'_> {
         self.by_everybody(check, (sick.is_empty() && all > 0, value))
     }
 
-    /// None of the agents says that a living member is ill.
+    /// Checks that no agent reports a live member as unhealthy.
     fn nobody_suspected(&self, check: &str) -> Checked {
         let is_ill = |said: &&Said| {
             said.word != "up" && self.living.iter().any(|member| member.as_str() == said.member)
@@ -148,8 +149,8 @@ impl Seen<'_> {
         self.by_everybody(check, (none, value))
     }
 
-    /// Only if the agent of each living member has said something fresh: whose word is left out, or did not
-    /// arrive, may have said otherwise.
+    /// Passes only if every live member's agent has a fresh report, since a missing one might
+    /// disagree.
     fn by_everybody(&self, check: &str, (passed, value): (bool, String)) -> Checked {
         let agents = self.charter.agents(self.cluster);
         let living = agents.filter(|line| self.living.contains(&&line.member));
@@ -159,12 +160,12 @@ impl Seen<'_> {
             .collect();
         let value = match silent.as_slice() {
             [] => value,
-            silent => format!("{value}; nothing fresh of {}", silent.join(" ")),
+            silent => format!("{value}; no recent report from {}", silent.join(" ")),
         };
         self.checked(check, (passed && silent.is_empty(), value), |_| true)
     }
 
-    /// The target's own agent gets an answer from it.
+    /// Checks that the target responds to its own agent.
     fn target_answers(&self, check: &str) -> Checked {
         let member = self.target.strip_prefix("member:").unwrap_or_default();
         let beside = |said: &Said| {
@@ -174,7 +175,7 @@ impl Seen<'_> {
         let word = self.facts.iter().find(|said| beside(said)).map(|said| said.word.as_str());
         let value = match word {
             Some(word) => format!("{member} {word}"),
-            None => "its own agent says nothing fresh".to_owned(),
+            None => "no recent report from its own agent".to_owned(),
         };
         self.checked(check, (word == Some("up"), value), beside)
     }
@@ -197,7 +198,7 @@ impl Seen<'_> {
     }
 }
 
-/// The table below an incident.
+/// Draws the checklist below an incident.
 pub(crate) fn draw(paper: &mut Paper, checks: &[Checked]) {
     if checks.is_empty() {
         return;
@@ -207,7 +208,7 @@ pub(crate) fn draw(paper: &mut Paper, checks: &[Checked]) {
         let standing = match one.standing {
             Standing::Passed => paper.tone(Tone::Good, "passed"),
             Standing::Failed => paper.tone(Tone::Bad, "NOT PASSED"),
-            Standing::NotMeasured => "an operator signs it off".to_owned(),
+            Standing::NotMeasured => "needs an operator's sign-off".to_owned(),
         };
         let by: Vec<_> = one.by.iter().map(|name| last(name)).collect();
         vec![
@@ -219,7 +220,7 @@ pub(crate) fn draw(paper: &mut Paper, checks: &[Checked]) {
         ]
     });
     let rows = rows.collect();
-    paper.table(&["check", "by machine", "value", "since", "by"], rows);
+    paper.table(&["check", "result", "value", "since", "by"], rows);
 }
 
 #[cfg(test)]

@@ -1,4 +1,5 @@
-//! This machine's clock as log time: for expiries of what is signed here, never for a judgement.
+//! This host's clock as log time. It sets the expiry of statements signed here, and is never used
+//! for validation.
 
 use std::time::Duration;
 
@@ -7,19 +8,19 @@ use quorate_attest::log_time::LogTime;
 use crate::failure::Failure;
 use crate::output::time::{ms_of, now_ms};
 
-/// Now.
+/// Returns the current time.
 ///
 /// # Errors
-/// The clock says that it is before 2001: every expiry would be refused.
+/// The clock is before 2001, so every expiry would be refused.
 pub(crate) fn now() -> Result<LogTime, Failure> {
     LogTime::new(now_ms()).map_err(|error| Failure::usage(format!("the clock is wrong: {error}")))
 }
 
-/// `span` from now.
+/// Returns the time `span` from now.
 ///
 /// # Errors
-/// The clock is wrong, or the span leads out of time.
+/// The clock is wrong, or the result is out of range.
 pub(crate) fn in_span(span: Duration) -> Result<LogTime, Failure> {
     LogTime::new(now_ms().saturating_add(ms_of(span)))
-        .map_err(|error| Failure::usage(format!("the span is too long: {error}")))
+        .map_err(|error| Failure::usage(format!("the duration is too long: {error}")))
 }

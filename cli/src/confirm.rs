@@ -1,11 +1,11 @@
-//! The question before a dangerous act. It grows with the danger, and nothing ever requires a
-//! terminal.
+//! Confirmation of dangerous actions. Each prompt has an equivalent flag, so no terminal is
+//! required.
 //!
 //! * local: `[y/N]`, or `--confirm`
 //! * cluster: the impact, then `[y/N]`, or `--confirm`
-//! * irreversible: the impact, then the cluster's name is typed, then a number that changes with
-//!   the state; or `--confirm=CLUSTER --expect-answering N`, which the server checks in the same
-//!   command
+//! * irreversible: the impact, then the operator types the cluster's name and a number that depends
+//!   on the current state; or `--confirm=CLUSTER --expect-answering N`, which the server checks
+//!   atomically
 
 use std::io::{BufRead, IsTerminal, Write};
 
@@ -15,35 +15,35 @@ use crate::args::Confirmation;
 use crate::failure::{Failure, LocalReason};
 use crate::output::Printer;
 
-/// How much is at stake; the class of the remediation decides.
+/// The danger level, which follows from the remediation's class.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Danger {
-    /// One member, nothing lost.
+    /// Affects one member and loses nothing.
     Local,
-    /// The whole cluster; can be taken back.
+    /// Affects the whole cluster and can be undone.
     Cluster,
-    /// Cannot be taken back.
+    /// Cannot be undone.
     Irreversible,
 }
 
-/// What is asked, and what it would mean.
+/// A confirmation prompt.
 #[derive(Debug, Clone)]
 pub(crate) struct Question {
-    /// How much is at stake.
+    /// The danger level.
     pub danger: Danger,
     /// The guarded cluster, whose name confirms an irreversible act.
     pub cluster: String,
-    /// The act in a few words: `restart member:n4`.
+    /// The action in a few words, such as `restart member:n4`.
     pub act: String,
-    /// Who and what is hit, one fact a line.
+    /// The impact, one fact per line.
     pub impact: Vec<String>,
-    /// How many members of the cluster answered lately, of how many.
+    /// The number of members that answered recently, and the total.
     pub answering: Option<(u32, u32)>,
 }
 
 impl Question {
-    /// Asks, or takes the flags as the answer. Returns how many members the person, or the flag,
-    /// believes to answer: the server compares it in the same command.
+    /// Prompts, or takes the answer from the flags. Returns the number of answering members that
+    /// the operator expects, for the server to check.
     ///
     /// # Errors
     /// `NOT_CONFIRMED`, with the flags to add.
@@ -62,7 +62,7 @@ impl Question {
         }
     }
 
-    /// The flags that confirm without a terminal.
+    /// Returns the flags that confirm without a terminal.
     fn flags(&self) -> String {
         match (self.danger, self.answering) {
             (Danger::Local | Danger::Cluster, _) => "--confirm".to_owned(),
@@ -87,12 +87,12 @@ impl Question {
         match name {
             None => return Err(self.refused("it cannot be undone, so the cluster must be named")),
             Some(name) if name != self.cluster => {
-                return Err(self.refused(&format!("{name:?} is another cluster")));
+                return Err(self.refused(&format!("{name:?} is not this cluster's name")));
             }
             Some(_) => {}
         }
         if answering.is_none() && self.answering.is_some() {
-            return Err(self.refused("say how many members answer"));
+            return Err(self.refused("state how many members are answering"));
         }
         Ok(answering)
     }
@@ -115,17 +115,20 @@ impl Question {
             return Err(self.refused("that is not the cluster's name"));
         }
         let Some((answering, members)) = self.answering else { return Ok(expected) };
-        let typed =
-            ask(&format!("{answering} of {members} members answered lately. Type that number: "))?;
+        let typed = ask(&format!(
+            "{answering} of {members} members answered recently. Type that number: "
+        ))?;
         match typed.parse() {
             Ok(number) if number == answering => Ok(Some(expected.unwrap_or(number))),
-            _ => Err(self.refused("that is not the number")),
+            _ => Err(self.refused("that number does not match")),
         }
     }
 }
 
 fn ask(question: &str) -> Result<String, Failure> {
-    let failed = |error| Failure::local(LocalReason::NotConfirmed, format!("no answer: {error}"));
+    let failed = |error| {
+        Failure::local(LocalReason::NotConfirmed, format!("cannot read the answer: {error}"))
+    };
     let mut stderr = std::io::stderr().lock();
     write!(stderr, "{}", escape(question)).and_then(|()| stderr.flush()).map_err(failed)?;
     let mut line = String::new();

@@ -1,5 +1,5 @@
-//! Whom to ask, and as whom: flags, then the environment, then the named context of the client's
-//! file.
+//! Resolves the coordinators and the client identity from flags, then the environment, then the
+//! client's configuration file.
 
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
@@ -43,7 +43,7 @@ struct ContextEntry {
     cluster: Option<ClusterName>,
 }
 
-/// A cluster's name in a file.
+/// A cluster name in the configuration file.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(try_from = "String")]
 struct ClusterName(ClusterId);
@@ -56,26 +56,26 @@ impl TryFrom<String> for ClusterName {
     }
 }
 
-/// Where and as whom a command works. Nothing is connected yet.
+/// The resolved connection settings. Nothing is connected yet.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Context {
     /// The coordinators.
     pub endpoints: Vec<Endpoint>,
     /// The directory with the caller's identity.
     pub identity: Option<PathBuf>,
-    /// A charter pinned on this machine.
+    /// The charter pinned on this host.
     pub charter: Option<PathBuf>,
-    /// The cluster meant when a command names none.
+    /// The default cluster.
     pub cluster: Option<ClusterId>,
-    /// The contexts of the client's file, to name in what is printed next.
+    /// The names of all contexts in the file, for suggested commands.
     pub contexts: Vec<String>,
 }
 
 impl Context {
-    /// Puts flags, environment and file together.
+    /// Merges the flags, the environment and the file.
     ///
     /// # Errors
-    /// The file cannot be read, knows no such context, or an endpoint is malformed.
+    /// The file is unreadable, the context does not exist, or an endpoint is malformed.
     pub(crate) fn of(connection: &Connection) -> Result<Self, Failure> {
         let mut context = match file_of(connection) {
             Some((path, is_asked)) => from_file(&path, is_asked, connection.context.as_deref())?,
@@ -90,13 +90,13 @@ impl Context {
         Ok(context)
     }
 
-    /// The caller's TLS identity, if there is one.
+    /// Loads the caller's TLS identity, if there is one.
     fn material(&self) -> Result<Option<TlsMaterial>, Failure> {
         let Some(folder) = &self.identity else { return Ok(None) };
         let name = |file: &str| folder.join(file);
         TlsMaterial::load(&name("tls.pem"), &name("tls.key"), &name("ca.pem")).map(Some).map_err(
             |error| {
-                // One key file is refused like any other, whatever it is for.
+                // Report a TLS key file like any other key file.
                 if let TlsError::KeyFile(error) = error {
                     return error.into();
                 }
@@ -106,7 +106,7 @@ impl Context {
     }
 }
 
-/// The client's file and whether somebody asked for it by name.
+/// Returns the path of the client's file, and whether it was given explicitly.
 fn file_of(connection: &Connection) -> Option<(PathBuf, bool)> {
     if let Some(path) = &connection.client_config {
         return Some((path.clone(), true));
@@ -124,7 +124,9 @@ fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context,
     if !is_asked && !path.exists() {
         return match name {
             None => Ok(Context::default()),
-            Some(name) => Err(wrong(format!("there is no such file, so no context {name:?}"))),
+            Some(name) => {
+                Err(wrong(format!("the file does not exist, so there is no context {name:?}")))
+            }
         };
     }
     let text = files::read_edited(path)?;
@@ -134,7 +136,7 @@ fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context,
     let entry = file.context.get(name).ok_or_else(|| {
         let known: Vec<&str> = file.context.keys().map(String::as_str).collect();
         let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-        wrong(format!("no context {name:?}; there are {known}"))
+        wrong(format!("no context {name:?}; the contexts are {known}"))
     })?;
     let folder = path.parent().unwrap_or(Path::new("."));
     let beside = |path: &PathBuf| folder.join(path);
@@ -161,15 +163,15 @@ fn endpoints(words: &[String]) -> Result<Vec<Endpoint>, Failure> {
         .collect()
 }
 
-/// A connection to come, and what every read of this command says.
+/// A client with the settings of one command. It connects on first use.
 pub(crate) struct Session {
     /// The client; follows the leader.
     pub client: Client,
-    /// Who the caller is; `None` on the plain-text listener of a demo.
+    /// The caller's identity, or `None` on a demo's plain-text listener.
     pub identity: Option<Identity>,
-    /// Where and as whom.
+    /// The connection settings.
     pub context: Context,
-    /// How current reads must be.
+    /// The consistency level of reads.
     pub consistency: i32,
 }
 
@@ -177,17 +179,18 @@ impl Env {
     /// Prepares calls to the coordinators.
     ///
     /// # Errors
-    /// Nothing says whom to ask, or the identity cannot be used.
+    /// No coordinators are configured, or the identity is unusable.
     pub(crate) fn session(&self) -> Result<Session, Failure> {
         let connection = &self.global.connection;
         let context = Context::of(connection)?;
         if context.endpoints.is_empty() {
             return Err(Failure::local(
                 LocalReason::ConfigInvalid,
-                "nothing says which coordinators to ask",
+                "no coordinators are configured",
             )
             .help(
-                "--endpoints 1=HOST:7700,… --identity DIR, or --context NAME of the client's file",
+                "use --endpoints 1=HOST:7700,… --identity DIR, or set QUORATE_CONFIG to the \
+                     config.toml from `quorate init`",
             ));
         }
         let material = context.material()?;
@@ -195,7 +198,7 @@ impl Env {
             Some(material) => {
                 if let Some(bare) = context.endpoints.iter().find(|endpoint| endpoint.id == 0) {
                     return Err(Failure::usage(format!(
-                        "endpoint {}: its id is compared with its certificate; write ID={}",
+                        "endpoint {}: the id is needed to verify its certificate; write ID={}",
                         bare.address, bare.address
                     )));
                 }
@@ -208,7 +211,7 @@ impl Env {
             None => {
                 return Err(Failure::local(
                     LocalReason::ConfigInvalid,
-                    "no identity: only a demo on this machine is read without a certificate",
+                    "no identity: only a demo on this host can be read without a certificate",
                 )
                 .help("--identity DIR with tls.pem, tls.key and ca.pem"));
             }
@@ -237,11 +240,11 @@ fn is_loopback(address: &str) -> bool {
 }
 
 impl Session {
-    /// The charter in force, as a coordinator tells it. What is made from it is checked by
-    /// everybody who reads the result against their own pinned charter.
+    /// Fetches the current charter from a coordinator, unverified. Anything built from it is
+    /// checked by its recipients against their own pinned charter.
     ///
     /// # Errors
-    /// Nobody answers, or the answer is no charter.
+    /// No coordinator answers, or the response is not a charter.
     pub(crate) async fn charter(&self) -> Result<Charter, Failure> {
         let response = self
             .client
@@ -253,7 +256,7 @@ impl Session {
             .await?;
         let note = response.charter.unwrap_or_default().note;
         Signed::parse(&note).map(|signed| signed.statement).map_err(|error| {
-            Failure::unverified(format!("the charter of the coordinator: {error}"))
+            Failure::unverified(format!("the coordinator sent an invalid charter: {error}"))
         })
     }
 
@@ -278,10 +281,10 @@ impl Session {
         Ok(self.client.list_facts(request).await?.facts)
     }
 
-    /// The cluster meant: the one named, the context's, or the charter's only one.
+    /// Returns the named cluster, or else the context's, or else the charter's only one.
     ///
     /// # Errors
-    /// Several clusters and none named.
+    /// The charter has several clusters and none is named.
     pub(crate) fn cluster(
         &self,
         named: Option<&ClusterId>,

@@ -1,18 +1,17 @@
-//! One meaning per exit code. Scripts may rely on them; `quorate help exit-codes` prints this
-//! table.
+//! The exit codes. Scripts can rely on them; `quorate help exit-codes` prints the table.
 
 use std::process::ExitCode;
 
-/// How a command ended. The numbers are part of the interface and never change their meaning.
+/// A command's exit code. The numbers are part of the interface and never change their meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exit {
-    /// Done; the answer is on standard output.
+    /// Success.
     Ok,
-    /// Something failed that no other code names.
+    /// A failure that no other code covers.
     Error,
     /// The command line or an argument is wrong; nothing was sent.
     Usage,
-    /// The answer is no: a verification failed, or what was asked about is not so.
+    /// A negative answer, or a failed verification.
     Negative,
     /// No quorum, no leader or no reachable coordinator; the outcome of a write may be unknown.
     NoQuorum,
@@ -20,11 +19,11 @@ pub(crate) enum Exit {
     RateLimited,
     /// The confirmation is missing; the message names the flag to add.
     NotConfirmed,
-    /// The state does not allow it: a rule, the slot, an expectation, a closed proposal.
+    /// A precondition failed: a rule, the slot, an expectation or a closed proposal.
     Precondition,
-    /// This identity may not do it.
+    /// This identity is not authorised.
     NotAuthorised,
-    /// `--wait` ran out of time; what was started goes on.
+    /// `--wait` timed out; the operation continues.
     WaitTimedOut,
     /// Ctrl-C.
     Interrupted,
@@ -49,7 +48,7 @@ impl Exit {
         Exit::Terminated,
     ];
 
-    /// The number the process ends with.
+    /// Returns the numeric code.
     pub(crate) const fn code(self) -> u8 {
         match self {
             Exit::Ok => 0,
@@ -67,7 +66,7 @@ impl Exit {
         }
     }
 
-    /// Its meaning, as `help exit-codes` prints it.
+    /// Returns the meaning that `help exit-codes` prints.
     pub(crate) const fn meaning(self) -> &'static str {
         match self {
             Exit::Ok => "ok",
@@ -77,9 +76,11 @@ impl Exit {
             Exit::NoQuorum => "no quorum, or no coordinator could be reached",
             Exit::RateLimited => "rate-limited: the message says when it is next allowed",
             Exit::NotConfirmed => "not confirmed: the message names the flag to add",
-            Exit::Precondition => "precondition failed: a rule, the slot, an expectation",
+            Exit::Precondition => {
+                "precondition failed: a rule, a running action or an --expect option"
+            }
             Exit::NotAuthorised => "not authorised: this identity may not do it",
-            Exit::WaitTimedOut => "the wait timed out; what was started goes on",
+            Exit::WaitTimedOut => "the wait timed out; the operation continues",
             Exit::Interrupted => "interrupted (SIGINT)",
             Exit::Terminated => "terminated (SIGTERM)",
         }

@@ -1,8 +1,9 @@
-//! Lets a test stop or kill this process at a named place. In debug builds alone.
+//! Lets a test stop or kill this process at a named failpoint. Debug builds only.
 //!
-//! The variable `QUORATE_FAILPOINTS` names a folder. Each place that is reached leaves an empty file of
-//! its name there. A file `order` in it, `<name> <kill|stop> <n>`, is obeyed by the first process
-//! that reaches the place for the n-th time since it saw the order; the file is called `obeyed` then.
+//! `QUORATE_FAILPOINTS` names a directory. Each failpoint that is reached creates an empty file of
+//! its name there. A file `order` with the content `<name> <kill|stop> <n>` applies to the first
+//! process that reaches the failpoint for the n-th time after seeing the order. That process
+//! renames the file to `obeyed`.
 
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -15,12 +16,12 @@ use rustix::process::{Signal, getpid, kill_process};
 const VARIABLE: &str = "QUORATE_FAILPOINTS";
 
 static FOLDER: OnceLock<PathBuf> = OnceLock::new();
-/// The places reached so far, one bit each.
+/// The failpoints reached so far, one bit each.
 static REACHED: AtomicU64 = AtomicU64::new(0);
-/// How often the ordered place was reached.
+/// The number of times that the ordered failpoint was reached.
 static TIMES: AtomicU64 = AtomicU64::new(0);
 
-/// Obeys orders from now on, if the variable is set.
+/// Enables failpoints if the variable is set.
 pub(crate) fn listen() {
     if let Some(folder) = std::env::var_os(VARIABLE) {
         FOLDER.get_or_init(|| folder.into());
@@ -32,16 +33,16 @@ fn reached(point: Failpoint) {
     let Some(folder) = FOLDER.get() else { return };
     let bit = 1_u64 << (point as u64);
     if REACHED.fetch_or(bit, Ordering::Relaxed) & bit == 0 {
-        // A test that finds it missing says so.
+        // If this fails, the test reports the missing file.
         drop(std::fs::write(folder.join(format!("{point:?}")), ""));
     }
     if let Some(signal) = ordered(folder, point) {
-        // Nothing forbids a process to do it to itself.
+        // A process may always signal itself.
         let _done = kill_process(getpid(), signal);
     }
 }
 
-/// What is to be done here and now. One process obeys, whoever else saw the order.
+/// Returns the signal to raise at this failpoint, if any. Only one process executes an order.
 fn ordered(folder: &Path, point: Failpoint) -> Option<Signal> {
     let order = file::read_text(folder.join("order"), file::LINE_BYTES_MAX).ok()?;
     let mut words = order.split_whitespace();

@@ -1,8 +1,7 @@
-//! Why a command failed, as people and scripts read it: one exit code, one stable reason, the
-//! facts.
+//! The failure of a command: an exit code, a stable reason and metadata.
 //!
-//! A refusal by a coordinator arrives as a gRPC status with details and keeps its reason; what this
-//! program finds out by itself has a [`LocalReason`]. Both print alike.
+//! A coordinator's refusal arrives as a gRPC status and keeps its reason. A failure detected by the
+//! CLI has a [`LocalReason`]. Both are printed the same way.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -26,21 +25,21 @@ macro_rules! local_reasons {
             /// Every local reason, alphabetically.
             pub(crate) const ALL: &'static [Self] = &[$(Self::$variant,)*];
 
-            /// The stable word.
+            /// Returns the stable reason code.
             pub(crate) const fn word(self) -> &'static str {
                 match self {
                     $(Self::$variant => $word,)*
                 }
             }
 
-            /// What the process ends with.
+            /// Returns the exit code.
             pub(crate) const fn exit(self) -> Exit {
                 match self {
                     $(Self::$variant => Exit::$exit,)*
                 }
             }
 
-            /// What it means, for `help reasons` and the reference.
+            /// Returns the meaning, for `help reasons` and the reference.
             pub(crate) const fn meaning(self) -> &'static str {
                 match self {
                     $(Self::$variant => $meaning,)*
@@ -53,56 +52,56 @@ macro_rules! local_reasons {
 local_reasons! {
     BadArgument = "BAD_ARGUMENT", Usage, "a flag, an argument or a value is wrong";
     ChecklistOpen = "CHECKLIST_OPEN", Precondition,
-        "a closing check did not pass by machine, and nobody signed it off";
+        "a closing check did not pass automatically and was not signed off";
     ConfigInvalid = "CONFIG_INVALID", Usage, "a configuration is wrong or names no coordinator";
     DemoFailed = "DEMO_FAILED", Error, "a process of the demo ended, or a step did not happen";
-    FileExists = "FILE_EXISTS", Error, "the file is there already; nothing is overwritten";
+    FileExists = "FILE_EXISTS", Error, "the file already exists; nothing is overwritten";
     FileFailed = "FILE_FAILED", Error, "a file could not be read or written";
     GateClosed = "GATE_CLOSED", Precondition,
-        "the gate cannot know that the member may start here and now; `why` says what is missing";
+        "the gate cannot confirm that the member may start; `why` says what is missing";
     GuaranteeBroken = "GUARANTEE_BROKEN", Negative,
         "`demo --assert` found a guarantee that does not hold";
     HoldRefused = "HOLD_REFUSED", Precondition,
-        "the agent of this host cannot hold or release its member; the message says why";
+        "this host's agent cannot hold or release its member; the message says why";
     Interrupted = "INTERRUPTED", Interrupted, "stopped by Ctrl-C, or a wait whose output was closed";
-    NotConfirmed = "NOT_CONFIRMED", NotConfirmed, "a dangerous act without its confirmation";
-    NotServed = "NOT_SERVED", Error, "what answers there is no public port of a coordinator";
+    NotConfirmed = "NOT_CONFIRMED", NotConfirmed, "a dangerous action was not confirmed";
+    NotServed = "NOT_SERVED", Error, "the address is not a coordinator's client port";
     PortBusy = "PORT_BUSY", Error, "a port that the demo needs is taken";
     ServerFailed = "SERVER_FAILED", Error, "a server could not start, or a fault stopped it";
     VerificationFailed = "VERIFICATION_FAILED", Negative,
         "a note, proof, leaf or log did not verify";
-    WaitTimedOut = "WAIT_TIMED_OUT", WaitTimedOut, "the state waited for was not reached in time";
+    WaitTimedOut = "WAIT_TIMED_OUT", WaitTimedOut, "the awaited state was not reached in time";
     WouldEquivocate = "WOULD_EQUIVOCATE", Precondition,
-        "this key signed another text for the same question";
+        "this key has already signed a conflicting statement";
 }
 
-/// A failed command. One pointer, because every function of this program may return one.
+/// A failed command. It is boxed, because almost every function may return one.
 #[derive(Debug, Clone, Serialize)]
 #[serde(transparent)]
 pub(crate) struct Failure(Box<Facts>);
 
-/// What is printed on standard error, and the exit code.
+/// The content of a failure.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(crate) struct Facts {
-    /// How the process ends.
+    /// The exit code.
     #[serde(skip)]
     pub exit: Exit,
-    /// The gRPC code's name, or `LOCAL` for what this program found out by itself.
+    /// The gRPC code's name, or `LOCAL` for a failure that the CLI detected.
     pub code: String,
     /// The stable reason.
     pub reason: String,
-    /// What, why, and who can change it.
+    /// The operation and the cause.
     pub message: String,
     /// Every dynamic part of the message.
     pub metadata: BTreeMap<String, String>,
     /// When the same request is next allowed, RFC 3339.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_allowed: Option<String>,
-    /// Who can change it and how, for eyes; programs have the reason.
+    /// The standard remedy for the reason, shown only in human-readable output.
     #[serde(skip)]
     pub remedy: Option<&'static str>,
-    /// The command or the page that helps.
+    /// The next step, usually a command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub help: Option<String>,
 }
@@ -128,7 +127,7 @@ impl std::ops::DerefMut for Failure {
 }
 
 impl Failure {
-    /// Words without any fact yet.
+    /// Creates a failure without metadata.
     pub(crate) fn bare(exit: Exit, code: &str, reason: &str, message: impl Into<String>) -> Self {
         Self::from(Facts {
             exit,
@@ -142,17 +141,17 @@ impl Failure {
         })
     }
 
-    /// A failure that this program found out by itself.
+    /// Creates a failure that the CLI detected.
     pub(crate) fn local(reason: LocalReason, message: impl Into<String>) -> Self {
         Self::bare(reason.exit(), "LOCAL", reason.word(), message)
     }
 
-    /// A failure for a reason that coordinators use too: nobody could be asked to refuse.
+    /// Creates a locally detected failure with a reason that coordinators also use.
     pub(crate) fn known(code: ErrorCode, message: impl Into<String>) -> Self {
         Self::bare(code.exit().into(), code.grpc().name(), code.reason(), message)
     }
 
-    /// The same failure under a reason that coordinators use too.
+    /// Changes the reason to one that coordinators also use.
     #[must_use]
     pub(crate) fn known_as(mut self, code: ErrorCode) -> Self {
         self.exit = code.exit().into();
@@ -160,23 +159,23 @@ impl Failure {
         self
     }
 
-    /// A wrong argument: exit 2.
+    /// Creates a usage error, with exit code 2.
     pub(crate) fn usage(message: impl Into<String>) -> Self {
         Self::local(LocalReason::BadArgument, message)
     }
 
-    /// A file that could not be read or written.
+    /// Creates the failure for a file that could not be read or written.
     pub(crate) fn file(path: &Path, error: impl Display) -> Self {
         Self::local(LocalReason::FileFailed, format!("{}: {error}", path.display()))
             .with("path", path.display())
     }
 
-    /// Something that did not verify: exit 3.
+    /// Creates a verification failure, with exit code 3.
     pub(crate) fn unverified(message: impl Into<String>) -> Self {
         Self::local(LocalReason::VerificationFailed, message)
     }
 
-    /// Adds one fact.
+    /// Adds one metadata entry.
     #[must_use]
     pub(crate) fn with(mut self, key: &str, value: impl Display) -> Self {
         self.metadata.insert(key.to_owned(), value.to_string());
@@ -193,7 +192,7 @@ impl Failure {
         masked
     }
 
-    /// Adds the command or the page that helps.
+    /// Adds the next step.
     #[must_use]
     pub(crate) fn help(mut self, help: impl Into<String>) -> Self {
         self.help = Some(help.into());
@@ -201,13 +200,13 @@ impl Failure {
     }
 }
 
-/// An error with its causes, on one line.
+/// Formats an error and its causes on one line.
 pub(crate) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut cause = error.source();
     while let Some(next) = cause {
         let words = next.to_string();
-        // Some errors repeat their cause in their own words.
+        // Some errors already include their cause in their message.
         if !text.ends_with(&words) {
             text = format!("{text}: {words}");
         }

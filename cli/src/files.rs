@@ -1,4 +1,4 @@
-//! Files of keys, notes and texts: read with their limits, created and never overwritten.
+//! Files of keys, notes and statements. Reads are bounded, and no file is overwritten.
 
 use std::fs;
 use std::io::Write;
@@ -13,9 +13,9 @@ use zeroize::Zeroizing;
 
 use crate::failure::{Failure, LocalReason};
 
-/// Where the shipped unit has an agent's configuration, and so every command that is not told.
+/// The default path of an agent's configuration, as in the shipped systemd unit.
 pub(crate) const AGENT_CONFIG: &str = "/etc/quorate/agent/agent.toml";
-/// The same for a coordinator's.
+/// The default path of a coordinator's configuration.
 pub(crate) const COORDINATOR_CONFIG: &str = "/etc/quorate/coordinator/coordinator.toml";
 
 impl From<KeyFileError> for Failure {
@@ -40,26 +40,27 @@ impl From<KeyFileError> for Failure {
     }
 }
 
-/// A new secret from the operating system's randomness.
+/// Generates a secret key.
 ///
 /// # Errors
-/// The operating system has none.
+/// The operating system provides no randomness.
 pub(crate) fn new_secret() -> Result<SecretKey, Failure> {
     let mut seed = Zeroizing::new([0_u8; 32]);
     random(seed.as_mut())?;
     Ok(SecretKey::from_seed(seed))
 }
 
-/// Fills `bytes` with randomness.
+/// Fills `bytes` with random data.
 ///
 /// # Errors
-/// The operating system has none.
+/// The operating system provides no randomness.
 pub(crate) fn random(bytes: &mut [u8]) -> Result<(), Failure> {
-    getrandom::fill(bytes)
-        .map_err(|error| Failure::local(LocalReason::FileFailed, format!("no randomness: {error}")))
+    getrandom::fill(bytes).map_err(|error| {
+        Failure::local(LocalReason::FileFailed, format!("cannot get random bytes: {error}"))
+    })
 }
 
-/// Makes a key: `path` with the secret, `path.vkey` with the public line.
+/// Generates a key, and writes the secret to `path` and the public key to `path.vkey`.
 ///
 /// # Errors
 /// Either file exists, or a write failed.
@@ -74,17 +75,17 @@ pub(crate) fn generate_key(
     Ok(vkey)
 }
 
-/// Reads a secret and the verifier key beside it, which must belong together.
+/// Reads a secret key and the verifier key beside it.
 ///
 /// # Errors
-/// A file is missing, not private or no key; or the two do not fit.
+/// A file is missing, not private or not a key, or the two do not match.
 pub(crate) fn read_key(path: &Path) -> Result<(SecretKey, VerifierKey), Failure> {
     let secret = key_file::load(path)?;
     let vkey = read_vkey(&key_file::vkey_path(path))?;
     if secret.public() != *vkey.public() {
         return Err(Failure::local(
             LocalReason::FileFailed,
-            format!("{}: the .vkey beside it is of another key", path.display()),
+            format!("{}: the .vkey file beside it belongs to a different key", path.display()),
         ));
     }
     Ok((secret, vkey))
@@ -93,12 +94,12 @@ pub(crate) fn read_key(path: &Path) -> Result<(SecretKey, VerifierKey), Failure>
 /// Reads a verifier key.
 ///
 /// # Errors
-/// No such file, or no verifier key in it.
+/// The file is missing or holds no verifier key.
 pub(crate) fn read_vkey(path: &Path) -> Result<VerifierKey, Failure> {
     String::from_utf8_lossy(&read_note(path)?)
         .trim_end()
         .parse()
-        .map_err(|error| Failure::file(path, format!("no verifier key: {error}")))
+        .map_err(|error| Failure::file(path, format!("not a verifier key: {error}")))
 }
 
 /// Reads a charter, a proposal or a signed note in its canonical form. See [`file::tidy_note`].
@@ -131,7 +132,7 @@ pub(crate) fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
     read.map_err(|error| Failure::file(path, error))
 }
 
-/// Creates a file that was not there, readable by everybody, durably.
+/// Durably creates a new world-readable file.
 ///
 /// # Errors
 /// It exists, or a write failed.
@@ -141,7 +142,7 @@ pub(crate) fn create(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
         if error.kind() != std::io::ErrorKind::AlreadyExists {
             return Failure::file(path, error);
         }
-        let message = format!("{}: exists already and is not overwritten", path.display());
+        let message = format!("{}: already exists and is not overwritten", path.display());
         Failure::local(LocalReason::FileExists, message)
     })?;
     file.write_all(bytes).and_then(|()| file.sync_all()).map_err(|error| Failure::file(path, error))

@@ -1,7 +1,7 @@
-//! The binary `quorate`: parse, call, print.
+//! The `quorate` binary.
 //!
-//! Reading order: [`args`] what can be typed, [`command`] one file per noun, [`output`] and
-//! [`failure`] what is printed, [`exit`] how the process ends, [`demo`] the demo.
+//! [`args`] parses the command line and [`command`] runs it. [`output`] and [`failure`] print the
+//! result, and [`exit`] defines the exit codes. [`demo`] is the demo.
 
 mod args;
 mod checks;
@@ -31,8 +31,8 @@ use crate::args::Cli;
 use crate::exit::Exit;
 use crate::failure::Failure;
 
-/// What a coordinator does is many small texts; glibc's allocator took a tenth of its time. This one is built
-/// not to ask for huge pages: whoever waits most of the time would hold nearly twice the memory.
+/// A coordinator makes many small allocations, on which glibc's allocator spent a tenth of its CPU
+/// time. mimalloc is built without huge pages, which would nearly double an idle daemon's memory.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
@@ -54,7 +54,7 @@ fn main() -> ExitCode {
     exit.into()
 }
 
-/// What a command returns: how to end, or why not.
+/// The result of a command.
 type Done = Result<Exit, Failure>;
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What coordinators answer, as failures of a command.
+//! Conversion of coordinators' errors to command failures.
 
 use std::io;
 
@@ -67,7 +67,8 @@ impl From<CallError> for Failure {
     }
 }
 
-/// Who answered, who did not and why, and what brings them back.
+/// Builds the no-quorum failure: which coordinators answered, why the others did not, and the next
+/// step.
 fn no_quorum(attempts: &Attempts) -> Failure {
     let (answered, silent): (Vec<_>, Vec<_>) = attempts.0.iter().partition(|one| one.answered);
     let (have, all) = (answered.len(), attempts.0.len());
@@ -104,7 +105,7 @@ fn no_quorum(attempts: &Attempts) -> Failure {
     Failure::known(ErrorCode::NoQuorum, message).help(help)
 }
 
-/// The reason without the address, which the id stands for, and without the system's number.
+/// Returns an attempt's cause without the address and the OS error number.
 fn plainly(attempt: &Attempt) -> String {
     let why = attempt.why.rsplit(&format!("{}: ", attempt.address)).next().unwrap_or_default();
     let why = why.strip_prefix(&format!("coordinator {}: ", attempt.id)).unwrap_or(why);
@@ -113,7 +114,7 @@ fn plainly(attempt: &Attempt) -> String {
     letters.next().map(|first| first.to_lowercase().chain(letters).collect()).unwrap_or_default()
 }
 
-/// The command as typed, with the request id that makes a repetition harmless.
+/// Returns the original command line with the request id that makes a retry safe.
 fn again(request_id: &str) -> String {
     let typed = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
     with_request_id(typed, request_id)
@@ -136,11 +137,16 @@ fn with_request_id(mut typed: impl Iterator<Item = String>, request_id: &str) ->
     shell::command(words.into_iter().chain(separator).chain(typed))
 }
 
-/// Ctrl-C, or the reason why it cannot be listened for.
+/// Builds the failure for Ctrl-C, or for a signal handler that cannot be installed.
 pub(crate) fn interrupted(error: Option<io::Error>) -> Failure {
     match error {
-        None => Failure::local(LocalReason::Interrupted, "interrupted; what was sent goes on"),
-        Some(error) => Failure::local(LocalReason::FileFailed, format!("no signals: {error}")),
+        None => Failure::local(
+            LocalReason::Interrupted,
+            "interrupted; a request that was already sent continues",
+        ),
+        Some(error) => {
+            Failure::local(LocalReason::FileFailed, format!("cannot handle signals: {error}"))
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Signing as a person. A key signs typed statements only, and votes only through its durable
+//! Signing as an operator. A key signs only typed statements, and votes only through its durable
 //! guard.
 
 use std::path::{Path, PathBuf};
@@ -13,57 +13,60 @@ use crate::connect::Context;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files;
 
-/// A key that signs notes, and where it stands.
+/// A note-signing key and its path.
 pub(crate) struct Signer {
     signer: NoteSigner,
     path: PathBuf,
 }
 
 impl Signer {
-    /// The key of a file, with its name from the `.vkey` beside it.
+    /// Loads a key, and its name from the `.vkey` file beside it.
     ///
     /// # Errors
-    /// The file is not private or no key, or the key signs log heads.
+    /// The file is not private or not a key, or it is a cosigning key.
     pub(crate) fn open(path: &Path) -> Result<Self, Failure> {
         let (secret, vkey) = files::read_key(path)?;
         if vkey.key_type() != KeyType::Note {
-            return Err(Failure::usage(format!("{}: signs log heads, not texts", path.display())));
+            return Err(Failure::usage(format!(
+                "{}: is a cosigning key, which signs only log heads; use an operator's key",
+                path.display()
+            )));
         }
         let signer = NoteSigner::new(vkey.name().clone(), secret);
         Ok(Self { signer, path: path.to_owned() })
     }
 
-    /// The key that was named, or `key.pem` of the caller's identity.
+    /// Loads the given key, or else `key.pem` of the caller's identity.
     ///
     /// # Errors
-    /// None was named and there is no identity; or as [`Signer::open`].
+    /// Neither is available; or as [`Signer::open`].
     pub(crate) fn of(key: Option<&Path>, context: &Context) -> Result<Self, Failure> {
         match (key, &context.identity) {
             (Some(path), _) => Self::open(path),
             (None, Some(folder)) => Self::open(&folder.join("key.pem")),
             (None, None) => {
-                Err(Failure::local(LocalReason::BadArgument, "nothing says which key to sign with")
+                Err(Failure::local(LocalReason::BadArgument, "no signing key is configured")
                     .help("--key FILE, or --identity DIR with key.pem"))
             }
         }
     }
 
-    /// Whose key it is.
+    /// Returns the key's name.
     pub(crate) fn name(&self) -> &KeyName {
         self.signer.vkey().name()
     }
 
-    /// The file it was read from: the guard stands beside it.
+    /// Returns the key's path. Its guard is stored beside it.
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The signer itself, for a guard.
+    /// Returns the underlying signer, for a guard.
     pub(crate) fn inner(&self) -> &NoteSigner {
         &self.signer
     }
 
-    /// Signs a statement that is no vote.
+    /// Signs a statement other than a vote.
     pub(crate) fn sign<S: Statement>(&self, statement: S) -> Signed<S> {
         self.signer.signed(statement)
     }
@@ -83,10 +86,10 @@ impl Signer {
     }
 }
 
-/// A fresh nonce.
+/// Generates a nonce.
 ///
 /// # Errors
-/// The operating system has no randomness.
+/// The operating system provides no randomness.
 pub(crate) fn nonce() -> Result<Nonce, Failure> {
     let mut bytes = [0; 16];
     files::random(&mut bytes)?;

@@ -143,7 +143,10 @@ fn a_ban_without_a_readable_time_to_live_is_not_signed() {
         for more in [&[][..], &["--reject"]] {
             let error = sign(&key, &proposal, more).refused(2, "BAD_ARGUMENT");
             let words = error["message"].as_str().unwrap_or_default();
-            assert!(words.starts_with("nobody opens this proposal: "), "{wrong:?}: {words}");
+            assert!(
+                words.starts_with("coordinators would refuse this proposal: "),
+                "{wrong:?}: {words}"
+            );
             assert!(words.ends_with("for example --param ttl-ms=600000"), "{wrong:?}: {words}");
             let help = error["help"].as_str().unwrap_or_default();
             assert!(help.contains("quorate proposal create"), "{help}");
@@ -330,7 +333,7 @@ fn a_server_that_runs_already_is_said_to() {
         let words = error["message"].as_str().unwrap_or_default();
         assert!(words.ends_with("it is in use by another process"), "{words}");
         assert!(
-            error["help"].as_str().is_some_and(|help| help.contains("runs already")),
+            error["help"].as_str().is_some_and(|help| help.contains("already running")),
             "{error}"
         );
     }
@@ -373,7 +376,7 @@ fn what_a_small_charter_cannot_lose_is_said_once_for_each_class_with_the_remedy(
     assert!((1..=3).contains(&warnings.len()), "{warnings:#?}");
     for warning in warnings {
         let words = warning.as_str().unwrap_or_default();
-        assert!(words.starts_with("losing ") && words.ends_with("avoids it"), "{words}");
+        assert!(words.starts_with("losing ") && words.ends_with("to avoid this"), "{words}");
     }
 }
 

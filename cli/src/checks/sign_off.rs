@@ -1,4 +1,4 @@
-//! What an operator signs off by name.
+//! The operator's sign-off of closing checks.
 
 use quorate_attest::id::Sentence;
 use quorate_attest::shell;
@@ -9,10 +9,10 @@ use crate::failure::{Failure, LocalReason};
 /// `--sign-off all`.
 const ALL: &str = "all";
 
-/// The reason to sign: with the checks that an operator signs off, by name if that fits `bytes_max`.
+/// Appends the signed-off checks to the reason, by name if that fits in `bytes_max`.
 ///
 /// # Errors
-/// A check did not pass by machine and is not signed off, or a name is none of them.
+/// A check neither passed nor was signed off, or a name is not an open check.
 pub(crate) fn sign_off(
     reason: &str,
     checks: &[Checked],
@@ -34,8 +34,8 @@ pub(crate) fn sign_off(
     if !left.is_empty() {
         let flags = shell::command(left.iter().flat_map(|one| ["--sign-off", one.check.as_str()]));
         let left = names(&left);
-        let why = format!("not passed by machine, and signed off by nobody: {left}");
-        let help = format!("{flags}, once you have looked yourself");
+        let why = format!("these checks did not pass automatically and are not signed off: {left}");
+        let help = format!("{flags}, after you have checked them yourself");
         return Err(Failure::local(LocalReason::ChecklistOpen, why)
             .with("checks", left)
             .help(help));

@@ -1,4 +1,4 @@
-//! What agents have signed of members, verified here.
+//! Verification of agents' signed observations.
 
 use quorate_attest::agent_statement::Observe;
 use quorate_attest::id::KeyName;
@@ -8,7 +8,7 @@ use quorate_attest::signed::{Signatures, Signed};
 
 use super::Of;
 
-/// What an agent has signed of a member.
+/// A fact about a member, signed by an agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Said {
     pub(super) agent: KeyName,
@@ -17,7 +17,7 @@ pub(super) struct Said {
     pub(super) observed: LogTime,
 }
 
-/// What fresh observations say of members, each by the signature of an agent of this cluster.
+/// Returns the facts from fresh observations that an agent of this cluster has signed.
 pub(super) fn signed_facts(of: &Of<'_>, notes: &[Vec<u8>], now: LogTime) -> Vec<Said> {
     let is_good = |signed: &Signed<Observe>| {
         let observe = &signed.statement;

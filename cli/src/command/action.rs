@@ -1,4 +1,4 @@
-//! `quorate action`: the remediation in effect; going on with a stuck one, and giving it up.
+//! `quorate action`: shows the running remediation, and re-issues or abandons a stuck one.
 
 use std::time::Duration;
 
@@ -20,10 +20,10 @@ use crate::failure::{Failure, LocalReason};
 use crate::signing::sentence;
 use crate::view::next_votes;
 
-/// Verbs of `action`.
+/// Subcommands of `action`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Show the remediation that holds each cluster's slot
+    /// Show the running remediation of each cluster
     #[command(after_help = "\
 Examples:
   quorate action current
@@ -35,24 +35,23 @@ Examples:
   quorate action reissue 1 --dry-run
   quorate action reissue shop/1 --confirm --wait
 
-For an executor that was away and is back: it goes on with what its journal says it started, and
-starts nothing anew. One that never comes back is given up with `quorate action abandon`.")]
+Use it when an executor returns after an outage. The executor resumes what its journal records as
+started, and starts nothing new. If it will not return, use `quorate action abandon`.")]
     Reissue(ReissueArgs),
-    /// Propose to give up a decision whose executor is lost; two operators must approve
+    /// Propose to abandon a decision whose executor is lost; two operators must approve
     #[command(after_help = "\
 Examples:
   quorate action abandon 1 --stopped 'power-off:rack7' --reason 'n4 burnt down' --confirm=shop
   quorate action abandon shop/1 --stopped 'disk-removed' --reason 'agent lost' --dry-run
 
-The operators vouch with their keys that the executor acts no longer: `--stopped` says how that is
-known.")]
+By approving, the operators attest that the executor has stopped. `--stopped` records how.")]
     Abandon(AbandonArgs),
 }
 
 /// Arguments of `action current`.
 #[derive(Debug, Args)]
 pub(crate) struct CurrentArgs {
-    /// Only of this cluster
+    /// Only this cluster
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
 }
@@ -62,7 +61,7 @@ pub(crate) struct CurrentArgs {
 pub(crate) struct ReissueArgs {
     /// NUMBER, CLUSTER/NUMBER, or the fencing token INCARNATION.NUMBER
     decision: String,
-    /// Its cluster; may be left out where there is one
+    /// The cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
     #[command(flatten)]
@@ -80,7 +79,7 @@ pub(crate) struct ReissueArgs {
 pub(crate) struct AbandonArgs {
     /// NUMBER, CLUSTER/NUMBER, or the fencing token INCARNATION.NUMBER
     decision: String,
-    /// Its cluster; may be left out where there is one
+    /// The cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
     /// How the executor was stopped, in one word
@@ -99,7 +98,7 @@ pub(crate) struct AbandonArgs {
     wait: Wait,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Current(args) => {
@@ -127,7 +126,7 @@ async fn reissue(args: ReissueArgs, env: &Env) -> Done {
             danger: Danger::Cluster,
             cluster: of.cluster.clone(),
             act: format!("re-issue decision {}/{}", of.cluster, of.number),
-            impact: vec!["executors   the same: each goes on from its own journal".to_owned()],
+            impact: vec!["executors   unchanged; each resumes from its own journal".to_owned()],
             answering: None,
         };
         question.settle(&args.confirmation, args.expect.expect_answering, &env.printer)?;
@@ -157,12 +156,16 @@ async fn abandon(args: AbandonArgs, env: &Env) -> Done {
     let charter = session.charter().await?;
     let of = decision::named(&session, &args.decision, args.cluster.as_ref()).await?;
     let proposer = session.identity.as_ref().map(quorate_proto::identity::Identity::key_name);
-    let proposer = proposer
-        .ok_or_else(|| Failure::local(LocalReason::ConfigInvalid, "proposing needs an identity"))?;
+    let proposer = proposer.ok_or_else(|| {
+        Failure::local(
+            LocalReason::ConfigInvalid,
+            "a proposal needs a client identity; add --identity or --context",
+        )
+    })?;
     let word = |flag: &str, text: &str| {
         text.parse().map_err(|error| Failure::usage(format!("{flag} {text}: {error}")))
     };
-    let stopped = "stopped".parse().map_err(|_| Failure::usage("the parameter's key"))?;
+    let stopped = "stopped".parse().map_err(|_| Failure::usage("invalid parameter key"))?;
     let cluster =
         ClusterId::new(of.cluster.as_str()).map_err(|error| Failure::usage(error.to_string()))?;
     let draft = proposal::Draft {
@@ -183,8 +186,8 @@ async fn abandon(args: AbandonArgs, env: &Env) -> Done {
             cluster: cluster.to_string(),
             act: format!("abandon decision {}/{}", of.cluster, of.number),
             impact: vec![
-                format!("frees       the slot of {}: another action may start", of.cluster),
-                format!("stopped     {} (you vouch for it)", args.stopped),
+                format!("frees       the slot of {}, so another action can start", of.cluster),
+                format!("stopped     {} (attested by you)", args.stopped),
             ],
             answering: None,
         };

@@ -1,4 +1,4 @@
-//! `quorate agent`: run one, list them, enrol a new journal. Also: the operators' signed acts.
+//! `quorate agent`: runs, lists and enrols agents. Also submits operators' signed acts.
 
 mod enrol;
 mod hold;
@@ -24,13 +24,13 @@ use crate::files::AGENT_CONFIG;
 use crate::signing::{Signer, nonce, sentence};
 use crate::{Done, clock};
 
-/// How long a signed act may wait to be appended.
+/// The validity period of a signed act.
 const ACT_VALIDITY: Duration = Duration::from_secs(600);
 
-/// Verbs of `agent`.
+/// Subcommands of `agent`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Run the agent beside one member until SIGTERM or Ctrl-C
+    /// Run the agent of one member until SIGTERM or Ctrl-C
     #[command(after_help = "\
 Examples:
   quorate agent run --config prod/agent-n4/agent.toml
@@ -40,13 +40,13 @@ Examples:
 SIGHUP reloads log_level, the TLS certificate and the playbooks. Other settings need a restart.
 QUORATE_LOG overrides log_level, for example QUORATE_LOG=debug.")]
     Run(RunArgs),
-    /// List the agents of the charter, and when each was last heard
+    /// List the charter's agents and when each last reported
     #[command(after_help = "\
 Examples:
   quorate agent list
   quorate agent list --cluster shop -o json")]
     List(ListArgs),
-    /// Accept a new journal of an agent whose host or disk was replaced or restored
+    /// Register a new journal for an agent whose host or disk was replaced or restored
     #[command(after_help = "\
 Examples:
   quorate agent enrol n4 --new-journal agent-n4/agent.toml --reason 'new host'
@@ -57,23 +57,23 @@ Make sure first that no other agent with that key is running. The first line cre
 and enrols it; it needs the agent's folder and an operator's identity on one host. Otherwise run
 the second line on the agent's host. It prints the third, which an operator runs anywhere.")]
     Enrol(enrol::EnrolArgs),
-    /// Keep this host's member stopped, and have its agent sign that it is
+    /// Stop this host's member and keep it stopped; its agent signs a statement of that
     #[command(after_help = "\
 Examples:
   quorate agent hold --config /etc/quorate/agent/agent.toml --reason 'rack 7 is given up' --wait
   quorate agent hold --reason 'rack 7 is given up' -o json
 
-Its gate refuses every start until the hold is released. A declaration of death may then say
---dead MEMBER=stop. Asked again, it shows how far the hold has come.")]
+The gate refuses every start until the hold is released. A declare-dead proposal can then use
+--dead MEMBER=stop. Run the command again to see the hold's progress.")]
     Hold(hold::HoldArgs),
-    /// End a hold: this host's member may start again
+    /// Release a hold, so that this host's member can start again
     #[command(after_help = "\
 Examples:
   quorate agent release --config /etc/quorate/agent/agent.toml --wait
   quorate agent release -o json
 
-The member may start once nothing that rests on the stop can be decided any more. Nothing is
-released that is declared dead: only `readmit` brings it back.")]
+The member can start once no proposal that relies on the stop can still be decided. A member that
+was declared dead is not released; it needs `readmit`.")]
     Release(hold::ReleaseArgs),
     /// Start this host's member through its gate, as the agent would
     #[command(after_help = "\
@@ -86,13 +86,13 @@ restarts single members only.")]
     StartMember(start::StartArgs),
 }
 
-/// What an agent needs to start.
+/// Arguments of `agent run`.
 #[derive(Debug, Args)]
 pub(crate) struct RunArgs {
-    /// Its configuration file
+    /// Configuration file
     #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
     config: PathBuf,
-    /// How log lines are written [default: pretty on a terminal, json elsewhere]
+    /// Log format [default: pretty on a terminal, otherwise json]
     #[arg(long, value_enum, value_name = "FORMAT")]
     log_format: Option<service::LogFormat>,
     /// Validate the configuration and the files it names, then exit; safe beside a running daemon
@@ -103,12 +103,12 @@ pub(crate) struct RunArgs {
 /// Arguments of `agent list`.
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    /// Only of this cluster
+    /// Only this cluster
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Run(args) if args.check => service::check::agent(&args.config, env.printer),
@@ -143,19 +143,19 @@ async fn list(args: &ListArgs, env: &Env) -> Done {
     Ok(Exit::Ok)
 }
 
-/// An act that one operator may do alone.
+/// An act that needs only one operator.
 pub(super) struct ActOf {
-    /// The cluster; none: the only one.
+    /// The cluster, or `None` for the only one.
     pub(super) cluster: Option<String>,
-    /// Which act.
+    /// The kind of act.
     pub(super) act: ActKind,
-    /// What it is about.
+    /// Its subject.
     pub(super) subject: String,
-    /// The evidence file that a close names.
+    /// The digest of the evidence file, when closing an incident.
     pub(super) evidence: Vec<Digest>,
-    /// Why.
+    /// The reason.
     pub(super) reason: String,
-    /// The key; none: the identity's.
+    /// The signing key, or `None` for the identity's own.
     pub(super) key: Option<PathBuf>,
 }
 

@@ -1,4 +1,4 @@
-//! `quorate automation`: pause and resume what has not started.
+//! `quorate automation`: pauses and resumes new actions.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,19 +19,19 @@ use crate::output::time::parse_span;
 use crate::signing::{Signer, nonce, sentence};
 use crate::{Done, clock};
 
-/// How long a signed statement may wait to be appended.
+/// The validity period of a signed statement.
 const VALIDITY: Duration = Duration::from_secs(600);
 
-/// Verbs of `automation`.
+/// Subcommands of `automation`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Stop what has not started; never an abandon, an undo or a continuation
+    /// Prevent new actions from starting; abandons, rollbacks and continuations are exempt
     #[command(after_help = "\
 Examples:
   quorate automation pause --reason 'CHG-1234' --for 2h
   quorate automation pause --reason 'CHG-1234' --for 2h --cluster shop")]
     Pause(PauseArgs),
-    /// End your own pause of a cluster, or of all; two operators together end everybody's
+    /// End your own pause; two operators together can end all pauses
     #[command(after_help = "\
 Examples:
   quorate automation resume --reason 'CHG-1234 done'
@@ -47,7 +47,7 @@ pub(crate) struct PauseArgs {
     /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE")]
     reason: String,
-    /// How long; it ends by itself
+    /// Duration of the pause
     #[arg(long = "for", value_name = "SPAN", value_parser = parse_span)]
     span: Duration,
     #[command(flatten)]
@@ -65,7 +65,7 @@ pub(crate) struct ResumeArgs {
         conflicts_with = "note"
     )]
     reason: Option<String>,
-    /// Add a signature to a resume that another operator began: together they end every pause there
+    /// Co-sign another operator's resume note; two signatures end every pause in its scope
     #[arg(long, value_name = "FILE", conflicts_with = "cluster")]
     note: Option<PathBuf>,
     /// Print the note for the next operator instead of submitting it
@@ -75,7 +75,7 @@ pub(crate) struct ResumeArgs {
     common: Common,
 }
 
-/// What both need.
+/// Options of both subcommands.
 #[derive(Debug, Args)]
 struct Common {
     /// Only this cluster
@@ -88,7 +88,7 @@ struct Common {
     mutation: Mutation,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     let session = env.session()?;
     match verb {
@@ -106,7 +106,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
                     let resume = begin(&session, Automation::Running, &args.common, reason, None);
                     signer.sign(resume.await?)
                 }
-                (None, None) => return Err(Failure::usage("--reason, or --note")),
+                (None, None) => return Err(Failure::usage("give --reason or --note")),
             };
             if args.print {
                 env.printer.raw(&signed.to_bytes())?;

@@ -1,4 +1,4 @@
-//! `quorate budget`: what is left, and when more is allowed.
+//! `quorate budget`: shows rate limits and resets circuit breakers.
 
 use clap::{Args, Subcommand};
 use quorate_attest::id::ClusterId;
@@ -10,16 +10,16 @@ use crate::Done;
 use crate::args::Mutation;
 use crate::exit::Exit;
 
-/// Verbs of `budget`.
+/// Subcommands of `budget`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Show every budget key: used, limit, next allowed, cooldown, breaker
+    /// Show each budget's usage, limit, next allowed time, cooldown and circuit breaker
     #[command(after_help = "\
 Examples:
   quorate budget show
   quorate budget show --cluster shop -o json")]
     Show(ShowArgs),
-    /// Close the breaker of a target after you have looked why attempts failed
+    /// Reset a target's circuit breaker, after investigating why its attempts failed
     #[command(after_help = "\
 Examples:
   quorate budget reset member:n4 --reason 'disk replaced'
@@ -30,7 +30,7 @@ Examples:
 /// Arguments of `budget show`.
 #[derive(Debug, Args)]
 pub(crate) struct ShowArgs {
-    /// Only of this cluster; the global key is always shown
+    /// Only this cluster; the global budget is always shown
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
 }
@@ -38,9 +38,9 @@ pub(crate) struct ShowArgs {
 /// Arguments of `budget reset`.
 #[derive(Debug, Args)]
 pub(crate) struct ResetArgs {
-    /// The target whose breaker is open
+    /// The target whose circuit breaker is open
     target: String,
-    /// Its cluster; may be left out where there is one
+    /// The cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
     /// The reason, in any language, up to 1,000 characters
@@ -53,7 +53,7 @@ pub(crate) struct ResetArgs {
     mutation: Mutation,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     let session = env.session()?;
     match verb {

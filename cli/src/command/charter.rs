@@ -1,4 +1,4 @@
-//! `quorate charter`: the root of trust. Show it, sign the next one, put it in force.
+//! `quorate charter`: shows, signs and amends the charter, which is the root of trust.
 
 use std::path::{Path, PathBuf};
 
@@ -19,35 +19,35 @@ use crate::failure::{Failure, chain};
 use crate::files;
 use crate::signing::Signer;
 
-/// Verbs of `charter`.
+/// Subcommands of `charter`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Show the charter in force, one of an epoch, or one in a file
+    /// Show the current charter, that of an earlier epoch, or one in a file
     #[command(after_help = "\
 Examples:
   quorate charter show
   quorate charter show --file prod/charter.leaf
   quorate charter show --epoch 1 --note > charter.leaf")]
     Show(ShowArgs),
-    /// Print the next epoch's text: the charter in force with other playbooks, to edit and sign
+    /// Print a draft of the next epoch's charter, to edit and sign
     #[command(after_help = "\
 Examples:
   quorate charter next --playbook deploy/playbooks/s35-node-crash.toml > next.charter
   quorate charter next --file prod/charter.leaf --playbook s35.toml --playbook s36.toml")]
     Next(NextArgs),
-    /// Sign a charter; the note goes to standard output. Works without a network
+    /// Sign a charter offline and print the signed note
     #[command(after_help = "\
 Examples:
   quorate charter sign --key ana.pem next.charter > ana.note
   quorate charter sign --key ben.pem ana.note > both.note")]
     Sign(SignArgs),
-    /// Put a signed charter of the next epoch in force; open proposals end with the old one
+    /// Submit the signed charter of the next epoch; this ends all open proposals
     #[command(after_help = "\
 Examples:
   quorate charter amend --note ana.note --note ben.note --dry-run
   quorate charter amend --note both.note --confirm=example.org/prod")]
     Amend(AmendArgs),
-    /// Set the log's time back to this machine's clock, after the coordinators' clocks were ahead
+    /// Set the log's time back to this host's clock, after the coordinators' clocks ran ahead
     #[command(after_help = "\
 Examples:
   quorate charter reset-time --key ana.pem --key ben.pem
@@ -61,13 +61,13 @@ Signs and submits an amendment. If the keys are on different machines, use
 /// Arguments of `charter show`.
 #[derive(Debug, Args)]
 pub(crate) struct ShowArgs {
-    /// The charter of this epoch [default: the one in force]
+    /// Show the charter of this epoch [default: the current one]
     #[arg(long, value_name = "EPOCH", conflicts_with = "file")]
     epoch: Option<u64>,
-    /// A charter in a file, a note or a bare text; asks nobody
+    /// Read the charter, signed or not, from this file instead of the coordinators
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// Print the exact signed note, and nothing else
+    /// Print only the exact signed note
     #[arg(long)]
     note: bool,
     /// Print the exact text without signatures, to edit and sign
@@ -78,16 +78,16 @@ pub(crate) struct ShowArgs {
 /// Arguments of `charter next`.
 #[derive(Debug, Args)]
 pub(crate) struct NextArgs {
-    /// The charter to go on from [default: the one in force]
+    /// The charter to start from [default: the current one]
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
-    /// A playbook to pin by its digest; one of the same row is replaced
+    /// Playbook to pin by its digest; it replaces one with the same id
     #[arg(long = "playbook", value_name = "FILE")]
     playbooks: Vec<PathBuf>,
     /// Raise the rules to the newest version; upgrade every coordinator and agent first
     #[arg(long)]
     upgrade: bool,
-    /// Set the log's time back to this machine's clock
+    /// Set the log's time back to this host's clock
     #[arg(long)]
     reset_time: bool,
 }
@@ -108,7 +108,7 @@ pub(crate) struct ResetTimeArgs {
 /// Arguments of `charter sign`.
 #[derive(Debug, Args)]
 pub(crate) struct SignArgs {
-    /// The charter's text, or a note that others have signed; `-` for standard input
+    /// The charter, unsigned or signed by others; `-` for standard input
     charter: PathBuf,
     /// The key to sign with
     #[arg(long, value_name = "FILE")]
@@ -118,14 +118,14 @@ pub(crate) struct SignArgs {
 /// Arguments of `charter amend`.
 #[derive(Debug, Args)]
 pub(crate) struct AmendArgs {
-    /// Signed notes over one charter; their signatures are put together
+    /// Signed notes of the same charter; their signatures are combined
     #[arg(long = "note", value_name = "FILE", required = true)]
     notes: Vec<PathBuf>,
     #[command(flatten)]
     submission: Submission,
 }
 
-/// Options of the verbs that submit an amendment.
+/// Options of the subcommands that submit an amendment.
 #[derive(Debug, Args)]
 struct Submission {
     #[command(flatten)]
@@ -136,7 +136,7 @@ struct Submission {
     confirmation: Confirmation,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Show(args) => show(&args, env).await,
@@ -147,7 +147,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     }
 }
 
-/// A charter with the signatures it has, which may be none. Nothing is verified.
+/// Reads a charter and its signatures, if any. Nothing is verified.
 pub(super) fn read(path: &Path) -> Result<Signed<Charter>, Failure> {
     let bytes = files::read_note(path)?;
     let wrong = |error: &dyn std::error::Error| {
@@ -161,7 +161,7 @@ pub(super) fn read(path: &Path) -> Result<Signed<Charter>, Failure> {
     Ok(Signed { statement: charter, lines: Vec::new() })
 }
 
-/// The charter as a message: one shape, whether it comes from a file or from a coordinator.
+/// Converts a charter to the API message, so that files and coordinators give the same output.
 fn message(signed: &Signed<Charter>) -> v1::Charter {
     let charter = &signed.statement;
     let clusters = charter.cluster.iter().map(|line| v1::CharterCluster {
@@ -223,7 +223,7 @@ async fn show(args: &ShowArgs, env: &Env) -> Done {
     Ok(Exit::Ok)
 }
 
-/// The text of the next epoch; whoever signs it has read it.
+/// Prints the next epoch's charter for review and signing.
 async fn next(args: &NextArgs, env: &Env) -> Done {
     let charter = match &args.file {
         Some(path) => read(path)?.statement,
@@ -243,9 +243,9 @@ async fn next(args: &NextArgs, env: &Env) -> Done {
         charter.playbook.retain(|line| line.playbook != playbook.id);
         charter.playbook.push(playbook.pinned_by());
     }
-    // Its own rules are checked here, before anybody signs it.
+    // Validate the draft before anyone signs it.
     let charter = Charter::parse(&charter.text())
-        .map_err(|error| Failure::usage(format!("no valid charter: {error}")))?;
+        .map_err(|error| Failure::usage(format!("invalid charter: {error}")))?;
     env.printer.raw(charter.text().as_bytes())?;
     Ok(Exit::Ok)
 }
@@ -253,7 +253,10 @@ async fn next(args: &NextArgs, env: &Env) -> Done {
 /// Returns the same charter for the next epoch.
 fn successor(mut charter: Charter, upgrade: bool) -> Result<Charter, Failure> {
     charter.previous = Some(charter.id());
-    charter.epoch = charter.epoch.next().ok_or_else(|| Failure::usage("there is no next epoch"))?;
+    charter.epoch = charter
+        .epoch
+        .next()
+        .ok_or_else(|| Failure::usage("the charter has the highest possible epoch"))?;
     if upgrade {
         charter.set_version(Version::LATEST);
     }
@@ -306,7 +309,7 @@ fn sign(args: &SignArgs, env: &Env) -> Done {
     let read = read(&args.charter)?;
     let signer = Signer::open(&args.key)?;
     env.printer.say(format!(
-        "{} signs charter {} of epoch {}",
+        "{} signed charter {} of epoch {}",
         signer.name(),
         read.statement.id(),
         read.statement.epoch
@@ -331,7 +334,7 @@ async fn amend(args: AmendArgs, env: &Env) -> Done {
             }
             Some(_) => {
                 return Err(Failure::unverified(format!(
-                    "{}: is of another charter than the first note",
+                    "{}: signs a different charter than the first note",
                     path.display()
                 )));
             }
@@ -364,7 +367,7 @@ async fn submit(
     let question = Question {
         danger: Danger::Irreversible,
         cluster: signed.statement.origin.network.to_string(),
-        act: format!("put epoch {} in force", signed.statement.epoch),
+        act: format!("activate epoch {}", signed.statement.epoch),
         impact: [
             format!("charter     {}", signed.statement.id()),
             format!("ends        {ended} open proposals"),

@@ -1,4 +1,4 @@
-//! `quorate completions SHELL`, hidden: for packages.
+//! `quorate completions SHELL`: a hidden command for packagers.
 
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
@@ -8,7 +8,7 @@ use crate::Done;
 use crate::args::Cli;
 use crate::exit::Exit;
 
-/// The shell.
+/// Arguments of `completions`.
 #[derive(Debug, Args)]
 pub(crate) struct CompletionsArgs {
     /// The shell to complete for

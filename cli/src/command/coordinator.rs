@@ -1,4 +1,4 @@
-//! `quorate coordinator run`: the server.
+//! `quorate coordinator run`.
 
 use std::path::PathBuf;
 
@@ -8,10 +8,10 @@ use super::{Env, service};
 use crate::Done;
 use crate::files::COORDINATOR_CONFIG;
 
-/// Verbs of `coordinator`.
+/// Subcommands of `coordinator`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Run a coordinator until SIGTERM or Ctrl-C; never creates a data directory
+    /// Run a coordinator until SIGTERM or Ctrl-C; its data directory must exist
     #[command(after_help = "\
 Examples:
   quorate coordinator run --config prod/coordinator-1/coordinator.toml
@@ -23,13 +23,13 @@ QUORATE_LOG overrides log_level, for example QUORATE_LOG=debug.")]
     Run(RunArgs),
 }
 
-/// What a server needs to start.
+/// Arguments of `coordinator run`.
 #[derive(Debug, Args)]
 pub(crate) struct RunArgs {
-    /// Its configuration file
+    /// Configuration file
     #[arg(long, value_name = "FILE", default_value = COORDINATOR_CONFIG)]
     pub config: PathBuf,
-    /// How log lines are written [default: pretty on a terminal, json elsewhere]
+    /// Log format [default: pretty on a terminal, otherwise json]
     #[arg(long, value_enum, value_name = "FORMAT")]
     pub log_format: Option<service::LogFormat>,
     /// Validate the configuration and the files it names, then exit; safe beside a running daemon
@@ -37,7 +37,7 @@ pub(crate) struct RunArgs {
     check: bool,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Run(args) if args.check => service::check::coordinator(&args.config, env.printer),

@@ -1,4 +1,4 @@
-//! `quorate decision`: what was decided, proof of it, and the operators' acknowledgement.
+//! `quorate decision`: lists, shows, proves and acknowledges decisions.
 
 use clap::{Args, Subcommand};
 use quorate_attest::id::ClusterId;
@@ -21,7 +21,7 @@ use crate::failure::Failure;
 use crate::output::Format;
 use crate::view::Plain;
 
-/// Verbs of `decision`.
+/// Subcommands of `decision`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     /// List decisions, newest first
@@ -30,29 +30,29 @@ Examples:
   quorate decision list
   quorate decision list --unacknowledged -o json")]
     List(ListArgs),
-    /// Show one decision: token, votes, who executed it, with what effect
+    /// Show a decision's fencing token, votes, executors and outcome
     #[command(after_help = "\
 Examples:
   quorate decision show 1
   quorate decision show 1 --wait
   quorate decision show shop/1 -o yaml")]
     Show(ShowArgs),
-    /// Print decisions as they are made and change, until Ctrl-C
+    /// Stream new and changed decisions until Ctrl-C
     #[command(after_help = "\
 Examples:
   quorate decision watch
   quorate decision watch --from 42 -o jsonl")]
     Watch(WatchArgs),
-    /// Acknowledge a decision or an ended proposal: automation may act on the target again
+    /// Acknowledge a decision or an ended proposal, so that automation can act on its target again
     #[command(after_help = "\
 Examples:
   quorate decision ack 1 --comment 'disk replaced, CHG-1234'
   quorate decision ack sha256:4bc34386b30d --comment 'seen'
 
-After a decision its cooldown ends; after a vetoed, rejected or withdrawn proposal automation may
-open its like again.")]
+Acknowledging a decision ends its cooldown. Acknowledging a vetoed, rejected or withdrawn proposal
+lets automation propose the same action again.")]
     Ack(AckArgs),
-    /// Print the certificate: a C2SP tlog-proof file that anyone can check offline
+    /// Print a decision's certificate, a C2SP tlog-proof file that can be verified offline
     #[command(after_help = "\
 Examples:
   quorate decision certificate 1 > 1.tlog-proof
@@ -63,19 +63,19 @@ Examples:
 /// Arguments of `decision list`.
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    /// Only of this cluster
+    /// Only this cluster
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
-    /// Only of this kind
+    /// Only this kind
     #[arg(long, value_name = "KIND")]
     kind: Option<String>,
-    /// Only with this target
+    /// Only this target
     #[arg(long, value_name = "TARGET")]
     target: Option<String>,
-    /// Only those that no operator has acknowledged
+    /// Only unacknowledged decisions
     #[arg(long)]
     unacknowledged: bool,
-    /// At most this many
+    /// Maximum number of results
     #[arg(long, default_value_t = 50, value_name = "N")]
     limit: u32,
 }
@@ -99,10 +99,10 @@ pub(crate) struct CertificateArgs {
 /// Arguments of `decision watch`.
 #[derive(Debug, Args)]
 pub(crate) struct WatchArgs {
-    /// First leaf index to look at; the last line printed says where to resume
+    /// Leaf index to start from; the last line printed says where to resume
     #[arg(long, default_value_t = 0, value_name = "INDEX")]
     from: u64,
-    /// Only of this cluster
+    /// Only this cluster
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
     /// Stop after this many events
@@ -115,7 +115,7 @@ pub(crate) struct WatchArgs {
 pub(crate) struct AckArgs {
     /// NUMBER, CLUSTER/NUMBER, the fencing token INCARNATION.NUMBER, or a proposal id sha256:…
     decision: String,
-    /// What was found and done; it is signed and stays in the log
+    /// What you found and did; it is signed and stored in the log
     #[arg(long, value_name = "SENTENCE")]
     comment: String,
     /// The key to sign with [default: key.pem of the identity]
@@ -125,7 +125,7 @@ pub(crate) struct AckArgs {
     mutation: Mutation,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::List(args) => list(&args, env).await,
@@ -136,7 +136,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     }
 }
 
-/// A decision from what was typed.
+/// Resolves a decision number or fencing token.
 pub(super) async fn named(
     session: &Session,
     typed: &str,
@@ -153,7 +153,9 @@ pub(super) async fn named(
     let number = match rest.parse::<FencingToken>() {
         Ok(token) => token.number.get(),
         Err(_) => rest.parse().ok().filter(|number| *number > 0).ok_or_else(|| {
-            Failure::usage(format!("{typed:?} is no decision: NUMBER, CLUSTER/NUMBER or TOKEN"))
+            Failure::usage(format!(
+                "{typed:?} is not a decision; expected NUMBER, CLUSTER/NUMBER or TOKEN"
+            ))
         })?,
     };
     let cluster = match cluster.or_else(|| session.context.cluster.clone()) {
@@ -276,7 +278,7 @@ async fn certificate(args: &CertificateArgs, env: &Env) -> Done {
         })
         .await?;
     match env.printer.format() {
-        // The file itself is the answer; programs that want JSON get it with its context.
+        // By default the output is the file itself; JSON output adds its context.
         Format::Table => env.printer.document(&response.certificate)?,
         Format::Json | Format::Jsonl | Format::Yaml => env.printer.print(&Plain(&response))?,
     }

@@ -1,4 +1,5 @@
-//! `quorate gate`: may this member start, and how? Then it becomes the member's own command.
+//! `quorate gate`: checks whether a member may start, then replaces itself with the member's
+//! command.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -22,11 +23,12 @@ use crate::files::AGENT_CONFIG;
 use crate::output::time::parse_span;
 use crate::output::{Paper, View};
 
-/// How long it waits after a boot until the agent has heard the coordinators: less than systemd gives a start.
+/// The wait after a boot for the agent to reach the coordinators. It is shorter than systemd's
+/// start timeout.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(250);
 
-/// What the gate stands in front of.
+/// Arguments of `gate`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -34,18 +36,18 @@ Examples:
   quorate gate --config agent.toml --alone-argument=--single -- ledger --data n1
   quorate gate --config /etc/quorate/agent/agent.toml
 
-The last line starts nothing and answers by its exit code, as ExecCondition= of systemd asks:
-0 lets the unit start, 7 skips it. A start alone is permitted once, by a declare-dead decision
-that its agent is carrying out; only then the arguments of --alone-argument are appended, or
-etcd's force-new-cluster is set. Any other start that has such a setting is refused.")]
+Without a command, the gate answers by its exit code, for systemd's ExecCondition=: 0 lets the
+unit start and 7 skips it. A member may start as a single-node cluster only once, while its agent
+executes a declare-dead decision. Only then does the gate append the --alone-argument values or
+set etcd's force-new-cluster. It refuses any other start with such a setting.")]
 pub(crate) struct GateArgs {
-    /// The configuration of the agent beside this member
+    /// Configuration file of this member's agent
     #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
     config: PathBuf,
-    /// An argument that makes the command start alone; appended only when that is permitted
+    /// Argument that starts the member as a single-node cluster; appended only when permitted
     #[arg(long = "alone-argument", value_name = "ARG", allow_hyphen_values = true)]
     alone_arguments: Vec<OsString>,
-    /// Without a fresh head or peer statements, print a request for two operators and wait this long
+    /// If neither coordinators nor peers can confirm the start, request a permit and wait this long
     #[arg(long, value_name = "SPAN", value_parser = parse_span, env = permit::WAIT_VARIABLE)]
     wait_for_permit: Option<Duration>,
     /// The member's start command and its arguments; no shell is involved
@@ -81,14 +83,15 @@ impl View for Answer {
     }
 }
 
-/// Decides, and becomes the command if it may start.
+/// Runs the gate, and executes the command if the member may start.
 pub(crate) fn run(args: &GateArgs, env: &Env) -> Done {
     let config =
         Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
     let mut gate = Gate::of(&config, Clock::system())
         .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
     let launch = Launch::new(&args.command, std::env::vars_os(), None);
-    // Built before the permission is taken, so that none is spent on a start that would not be alone.
+    // Built first, so that the single-use permission is not spent on a start that would be an
+    // ordinary one.
     let alone = alone_launch(args, &config, &launch);
     let means = match (args.command.first(), &alone) {
         (Some(program), Some(Ok(_))) => Means::Alone { program },
@@ -126,7 +129,7 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> Done {
         env.printer.say(format!("gate: {warning}"));
     }
     Failpoint::MemberToStart.reach();
-    // The same process goes on under another program: a pid file that names it stays right.
+    // `exec` keeps the process id, so a pid file stays valid.
     Err(Failure::file(program.as_ref(), launch.exec()))
 }
 
@@ -140,7 +143,8 @@ fn guards_etcd(args: &GateArgs, config: &Config) -> bool {
     config.adapter.contains_key("etcd") || args.alone_arguments.iter().any(is_force_new_cluster)
 }
 
-/// Builds the start alone; `None` if this gate knows no way to start the command alone.
+/// Builds the single-node start command, or returns `None` if the gate cannot start this command
+/// that way.
 fn alone_launch(
     args: &GateArgs,
     config: &Config,
@@ -154,7 +158,8 @@ fn alone_launch(
     (!args.alone_arguments.is_empty()).then_some(Ok(launch))
 }
 
-/// Refuses an ordinary start that has a start-alone setting. Returns a warning if that cannot be told.
+/// Refuses an ordinary start that has a single-node setting. Returns a warning if that cannot be
+/// checked.
 fn check_not_alone(
     args: &GateArgs,
     config: &Config,
@@ -166,8 +171,8 @@ fn check_not_alone(
             let member = &config.member;
             let words =
                 format!("{setting} would start {member} alone, and no decision permits that");
-            let help =
-                "remove the setting; the gate adds it to the one start that a declare-dead permits";
+            let help = "remove the setting; the gate adds it itself when a declare-dead decision \
+                     permits it";
             Err(refused_alone("unpermitted", words, config).help(help))
         }
         // The path may be one inside a container. If it is simply wrong, etcd does not start either.
@@ -180,7 +185,8 @@ fn refused_alone(why: &str, words: String, config: &Config) -> Failure {
     failure.with("cluster", &config.cluster).with("member", &config.member)
 }
 
-/// After a boot the member comes up together with its agent, which has yet to hear the coordinators.
+/// Decides on the start. After a boot it waits for the agent, which starts together with the
+/// member.
 fn decide(gate: &Gate, means: Means<'_>, args: &GateArgs) -> Result<Allowed, Refusal> {
     let end = Instant::now() + PATIENCE;
     loop {
@@ -238,7 +244,7 @@ fn way_back(config: &Config) -> String {
     }
 }
 
-/// The refusal with its reason, its facts and what changes it.
+/// Converts a refusal to a failure with its reason, metadata and next step.
 pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
     let member = &config.member;
     let readmit = way_back(config);
@@ -260,10 +266,9 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
                 .with("identity", identity)
                 .help(readmit)
         }
-        Refusal::NotReadmittedHere { what, wanted, .. } => closed("readmission", &words)
-            .with("what", what)
-            .with("wanted", wanted)
-            .help(readmit),
+        Refusal::NotReadmittedHere { what, wanted, .. } => {
+            closed("readmission", &words).with("what", what).with("wanted", wanted).help(readmit)
+        }
         Refusal::Unclaimed { token, .. } => closed("unclaimed", &words)
             .with("token", token)
             .help("keep its agent running and try again; `quorate action current` shows the wait"),
@@ -271,15 +276,17 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
             "{}; or add the member by hand and start it with --initial-cluster-state=existing",
             rejoin(config)
         )),
-        Refusal::NotMember { .. } => closed("roster", &words)
-            .help("operators add a member with `quorate charter amend`"),
+        Refusal::NotMember { .. } => {
+            closed("roster", &words).help("operators add a member with `quorate charter amend`")
+        }
         Refusal::NothingKnown { .. } => closed("nothing-known", &words)
             .help("start its agent and let it reach the coordinators: `quorate agent run`"),
-        Refusal::Stale { as_of, .. } => closed("stale", &words)
-            .with("as_of", as_of.utc())
-            .help("let its agent reach the coordinators; `quorate status` says whether they have a quorum"),
+        Refusal::Stale { as_of, .. } => closed("stale", &words).with("as_of", as_of.utc()).help(
+            "let its agent reach the coordinators; `quorate status` shows whether they have a \
+                 quorum",
+        ),
         Refusal::Unheard { .. } => closed("boot", &words)
-            .help("set this machine's clock and let its agent reach the coordinators"),
+            .help("correct this host's clock and let its agent reach the coordinators"),
         Refusal::NoFreshHead { cause, .. } => {
             let mut failure = self::failure(cause, config).help(permit::next_step(config));
             failure.message = words;
@@ -287,12 +294,15 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
         }
         // The same reason as without the peer's answer: this gate's own head is too old.
         Refusal::DeadByPeer { peer, .. } => closed("stale", &words).with("peer", peer).help(
-            "bring back the coordinators; then this gate says whether the member needs a readmission",
+            "restore the coordinators; the gate then reports whether the member must be \
+                 readmitted",
         ),
-        Refusal::Alarm { .. } => closed("alarm", &words)
-            .help("operators find out who signed both heads, then enrol a new journal of the agent"),
+        Refusal::Alarm { .. } => closed("alarm", &words).help(
+            "investigate which coordinators signed both heads, then enrol a new journal for \
+                 the agent",
+        ),
         Refusal::AgentFailed { .. } => {
-            closed("agent", &words).help("look at the agent's log and its disk")
+            closed("agent", &words).help("check the agent's log and its disk")
         }
         Refusal::Held { hold: None, .. } => {
             let hold = shell::quorate("agent hold").option("--config", config.file.display());
@@ -305,18 +315,21 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
             ))
         }
         Refusal::Held { hold: Some(hold), .. } => {
-            let failure =
-                closed("held", &words).with("since", hold.since.utc()).with("digest", hold.digest());
+            let failure = closed("held", &words)
+                .with("since", hold.since.utc())
+                .with("digest", hold.digest());
             failure.help(shell::quorate("agent release").option("--config", config.file.display()))
         }
-        Refusal::Reserved { token, .. } => closed("reserved", &words)
-            .with("token", token)
-            .help("quorate action current"),
+        Refusal::Reserved { token, .. } => {
+            closed("reserved", &words).with("token", token).help("quorate action current")
+        }
         Refusal::Alone(alone) => Failure::known(ErrorCode::StartAloneRefused, words)
             .with("why", alone.why())
             .help("quorate action current"),
-        Refusal::Place { .. } => closed("directory", &words)
-            .help("the configuration's [gate] directory names it; its owner can read and write it"),
+        Refusal::Place { .. } => closed("directory", &words).help(
+            "check [gate] directory in the configuration, and that its owner can read and \
+                 write it",
+        ),
     };
     failure.with("cluster", &config.cluster).with("member", member)
 }

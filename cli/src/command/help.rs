@@ -1,4 +1,4 @@
-//! `quorate help`: of a command, and the two tables that scripts rely on.
+//! `quorate help`: a command's help, and the tables of exit codes and reasons.
 
 use clap::{Args, CommandFactory};
 use quorate_proto::error_code::{ErrorCode, Retry};
@@ -11,7 +11,7 @@ use crate::exit::Exit;
 use crate::failure::{Failure, LocalReason};
 use crate::output::{Paper, Tone, View, items};
 
-/// A topic.
+/// Arguments of `help`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -39,7 +39,7 @@ impl View for ExitCodes {
         paper.table(&["code", "meaning"], rows.collect());
         paper.line("");
         let gate =
-            "`--dry-run` ends with the code that the real call under `--wait` would end with.";
+            "`--dry-run` exits with the code that the real command would return with `--wait`.";
         paper.line(paper.tone(Tone::Dim, gate));
     }
 
@@ -83,7 +83,7 @@ impl View for Reasons {
     }
 }
 
-/// Prints the help that is asked for.
+/// Prints the requested help.
 pub(crate) fn run(args: &HelpArgs, env: &Env) -> Done {
     let words: Vec<&str> = args.topic.iter().map(String::as_str).collect();
     match words.as_slice() {
@@ -100,7 +100,7 @@ pub(crate) fn run(args: &HelpArgs, env: &Env) -> Done {
     Ok(Exit::Ok)
 }
 
-/// The reasons of the coordinators and of this program, in one alphabetical table.
+/// Lists the coordinators' and the CLI's reasons in alphabetical order.
 fn reasons() -> Reasons {
     let remote = ErrorCode::ALL.iter().map(|code| ReasonRow {
         reason: code.reason(),

@@ -1,4 +1,4 @@
-//! `quorate incident`: what is being recovered from, how far, and whether people are asked.
+//! `quorate incident`: lists, inspects and closes incidents.
 
 mod close;
 
@@ -19,13 +19,13 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Paper, View};
 
-/// Incidents asked for at once.
+/// The page size.
 const PAGE: i32 = 1_000;
 
-/// Verbs of `incident`.
+/// Subcommands of `incident`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// List incidents: playbook, newest attempt, severity, since when people are asked
+    /// List incidents with their playbook, latest attempt, severity and escalation time
     #[command(after_help = "\
 Examples:
   quorate incident list
@@ -37,32 +37,34 @@ Examples:
   quorate incident show s35-n4-7
   quorate incident show s35-n4-7 -o json")]
     Show(ShowArgs),
-    /// Write the evidence file of an incident: decisions, certificates, witnesses, verdicts, times
+    /// Write an incident's evidence file: decisions, certificates, measurements, outcomes and times
     #[command(after_help = "\
 Examples:
   quorate incident evidence s35-n4-7
   quorate incident evidence s35-n4-7 --out s35-n4-7.json --record n4-record.json
 
-The file is verified before it counts, and by anybody: quorate log verify FILE --charter FILE")]
+The file is verified after it is written. Anyone can repeat that: quorate log verify FILE
+--charter FILE")]
     Evidence(close::FileArgs),
-    /// Close an incident after you have looked, with its evidence file: its playbook may begin anew
+    /// Close an incident and write its evidence file; its playbook can then start again
     #[command(after_help = "\
 Examples:
   quorate incident close s35-n4-7 --reason 'bad disk, replaced' --sign-off height-grows
   quorate incident close s35-n4-7 --reason 'host burnt down' --sign-off all --without-record n4
 
-Each closing check that no machine passed is signed off by name. The evidence file is written first,
-read back and verified. If anything of this fails nothing is signed and the incident stays open.")]
+Sign off, by name, each closing check that did not pass automatically. The evidence file is
+written, read back and verified first. If that fails, nothing is signed and the incident stays
+open.")]
     Close(close::CloseArgs),
 }
 
 /// Arguments of `incident list`.
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    /// Only of this cluster
+    /// Only this cluster
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
-    /// Only those that people are asked about
+    /// Only incidents that are escalated to operators
     #[arg(long)]
     escalated: bool,
 }
@@ -74,7 +76,7 @@ pub(crate) struct ShowArgs {
     incident: IncidentId,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::List(args) => list(&args, env).await,
@@ -134,7 +136,10 @@ async fn show(args: &ShowArgs, env: &Env) -> Done {
     })?;
     let charter = session.charter().await?;
     let cluster = found.cluster.parse().map_err(|_| {
-        Failure::unverified(format!("the coordinator's cluster {:?}", found.cluster))
+        Failure::unverified(format!(
+            "the coordinator sent an invalid cluster name {:?}",
+            found.cluster
+        ))
     })?;
     let dead = tombstoned(&session, &found.cluster).await?;
     let of = Of { charter: &charter, cluster: &cluster, dead: &dead, target: &found.target };
@@ -143,7 +148,8 @@ async fn show(args: &ShowArgs, env: &Env) -> Done {
     Ok(Exit::Ok)
 }
 
-/// Whom the coordinators call tombstoned: enough to show, not to sign.
+/// Returns the tombstoned members as a coordinator reports them. This is unverified, and only for
+/// display.
 async fn tombstoned(session: &Session, cluster: &str) -> Result<BTreeSet<MemberId>, Failure> {
     let request =
         GetStatusRequest { consistency: session.consistency, ..GetStatusRequest::default() };

@@ -1,4 +1,4 @@
-//! `quorate init`: a charter, keys, and one directory per coordinator, agent and operator.
+//! `quorate init`: creates a charter, keys, and one directory per coordinator, agent and operator.
 
 mod input;
 mod neo;
@@ -28,7 +28,7 @@ use crate::layout::{
 };
 use crate::output::{Paper, Tone, View};
 
-/// What the deployment is made of.
+/// Arguments of `init`.
 #[derive(Debug, Args)]
 #[command(after_help = "\
 Examples:
@@ -38,15 +38,15 @@ Examples:
 
 With --adapter etcd or inferadb-ledger, each agent also gets its gate, adapter and playbooks.
 With --adapter neo and --neo-config, it gets what view changes and bans need.
-The network's name begins every name of the deployment; a signature of one is nothing to another.
-Nothing is started, and nothing that exists is touched.")]
+The network name prefixes every identity; signatures are valid only within one network.
+init validates what it writes. It starts nothing and changes no existing file.")]
 pub(crate) struct InitArgs {
     /// The directory to create
     dir: PathBuf,
-    /// What all names of the deployment begin with, such as example.org/prod
+    /// Prefix of all names in the deployment, such as example.org/prod
     #[arg(long, value_name = "NAME")]
     network: NetworkName,
-    /// The guarded cluster
+    /// Name of the guarded cluster
     #[arg(long, value_name = "NAME")]
     cluster: ClusterId,
     /// Members and their client addresses or probe URLs, one agent each [default address: the name,
@@ -64,30 +64,30 @@ pub(crate) struct InitArgs {
     /// and {address} [default for etcd, inferadb-ledger and neo: generated]
     #[arg(long, value_name = "COMMAND")]
     command: Option<String>,
-    /// How many coordinators
+    /// Number of coordinators
     #[arg(long, default_value_t = 3, value_parser = parse_count, value_name = "3|4|5|7")]
     coordinators: u16,
-    /// How many lying coordinators to tolerate [default: 0 of 3, 1 of 4, 0 of 5, 2 of 7]
+    /// Number of Byzantine coordinators to tolerate [default: 0 of 3, 1 of 4, 0 of 5, 2 of 7]
     #[arg(long, value_name = "F")]
     faults: Option<u32>,
     /// The coordinators' hosts: one for all, or one for each
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1", value_name = "HOST,…",
         value_parser = parse_host)]
     hosts: Vec<String>,
-    /// The first coordinator's public port; its peers' port follows it
+    /// Client port of the first coordinator on a host; its peer port is the next one
     #[arg(long, default_value_t = PORT_DEFAULT, value_name = "PORT")]
     port: u16,
     /// Playbook to pin in the charter and copy to each agent [default: the adapter's own]
     #[arg(long = "playbook", value_name = "FILE")]
     playbooks: Vec<PathBuf>,
-    /// The people who sign charters and vote
+    /// Operators, who sign charters and vote
     #[arg(long, value_delimiter = ',', default_value = "ana,ben,chen", value_name = "NAME,…")]
     operators: Vec<String>,
     #[command(flatten)]
     system: Box<SystemArgs>,
 }
 
-/// A member, and where it answers.
+/// A member and its client address.
 #[derive(Debug, Clone)]
 struct NamedMember {
     name: MemberId,
@@ -136,7 +136,7 @@ struct InitView {
 impl View for InitView {
     fn draw(&self, paper: &mut Paper) {
         let safety = format!(
-            "{}, {} cosignatures make a certificate, {} liars tolerated",
+            "{}, {} cosignatures per certificate, {} Byzantine faults tolerated",
             self.coordinators, self.threshold, self.faults
         );
         paper.facts(&[
@@ -208,13 +208,14 @@ pub(crate) fn run(args: InitArgs, env: &Env) -> Done {
 fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
     let coordinators = addresses(&args.hosts, args.coordinators, args.port).ok_or_else(|| {
         Failure::usage(
-            "--hosts wants one host for all coordinators, or one for each; ports end at 65535",
+            "--hosts needs one host for all coordinators, or one for each, and no port may \
+                 exceed 65535",
         )
     })?;
     let members = members(args, &coordinators)?;
     if args.network.as_str().split('/').any(|part| part == "demo") {
         return Err(Failure::usage(
-            "a network with the part `demo` is a demo's: its signatures are worth nothing",
+            "a network name with the part `demo` is reserved for the demo; choose another",
         )
         .help("quorate demo"));
     }

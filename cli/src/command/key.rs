@@ -1,4 +1,4 @@
-//! `quorate key`: make and show keys. A secret is never printed.
+//! `quorate key`: generates and shows keys. Secret keys are never printed.
 
 use std::path::{Path, PathBuf};
 
@@ -14,16 +14,16 @@ use crate::failure::Failure;
 use crate::files;
 use crate::output::{Paper, View};
 
-/// Verbs of `key`.
+/// Subcommands of `key`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Make a key: FILE with the secret (PKCS#8, mode 0600) and FILE.vkey with the public line
+    /// Generate a key: FILE holds the secret key (PKCS#8, mode 0600) and FILE.vkey the public key
     #[command(after_help = "\
 Examples:
   quorate key generate --name example.org/prod/operator/ana --out ana.pem
   quorate key generate --name example.org/prod/coordinator/4 --purpose cosign --out cosign.pem")]
     Generate(GenerateArgs),
-    /// Show the public half of a key
+    /// Show a public key
     #[command(after_help = "\
 Examples:
   quorate key show ana.pem
@@ -31,7 +31,7 @@ Examples:
     Show(ShowArgs),
 }
 
-/// What a key signs; one key, one purpose.
+/// The purpose of a key. Each key has exactly one.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub(crate) enum Purpose {
     /// Notes: votes, charters, acts and reports (type 0x01).
@@ -58,7 +58,7 @@ pub(crate) struct GenerateArgs {
     /// The file to create; never overwritten
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// What it will sign
+    /// What the key will sign
     #[arg(long, value_enum, default_value = "note", value_name = "PURPOSE")]
     purpose: Purpose,
 }
@@ -112,7 +112,7 @@ impl View for KeyView {
     }
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Generate(args) => generate(&args, env),
@@ -126,7 +126,7 @@ fn generate(args: &GenerateArgs, env: &Env) -> Done {
     })?;
     let key = files::generate_key(&args.out, name, args.purpose.key_type())?;
     env.printer.print(&KeyView::of(&key, Some(&args.out)))?;
-    env.printer.say("The .vkey line is public: it goes into the charter.");
+    env.printer.say("The .vkey line is the public key; add it to the charter.");
     Ok(Exit::Ok)
 }
 

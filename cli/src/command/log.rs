@@ -1,4 +1,4 @@
-//! `quorate log`: the decision log. `verify` and `replay` ask nobody.
+//! `quorate log`: reads and verifies the decision log. `verify` and `replay` can work offline.
 
 mod export;
 mod replay;
@@ -24,28 +24,28 @@ use crate::exit::Exit;
 use crate::output::Format;
 use crate::view::Plain;
 
-/// Verbs of `log`.
+/// Subcommands of `log`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Show the newest certified head, or print it as a signed note
+    /// Show the latest certified log head, or print it as a signed note
     #[command(after_help = "\
 Examples:
   quorate log checkpoint
   quorate log checkpoint --note > head.note")]
     Checkpoint(CheckpointArgs),
-    /// List leaves in order
+    /// List log entries (leaves) in order
     #[command(after_help = "\
 Examples:
   quorate log entries --from 0 --limit 100
   quorate log entries --kind decision --kind outcome -o jsonl")]
     Entries(EntriesArgs),
-    /// Print the proof that a leaf is in the log, or that the log only grew
+    /// Print an inclusion proof for an entry, or a consistency proof between two heads
     #[command(after_help = "\
 Examples:
   quorate log prove 7 > 7.tlog-proof
   quorate log prove --since 40 -o json")]
     Prove(ProveArgs),
-    /// Verify an export, a certificate or an evidence file offline; names the first thing that is bad
+    /// Verify an export, a certificate or an evidence file offline, and report the first fault
     #[command(after_help = "\
 Examples:
   quorate log verify log.txt --charter charter.leaf
@@ -58,7 +58,7 @@ Examples:
   quorate log replay log.txt
   quorate log replay log.txt --offline --evidence replay.json")]
     Replay(replay::ReplayArgs),
-    /// Print the whole log with its certified head: one file that anyone can verify
+    /// Export the whole log and its certified head as one verifiable file
     #[command(after_help = "\
 Examples:
   quorate log export > log.txt
@@ -69,10 +69,10 @@ Examples:
 /// Arguments of `log checkpoint`.
 #[derive(Debug, Args)]
 pub(crate) struct CheckpointArgs {
-    /// The head of exactly this size, if it is still held
+    /// Show the head of exactly this size, if it is still stored
     #[arg(long, value_name = "SIZE", default_value_t = 0, hide_default_value = true)]
     size: u64,
-    /// Print the signed note, and nothing else
+    /// Print only the signed note
     #[arg(long)]
     note: bool,
 }
@@ -83,13 +83,13 @@ pub(crate) struct EntriesArgs {
     /// First index
     #[arg(long, default_value_t = 0, value_name = "INDEX")]
     from: u64,
-    /// At most this many
+    /// Maximum number of results
     #[arg(long, default_value_t = 50, value_name = "N")]
     limit: u32,
-    /// Only of this cluster
+    /// Only this cluster
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
-    /// Only of this kind; may be given several times
+    /// Only this kind; repeatable
     #[arg(long = "kind", value_enum, value_name = "KIND")]
     kinds: Vec<Kind>,
 }
@@ -97,24 +97,24 @@ pub(crate) struct EntriesArgs {
 /// Arguments of `log prove`.
 #[derive(Debug, Args)]
 pub(crate) struct ProveArgs {
-    /// The leaf
+    /// Index of the entry
     #[arg(required_unless_present = "since", conflicts_with = "since")]
     index: Option<u64>,
-    /// Prove that the head of this size is a beginning of the newest one
+    /// Prove that the log of this size is a prefix of the latest one
     #[arg(long, value_name = "SIZE")]
     since: Option<u64>,
 }
 
-/// A kind of leaf to look for.
+/// A kind of leaf to filter by.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 pub(crate) enum Kind {
     /// Charters.
     Charter,
     /// Decisions.
     Decision,
-    /// Ends without a decision.
+    /// Proposals that ended without a decision.
     Void,
-    /// Terminal reports.
+    /// Executors' final reports.
     Outcome,
     /// Conflicting signatures.
     Evidence,
@@ -145,7 +145,7 @@ impl Kind {
     }
 }
 
-/// The charter pinned on this machine: the one named, else the context's.
+/// Returns the path of the pinned charter: the given one, or else the context's.
 fn pinned(named: Option<&PathBuf>, env: &Env) -> Result<Option<PathBuf>, crate::failure::Failure> {
     match named {
         Some(path) => Ok(Some(path.clone())),
@@ -153,7 +153,7 @@ fn pinned(named: Option<&PathBuf>, env: &Env) -> Result<Option<PathBuf>, crate::
     }
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Checkpoint(args) => checkpoint(&args, env).await,

@@ -1,4 +1,4 @@
-//! One file per noun. Each parses its arguments, calls, and prints; nothing is decided here.
+//! The commands, one module each.
 
 mod action;
 mod agent;
@@ -34,87 +34,87 @@ use crate::failure::{Failure, LocalReason};
 use crate::output::Printer;
 use crate::{Done, remote};
 
-/// The nouns.
+/// The top-level commands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Watch a ban, a view change and a recovery with --single on this host
     Demo(demo::DemoArgs),
-    /// Write a charter, keys and one directory per coordinator, agent and operator
+    /// Create a deployment: a charter, keys, and a directory per coordinator, agent and operator
     Init(init::InitArgs),
     /// Run a coordinator
     #[command(subcommand)]
     Coordinator(coordinator::Verb),
-    /// Run an agent beside a member; list and enrol agents
+    /// Run, list and enrol agents; hold, release or start a member
     #[command(subcommand)]
     Agent(agent::Verb),
-    /// Stand in front of a member's start command: may it start, and how?
+    /// Check that a member may start, then run its start command
     Gate(gate::GateArgs),
-    /// Let one member start while the coordinators and a peer are down; works offline
+    /// Issue an offline start permit while the coordinators and a peer are down
     #[command(subcommand)]
     Permit(permit::Verb),
-    /// Open, show and end proposals
+    /// Create, inspect, withdraw and veto proposals
     #[command(subcommand)]
     Proposal(proposal::Verb),
     /// Restart members that may be working, one at a time
     Restart(proposal::restart::RestartArgs),
-    /// Vote on a proposal, also signed on another machine
+    /// Vote on a proposal, online or offline
     #[command(subcommand)]
     Vote(vote::Verb),
-    /// See decisions, their certificates, and acknowledge them
+    /// Inspect and acknowledge decisions, and print their certificates
     #[command(subcommand)]
     Decision(decision::Verb),
-    /// The decision log: read, prove, export, verify offline, replay
+    /// Read, prove, export, verify and replay the decision log
     #[command(subcommand)]
     Log(log::Verb),
-    /// The action in effect; re-issue or give up a stuck one
+    /// Show the running action; re-issue or abandon a stuck one
     #[command(subcommand)]
     Action(action::Verb),
-    /// Pause and resume what has not started
+    /// Pause and resume new actions
     #[command(subcommand)]
     Automation(automation::Verb),
-    /// The root of trust: show, sign and amend it
+    /// Show, sign and amend the charter, which lists the keys and rules
     #[command(subcommand)]
     Charter(charter::Verb),
-    /// The coordinators: list, add, remove, hand leadership over
+    /// List, add and remove coordinators, and transfer leadership
     #[command(subcommand)]
     Quorum(quorum::Verb),
-    /// Make and show keys
+    /// Generate and show keys
     #[command(subcommand)]
     Key(key::Verb),
-    /// What is left of the budgets, and when more is allowed
+    /// Show rate limits and reset circuit breakers
     #[command(subcommand)]
     Budget(budget::Verb),
     /// List, inspect and close incidents
     #[command(subcommand)]
     Incident(incident::Verb),
-    /// Read playbooks and say what is wrong with them; works without a network
+    /// Validate, list and show playbooks offline
     #[command(subcommand)]
     Playbook(playbook::Verb),
-    /// Everything a person looks at first
+    /// Show the health of the coordinators and clusters, and the next recovery step
     Status(status::StatusArgs),
     /// Override one named rule for one proposal
     #[command(subcommand, name = "override")]
     Overrides(overrides::Verb),
-    /// This help, or the help of a command, `exit-codes` or `reasons`
+    /// Show this help, a command's help, or the table of `exit-codes` or `reasons`
     Help(help::HelpArgs),
     /// Print a completion script for a shell
     #[command(hide = true)]
     Completions(completions::CompletionsArgs),
 }
 
-/// What every command gets: where to print, and how to reach coordinators.
+/// The printer and the global options, which every command receives.
 #[derive(Debug, Clone)]
 pub(crate) struct Env {
-    /// Options that every command knows.
+    /// The global options.
     pub global: Global,
-    /// Where to print.
+    /// The printer.
     pub printer: Printer,
 }
 
-/// Runs the command that was typed.
+/// Runs the parsed command.
 ///
 /// # Errors
-/// Whatever the command refuses; the failure carries the exit code.
+/// The command's failure, which carries the exit code.
 pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
     let env = Env { global: cli.global, printer };
     match cli.command {
@@ -144,15 +144,16 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
     }
 }
 
-/// Runs one call to its end, or until Ctrl-C: a command that waits leaves what it started alone.
+/// Runs a command until it completes or Ctrl-C. An interrupt does not cancel requests that were
+/// already sent.
 pub(crate) fn block_on(command: impl Future<Output = Done>) -> Done {
-    let runtime = tokio::runtime::Builder::new_current_thread()
-        .enable_all()
-        .build()
-        .map_err(|error| Failure::local(LocalReason::FileFailed, format!("no runtime: {error}")))?;
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
+            Failure::local(LocalReason::FileFailed, format!("cannot start the runtime: {error}"))
+        })?;
     runtime.block_on(async {
         tokio::select! {
-            // The command first: a watch has its own words for the end.
+            // Poll the command first, because a watch prints its own message on Ctrl-C.
             biased;
             done = command => done,
             signal = tokio::signal::ctrl_c() => Err(remote::interrupted(signal.err())),

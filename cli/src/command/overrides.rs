@@ -25,7 +25,7 @@ use crate::{Done, clock};
 /// The file that suggested commands pass from one operator to the next.
 const NOTE: &str = "override.note";
 
-/// Verbs of `override`.
+/// Subcommands of `override`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
     /// Sign an override, and submit it once enough operators have signed
@@ -38,7 +38,7 @@ Examples:
 If the proposal has votes, a new proposal that contains the override supersedes it, and needs new
 votes.")]
     Sign(SignArgs),
-    /// List the overrides in force
+    /// List the active overrides
     #[command(after_help = "\
 Examples:
   quorate override list
@@ -49,13 +49,13 @@ Examples:
 /// Arguments of `override sign`.
 #[derive(Debug, Args)]
 pub(crate) struct SignArgs {
-    /// The rule that a refusal names, or budget; one-survivor cannot be overridden
+    /// The rule named in a refusal, or `budget`; one-survivor cannot be overridden
     #[arg(long, value_name = "RULE", required_unless_present = "note", conflicts_with = "note")]
     rule: Option<RuleName>,
-    /// The one proposal it holds for
+    /// The proposal that the override applies to
     #[arg(long, value_name = "ID", required_unless_present = "note", conflicts_with = "note")]
     proposal: Option<String>,
-    /// How long, at most an hour
+    /// Duration, at most one hour
     #[arg(long = "for", value_name = "SPAN", default_value = "30m", value_parser = parse_span)]
     span: Duration,
     /// The reason, in any language, up to 1,000 characters
@@ -66,7 +66,7 @@ pub(crate) struct SignArgs {
         conflicts_with = "note"
     )]
     reason: Option<String>,
-    /// Add a signature to an override that another operator began
+    /// Co-sign another operator's override note
     #[arg(long, value_name = "FILE")]
     note: Option<PathBuf>,
     /// Print the note for the next operator instead of submitting it
@@ -87,7 +87,7 @@ pub(crate) struct ListArgs {
     proposal: Option<String>,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     let session = env.session()?;
     match verb {
@@ -174,7 +174,7 @@ async fn name_successor(proposal: &str, session: &Session, env: &Env) -> Result<
 }
 
 async fn begin(args: &SignArgs, session: &Session, env: &Env) -> Result<Override, Failure> {
-    let missing = || Failure::usage("--rule, --proposal and --reason, or --note");
+    let missing = || Failure::usage("give --rule, --proposal and --reason, or else --note");
     let (Some(rule), Some(typed), Some(reason)) = (&args.rule, &args.proposal, &args.reason) else {
         return Err(missing());
     };
@@ -200,8 +200,8 @@ async fn begin(args: &SignArgs, session: &Session, env: &Env) -> Result<Override
         };
         if rule.as_str() == "budget" {
             return Err(refused(
-                "no override lifts a budget",
-                "wait until `quorate budget show` has a unit",
+                "a budget cannot be overridden",
+                "wait until `quorate budget show` shows an available unit",
             ));
         }
         if !(shown.approve_note.is_empty() && shown.reject_note.is_empty()) {

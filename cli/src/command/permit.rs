@@ -32,9 +32,9 @@ use crate::files::{self, AGENT_CONFIG};
 use crate::output::{Paper, View};
 use crate::signing::Signer;
 
-/// The environment variable that stands for the gate's `--wait-for-permit`.
+/// The environment variable equivalent to the gate's `--wait-for-permit`.
 pub(super) const WAIT_VARIABLE: &str = "QUORATE_WAIT_FOR_PERMIT";
-/// The last words of a gate's request.
+/// The end of a gate's request.
 const NOTES: &str = "FIRST.permit SECOND.permit";
 /// The most of a member's log that is searched for the request.
 const LOG_BYTES_MAX: u64 = 64 << 10;
@@ -44,10 +44,10 @@ const ASK_AGAIN: Duration = Duration::from_secs(1);
 const TAKEN_WITHIN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(100);
 
-/// Verbs of `permit`.
+/// Subcommands of `permit`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Sign the request of a waiting gate; the note goes to standard output
+    /// Sign a waiting gate's request and print the signed note
     #[command(after_help = "\
 Examples:
   quorate permit sign --origin example.org/prod/1-0f0e0d0c0b0a09080706050403020100 --epoch 1 --cluster shop --member n2 --decision 0 --log-time 1790000000000 --nonce 000102030405060708090a0b0c0d0e0f --key ana.pem > ana.permit
@@ -57,7 +57,7 @@ Examples:
 member has been recovered alone. The guard file beside the key refuses a member that is listed in a
 declaration which this key approved, unless the gate knows how that declaration ended.")]
     Sign(Box<SignArgs>),
-    /// Hand the operators' notes to the gate that waits on this host
+    /// Pass the operators' signed notes to the gate that is waiting on this host
     #[command(after_help = "\
 Examples:
   quorate permit apply ana.permit ben.permit
@@ -108,10 +108,10 @@ pub(crate) struct SignArgs {
 /// Arguments of `permit apply`.
 #[derive(Debug, Args)]
 pub(crate) struct ApplyArgs {
-    /// The configuration of the agent beside the member
+    /// Configuration file of the member's agent
     #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
     config: PathBuf,
-    /// The notes of `permit sign`, by two operators
+    /// The notes from `permit sign`, by two operators
     #[arg(required = true, value_name = "NOTE")]
     notes: Vec<PathBuf>,
 }
@@ -130,7 +130,7 @@ impl View for Applied {
     }
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Sign(args) => sign(*args, env),
@@ -179,7 +179,8 @@ fn history_in(path: &Path, charter: &Signed<Charter>) -> Result<History, Failure
         .and_then(|state| state.verify(path, Anchor::of(charter), LogTime::MAX))
         .map_err(|why| Failure::unverified(chain(&why)))?;
     let history = known.view.history().filter(|_| known.view.alarm().is_none()).cloned();
-    history.ok_or_else(|| Failure::unverified(format!("{}: holds no usable log", path.display())))
+    history
+        .ok_or_else(|| Failure::unverified(format!("{}: contains no usable log", path.display())))
 }
 
 fn apply(args: &ApplyArgs, env: &Env) -> Done {
@@ -204,8 +205,8 @@ fn apply(args: &ApplyArgs, env: &Env) -> Done {
     if files.withdraw(nonce).map_err(failed)? {
         let member = &config.member;
         let message = format!(
-            "no gate of {member} accepted the permit within {} s: a permit counts only for the \
-             gate that printed its request, and only while that gate waits",
+            "no gate of {member} accepted the permit within {} s; a permit is valid only for \
+                 the gate that printed the request, and only while it waits",
             TAKEN_WITHIN.as_secs()
         );
         return Err(Failure::local(LocalReason::GateClosed, message).with("why", "permit").help(
@@ -218,7 +219,7 @@ fn apply(args: &ApplyArgs, env: &Env) -> Done {
     Ok(Exit::Ok)
 }
 
-/// Puts the signatures of several notes under their one text.
+/// Combines the signatures of several notes with the same text.
 fn join(paths: &[PathBuf]) -> Result<Signed<Override>, Failure> {
     let mut joined: Option<Signed<Override>> = None;
     for path in paths {
@@ -228,16 +229,16 @@ fn join(paths: &[PathBuf]) -> Result<Signed<Override>, Failure> {
             )
         };
         let note = Signed::<Override>::parse(&files::read_note(path)?)
-            .map_err(|why| wrong(&format!("is no permit: {}", chain(&why))))?;
+            .map_err(|why| wrong(&format!("is not a permit: {}", chain(&why))))?;
         if !is_permit(&note.statement) {
-            return Err(wrong("is no permit"));
+            return Err(wrong("is not a permit"));
         }
         joined = Some(match joined {
             None => note,
             Some(first) if first.statement == note.statement => {
                 Signed::new(first.statement, [first.lines, note.lines].concat())
             }
-            Some(_) => return Err(wrong("is signed for another request than the first note")),
+            Some(_) => return Err(wrong("signs a different request than the first note")),
         });
     }
     joined.ok_or_else(|| Failure::usage("no note"))

@@ -1,4 +1,4 @@
-//! `quorate playbook`: read playbooks and say what is wrong with them, without a network.
+//! `quorate playbook`: validates, lists and shows playbooks offline.
 
 mod show;
 
@@ -19,22 +19,22 @@ use crate::failure::{Failure, LocalReason};
 use crate::files;
 use crate::output::{Paper, View};
 
-/// Verbs of `playbook`.
+/// Subcommands of `playbook`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Say whether playbooks are well formed, and whether a charter pins them
+    /// Validate playbooks, and check that a charter pins them
     #[command(after_help = "\
 Examples:
   quorate playbook check deploy/playbooks/*.toml
   quorate playbook check s35-node-crash.toml --charter prod/charter.leaf")]
     Check(Files),
-    /// List playbooks: row, severity, ladder, digest
+    /// List playbooks with their id, severity, steps and digest
     #[command(after_help = "\
 Examples:
   quorate playbook list deploy/playbooks/*.toml
   quorate playbook list deploy/playbooks/*.toml -o json")]
     List(Files),
-    /// Show one playbook: what begins it, each step, and what closes it
+    /// Show a playbook's triggers, steps and closing checks
     #[command(after_help = "\
 Examples:
   quorate playbook show deploy/playbooks/s35-node-crash.toml
@@ -42,13 +42,13 @@ Examples:
     Show(ShowArgs),
 }
 
-/// Playbooks, and the charter to hold them against.
+/// Playbooks, and the charter to check them against.
 #[derive(Debug, Args)]
 pub(crate) struct Files {
     /// The playbooks
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// The charter that should pin them; a note or a bare text
+    /// The charter, signed or not, that should pin them
     #[arg(long, value_name = "FILE")]
     charter: Option<PathBuf>,
     /// Only this cluster of the charter
@@ -63,7 +63,7 @@ pub(crate) struct ShowArgs {
     file: PathBuf,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Check(files) => {
@@ -104,7 +104,7 @@ pub(crate) fn read_for(path: &Path, charter: Option<&Charter>) -> Result<Playboo
     Ok(Playbook::normalised(&text).filter(is_pinned).unwrap_or(playbook))
 }
 
-/// A refusal with its place as facts.
+/// Converts a refusal to a failure with its location as metadata.
 pub(crate) fn refused(path: &Path, why: &PlaybookRefused) -> Failure {
     Failure::local(LocalReason::VerificationFailed, format!("{}: {why}", path.display()))
         .with("path", path.display())
@@ -114,7 +114,7 @@ pub(crate) fn refused(path: &Path, why: &PlaybookRefused) -> Failure {
         .help("quorate help playbook")
 }
 
-/// Whether every step says or asks for what the adapter of its system must be told.
+/// Checks that every step sets or asks for the parameters that its adapter needs.
 fn check_parameters(playbook: &Playbook) -> Result<(), PlaybookRefused> {
     playbook.check_parameters(&|kind| carrier_of(playbook.system.as_str(), kind))
 }
@@ -138,7 +138,7 @@ fn page(files: &Files) -> Result<Page, Failure> {
     Ok(Page { playbooks, warnings })
 }
 
-/// Holds a playbook against a charter: pinned, and possible in every cluster asked for.
+/// Checks that a charter pins the playbook, and that every selected cluster can follow it.
 fn against(
     playbook: &Playbook,
     charter: &Charter,
@@ -151,8 +151,8 @@ fn against(
     charter.cluster.iter().try_for_each(|line| playbook.check(charter, &line.name))
 }
 
-/// The steps that nobody could carry out in the clusters that the playbook is for, each with the
-/// adapters that the charter would have to name.
+/// Lists the steps that no adapter could execute in the playbook's clusters, each with the adapters
+/// that could.
 fn out_of_reach(playbook: &Playbook, charter: &Charter, only: Option<&ClusterId>) -> Vec<String> {
     let asked = charter.cluster.iter().filter(|line| only.is_none_or(|only| line.name == *only));
     let meant = asked.filter(|line| playbook.is_for(&line.adapter));
@@ -163,8 +163,8 @@ fn out_of_reach(playbook: &Playbook, charter: &Charter, only: Option<&ClusterId>
         });
         let warning = |step: &Step| {
             format!(
-                "{} {}: {} is irreversible, so in {} only the charter's adapter may carry it out, and {} \
-                 does not; the charter would have to name {}",
+                "{} {}: {} is irreversible, so in {} only the charter's adapter may execute \
+                     it, and {} cannot; the charter would have to name {}",
                 playbook.id,
                 step.name,
                 step.kind,
@@ -185,7 +185,7 @@ fn able(kind: Kind) -> String {
 #[derive(Serialize)]
 struct Page {
     playbooks: Vec<Row>,
-    /// What is well formed, and no machine acts on it, or nobody could do it under the charter.
+    /// Valid settings that nothing acts on, and steps that cannot be executed under the charter.
     warnings: Vec<String>,
 }
 
@@ -231,7 +231,7 @@ impl View for Page {
                 row.title.clone(),
             ]
         });
-        paper.table(&["ROW", "SEVERITY", "SYSTEM", "LADDER", "TITLE"], rows.collect());
+        paper.table(&["ID", "SEVERITY", "SYSTEM", "STEPS", "TITLE"], rows.collect());
     }
 
     fn items(&self) -> Option<Vec<serde_json::Value>> {
@@ -261,7 +261,7 @@ mod tests {
         assert_eq!(
             restore,
             "s36 restore: restore-backup is irreversible, so in neo-testnet only the charter's \
-             adapter may carry it out, and neo does not; the charter would have to name exec or http or jsonrpc"
+             adapter may execute it, and neo cannot; the charter would have to name exec or http or jsonrpc"
         );
         assert!(resync.starts_with("s36 resync: resync is irreversible"), "{resync}");
 

@@ -1,4 +1,4 @@
-//! `quorate proposal`: open, show and end proposals.
+//! `quorate proposal`: creates, shows, withdraws and vetoes proposals.
 
 mod build;
 mod declare;
@@ -47,10 +47,10 @@ pub(super) use open::danger_of;
 pub(super) use preflight::show_before_vote;
 pub(super) use wait::{wait_for, wait_for_outcome};
 
-/// Verbs of `proposal`.
+/// Subcommands of `proposal`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Open a proposal, or with --dry-run ask what it would mean
+    /// Open a proposal, or preview its effect with --dry-run
     #[command(after_help = "\
 Examples:
   quorate proposal create restart member:n4 --reason 'does not answer' --dry-run
@@ -64,19 +64,19 @@ Examples:
   quorate proposal list
   quorate proposal list --state approved -o jsonl")]
     List(list::ListArgs),
-    /// Show one proposal: votes k of n with names, and what it waits for
+    /// Show a proposal, its votes and what it is waiting for
     #[command(after_help = "\
 Examples:
   quorate proposal show 9f3c41
   quorate proposal show 9f3c41 --text > p.txt")]
     Show(ShowArgs),
-    /// End a proposal you opened
+    /// Withdraw a proposal that you opened
     #[command(after_help = "\
 Examples:
   quorate proposal withdraw 9f3c41 --reason 'n4 came back'
   quorate proposal withdraw 9f3c41 --reason 'wrong member' --key ana.pem")]
     Withdraw(EndArgs),
-    /// End a proposal as an operator, also while its veto window runs
+    /// Veto a proposal as an operator, up to the end of its veto window
     #[command(after_help = "\
 Examples:
   quorate proposal veto 9f3c41 --reason 'planned maintenance until noon'
@@ -90,10 +90,10 @@ pub(crate) struct CreateArgs {
     /// The kind of remediation, such as restart, ban-peer, declare-dead or rejoin
     #[arg(value_parser = parse_kind)]
     pub(super) kind: Kind,
-    /// What it acts on, such as member:n4 [default: the whole cluster, for a declaration]
+    /// The target, such as member:n4 [default for declare-dead: the whole cluster]
     #[arg(required_unless_present = "survivor")]
     pub(super) target: Option<String>,
-    /// The guarded cluster; may be left out where there is one
+    /// The guarded cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
     pub(super) cluster: Option<ClusterId>,
     /// The reason, in any language, up to 1,000 characters
@@ -112,7 +112,7 @@ pub(crate) struct CreateArgs {
     pub(super) rung: rung::RungArgs,
     #[command(flatten)]
     rejoin: rejoin::RejoinArgs,
-    /// Agents that carry it out [default: the target's or survivor's own, or all others for a ban]
+    /// Agents that execute it [default: the target's or survivor's own, or all others for a ban]
     #[arg(long = "executor", value_name = "AGENT")]
     pub(super) executors: Vec<String>,
     /// Digests of evidence, sha256:…
@@ -121,8 +121,8 @@ pub(crate) struct CreateArgs {
     /// How long it may stay undecided [default: the deadline of the playbook's step, else 10m and its waits]
     #[arg(long, value_name = "SPAN", value_parser = parse_span)]
     pub(super) expires: Option<Duration>,
-    /// The most revisions or blocks that an irreversible act may lose: N, unknown, N+unknown or any
-    /// [default: the loss that the dry run finds]
+    /// The most revisions or blocks that an irreversible action may lose: N, unknown, N+unknown or
+    /// any [default: the loss that the dry run finds]
     #[arg(long, value_name = "LOSS", value_parser = parse_loss)]
     pub(super) accept_loss: Option<AcceptedLoss>,
     /// Also cast your own approving vote
@@ -150,15 +150,15 @@ fn parse_kind(word: &str) -> Result<Kind, String> {
 }
 
 fn parse_loss(word: &str) -> Result<AcceptedLoss, String> {
-    word.parse().map_err(|_| "a loss is a number, unknown, NUMBER+unknown or any".to_owned())
+    word.parse().map_err(|_| "expected a number, unknown, NUMBER+unknown or any".to_owned())
 }
 
 /// Arguments of `proposal show`.
 #[derive(Debug, Args)]
 pub(crate) struct ShowArgs {
-    /// The proposal: its id, or the beginning of it
+    /// The proposal id, or a prefix of it
     id: String,
-    /// Print the exact text that validators sign, and nothing else
+    /// Print only the exact text that voters sign
     #[arg(long)]
     text: bool,
 }
@@ -166,7 +166,7 @@ pub(crate) struct ShowArgs {
 /// Arguments of `proposal withdraw` and `proposal veto`.
 #[derive(Debug, Args)]
 pub(crate) struct EndArgs {
-    /// The proposal: its id, or the beginning of it
+    /// The proposal id, or a prefix of it
     id: String,
     /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE")]
@@ -178,7 +178,7 @@ pub(crate) struct EndArgs {
     mutation: Mutation,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Create(args) => {
@@ -242,7 +242,7 @@ async fn explain(proposal: &Proposal, session: &Session, env: &Env) -> Result<()
     Ok(())
 }
 
-/// The parsed statement of a proposal that a coordinator holds; its id is recomputed, not believed.
+/// Fetches and parses a proposal, and verifies its id against its text.
 pub(super) async fn statement(
     session: &Session,
     id: &str,
@@ -257,25 +257,25 @@ pub(super) async fn statement(
         .await?;
     let message = response.proposal.unwrap_or_default();
     let text = String::from_utf8(message.text.clone())
-        .map_err(|_| Failure::unverified("the proposal's text is no text"))?;
+        .map_err(|_| Failure::unverified("the proposal's text is not UTF-8"))?;
     let statement = quorate_attest::proposal::Proposal::parse(&text)
-        .map_err(|error| Failure::unverified(format!("the proposal's text: {error}")))?;
+        .map_err(|error| Failure::unverified(format!("the proposal's text is invalid: {error}")))?;
     if statement.id().to_string() != id {
-        return Err(Failure::unverified("the coordinator answered with another proposal")
+        return Err(Failure::unverified("the coordinator returned a different proposal")
             .with("have", statement.id())
             .with("want", id));
     }
     Ok((statement, message))
 }
 
-/// Veto and withdrawal are one statement; the signer's key says which it is.
+/// Vetoes or withdraws a proposal. Both use the same statement; the signer's role tells them apart.
 async fn end(args: &EndArgs, env: &Env) -> Done {
     let session = env.session()?;
     let signer = Signer::of(args.key.as_deref(), &session.context)?;
     let id = resolve(&session, &args.id).await?;
     // An objection to a proposal is one to its successor too.
     let proposal = successor::newest(&session, id, env).await?;
-    // A veto is urgent: only a long reason costs the further call for the charter's version.
+    // A veto is urgent, so the charter's version is fetched only for a long reason.
     let mut reason = signing::reason("--reason", &args.reason)?;
     if reason.as_str().len() > Sentence::BYTES_MAX {
         reason = signing::sentence("--reason", &args.reason, &session.charter().await?)?;
@@ -296,7 +296,8 @@ async fn end(args: &EndArgs, env: &Env) -> Done {
     Ok(Exit::Ok)
 }
 
-/// Tells every coordinator: whoever holds the veto refuses to cosign, whatever the leader does.
+/// Sends the veto to every coordinator. One that holds it refuses to cosign, whatever the leader
+/// does.
 async fn send_veto(
     session: &Session,
     request: VetoProposalRequest,
@@ -318,11 +319,11 @@ async fn send_veto(
     }
     if held > 0 {
         let all = session.context.endpoints.len();
-        env.printer.say(format!("held by {held} of {all} coordinators"));
+        env.printer.say(format!("received by {held} of {all} coordinators"));
     }
     match ended {
         Some(response) => Ok(response),
-        // Nobody ended it yet: the leader's own answer says why, or does it now.
+        // No coordinator has ended it yet. The leader does so now, or explains why not.
         None => Ok(session.client.veto_proposal(request).await?),
     }
 }

@@ -1,5 +1,5 @@
-//! `quorate quorum`: the coordinators. The charter alone says who they are, so `add` and `remove`
-//! write the next charter for the operators to sign.
+//! `quorate quorum`: manages the coordinators. Only the charter defines the set, so `add` and
+//! `remove` print the next charter for the operators to sign.
 
 use std::path::PathBuf;
 
@@ -17,10 +17,10 @@ use crate::failure::Failure;
 use crate::files;
 use crate::layout::coordinator_threshold;
 
-/// Verbs of `quorum`.
+/// Subcommands of `quorum`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// List the coordinators: who leads, who trails, how many more may be lost
+    /// List the coordinators, the leader, replication lag and the remaining fault tolerance
     #[command(after_help = "\
 Examples:
   quorate quorum list
@@ -38,7 +38,7 @@ Examples:
   quorate quorum remove 3 > next.charter
   quorate quorum remove 3 --add cosign.pem.vkey > next.charter")]
     Remove(RemoveArgs),
-    /// Hand leadership over, to one coordinator or to the most current
+    /// Transfer leadership to the given coordinator, or to the most up-to-date one
     #[command(after_help = "\
 Examples:
   quorate quorum transfer-leader
@@ -52,7 +52,7 @@ pub(crate) struct AddArgs {
     /// Verifier keys of the new coordinators, from `key generate --purpose cosign`
     #[arg(required = true, value_name = "VKEY-FILE")]
     keys: Vec<PathBuf>,
-    /// How many lying coordinators to tolerate then [default: as before, where it still fits]
+    /// Number of Byzantine coordinators to tolerate [default: unchanged, if still possible]
     #[arg(long, value_name = "F")]
     faults: Option<u32>,
 }
@@ -60,13 +60,13 @@ pub(crate) struct AddArgs {
 /// Arguments of `quorum remove`.
 #[derive(Debug, Args)]
 pub(crate) struct RemoveArgs {
-    /// Their ids
+    /// Ids of the coordinators to remove
     #[arg(required = true, value_name = "ID")]
     ids: Vec<u64>,
-    /// Add these in the same step: a replacement keeps the size
+    /// Verifier keys of coordinators to add in the same amendment
     #[arg(long = "add", value_name = "VKEY-FILE")]
     keys: Vec<PathBuf>,
-    /// How many lying coordinators to tolerate then [default: as before, where it still fits]
+    /// Number of Byzantine coordinators to tolerate [default: unchanged, if still possible]
     #[arg(long, value_name = "F")]
     faults: Option<u32>,
 }
@@ -81,7 +81,7 @@ pub(crate) struct TransferArgs {
     expect: Expect,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     let session = env.session()?;
     match verb {
@@ -111,7 +111,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     Ok(Exit::Ok)
 }
 
-/// The charter of the next epoch with another set of coordinators.
+/// Builds the next epoch's charter with a different set of coordinators.
 fn next(
     charter: &Charter,
     remove: &[u64],
@@ -120,7 +120,10 @@ fn next(
 ) -> Result<Charter, Failure> {
     let mut next = charter.clone();
     next.previous = Some(charter.id());
-    next.epoch = charter.epoch.next().ok_or_else(|| Failure::usage("no epoch follows"))?;
+    next.epoch = charter
+        .epoch
+        .next()
+        .ok_or_else(|| Failure::usage("the charter has the highest possible epoch"))?;
     for id in remove {
         let before = next.coordinator.len();
         next.coordinator.retain(|key| charter.node_id(key.name()) != Some(*id));
@@ -130,7 +133,7 @@ fn next(
     }
     for key in add {
         if key.key_type() != KeyType::Cosignature {
-            return Err(Failure::usage(format!("{}: is no cosigning key", key.name()))
+            return Err(Failure::usage(format!("{}: is not a cosigning key", key.name()))
                 .help("quorate key generate --purpose cosign"));
         }
         next.coordinator.push(key);
@@ -139,7 +142,7 @@ fn next(
     next.faults = faults.unwrap_or_else(|| charter.faults.min(n.saturating_sub(1) / 3));
     next.threshold = coordinator_threshold(next.coordinator.len(), next.faults);
     Charter::parse(&next.text())
-        .map_err(|error| Failure::usage(format!("no valid charter: {error}")))
+        .map_err(|error| Failure::usage(format!("invalid charter: {error}")))
 }
 
 fn print_next(
@@ -153,14 +156,16 @@ fn print_next(
     let next = next(charter, remove, add, faults)?;
     env.printer.raw(next.text().as_bytes())?;
     env.printer.say(format!(
-        "charter {} of epoch {}: {} coordinators, {} cosignatures, {} liars tolerated",
+        "charter {} of epoch {}: {} coordinators, {} cosignatures, {} Byzantine faults \
+             tolerated",
         next.id(),
         next.epoch,
         next.coordinator.len(),
         next.threshold,
         next.faults
     ));
-    env.printer.say("Next: each operator runs `quorate charter sign --key …`, then one of them");
+    env.printer
+        .say("Next, each operator runs `quorate charter sign --key …`, and then one of them runs:");
     env.printer.say("      quorate charter amend --note … --note …");
     Ok(())
 }

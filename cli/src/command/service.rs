@@ -61,7 +61,7 @@ fn check_purpose(charter: &Path, purpose: Purpose) -> Result<(), Failure> {
     match (is_demo, purpose) {
         (true, Purpose::Real) => Err(Failure::local(
             LocalReason::ConfigInvalid,
-            format!("{}: is a demo's charter; its signatures are worth nothing", charter.display()),
+            format!("{}: is a demo's charter, which a real daemon must not use", charter.display()),
         )
         .help("quorate init")),
         (false, Purpose::Demo) => Err(Failure::local(
@@ -72,11 +72,11 @@ fn check_purpose(charter: &Path, purpose: Purpose) -> Result<(), Failure> {
     }
 }
 
-/// What a server's library says of a configuration, besides its words.
+/// Properties of a daemon's configuration error.
 pub(super) trait ConfigRefused: std::error::Error {
-    /// There is no such file.
+    /// Returns whether the file does not exist.
     fn is_missing(&self) -> bool;
-    /// Whether the words say which file it is.
+    /// Returns whether the message names the file.
     fn names_file(&self) -> bool;
 }
 
@@ -100,13 +100,14 @@ impl ConfigRefused for quorate_node::ConfigError {
     }
 }
 
-/// A configuration that cannot be used. One that is not there is made by `init`.
+/// Converts a configuration error to a failure, and suggests `init` if the file is missing.
 pub(super) fn refused(config: &Path, error: &impl ConfigRefused) -> Failure {
     let words = chain(error);
     let message = if error.names_file() { words } else { format!("{}: {words}", config.display()) };
     let failure = Failure::local(LocalReason::ConfigInvalid, message);
     if error.is_missing() {
-        return failure.help("`quorate init` makes one; `--config FILE` names another");
+        return failure
+            .help("create one with `quorate init`, or name another with `--config FILE`");
     }
     failure
 }
@@ -147,10 +148,11 @@ impl Server {
 
     fn in_use(&self) -> Failure {
         self.failed("it is in use by another process")
-            .help("it runs already; stop that process first, or name another --config")
+            .help("the daemon is already running; stop it first, or use another --config")
     }
 
-    /// A coordinator's store is lost. Any older or empty one could make it vote or sign twice.
+    /// Builds the failure for a lost store. An older or empty store could make the coordinator vote
+    /// or sign twice.
     fn data_lost(&self, id: u64, error: &dyn std::error::Error) -> Failure {
         let remove = quorate_proto::shell::quorate("quorum remove").argument(id);
         self.failed(&format!("a store is missing, empty or damaged: {}", chain(error))).help(format!(
@@ -160,12 +162,12 @@ impl Server {
         ))
     }
 
-    /// It does not start: why, and what to do about it.
+    /// Builds the failure for a daemon that cannot start.
     fn not_started(&self, error: &dyn std::error::Error) -> Failure {
         if !self.data.exists() {
             return self.failed("there is no such directory").help(
-                "data_dir in the configuration names it; `quorate init` makes it. Never start with \
-                 an empty one instead: what was signed would be forgotten",
+                "check data_dir in the configuration; `quorate init` creates it. Never start \
+                     with an empty directory instead: the daemon would forget what it has signed",
             );
         }
         self.failed(&chain(error))
@@ -260,14 +262,14 @@ pub(crate) fn agent(config: &Path, format: Option<LogFormat>, purpose: Purpose) 
         let ended = running.ended();
         tokio::pin!(ended);
         let stopped = tokio::select! {
-            // A part that halts by itself ends the agent: half an agent must not act.
+            // The failure of one task ends the agent, because a partly working agent must not act.
             ended = &mut ended => ended,
             signal = reload_until_stopped(&mut hangup, reload) => {
                 signal.map_err(|error| Failure::file(config, error))?;
                 stopper.cancel();
                 tokio::select! {
                     ended = &mut ended => ended,
-                    // A second signal ends the process at once: the journal is made for that.
+                    // A second signal ends the process at once; the journal makes that safe.
                     _ = stop_signal() => return Ok(Exit::Terminated),
                 }
             }

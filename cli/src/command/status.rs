@@ -1,4 +1,4 @@
-//! `quorate status`: everything a person looks at first.
+//! `quorate status`: the overview of coordinators and clusters.
 
 mod advice;
 mod gather;
@@ -27,20 +27,20 @@ Examples:
 For an etcd or InferaDB Ledger cluster that has lost a member or its quorum, the page ends with the
 next command of the recovery.")]
 pub(crate) struct StatusArgs {
-    /// Look again and again: redraws on a terminal, prints one object a line elsewhere [default
-    /// span: 2s]
+    /// Refresh repeatedly: redraws on a terminal, otherwise prints JSON lines [default interval:
+    /// 2s]
     #[arg(long, num_args = 0..=1, require_equals = true, value_name = "SPAN",
         value_parser = watch_span)]
     watch: Option<Option<Duration>>,
     /// Also compute the state hashes
     #[arg(long)]
     hashes: bool,
-    /// With --watch: stop after this many looks
+    /// With --watch, stop after this many refreshes
     #[arg(long, value_name = "N", requires = "watch")]
     count: Option<u64>,
 }
 
-/// Plain numbers are seconds.
+/// Parses the interval. A plain number is in seconds.
 fn watch_span(text: &str) -> Result<Duration, String> {
     match text.parse() {
         Ok(seconds) => Ok(Duration::from_secs(seconds)),
@@ -48,7 +48,7 @@ fn watch_span(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) async fn run(args: StatusArgs, env: &Env) -> Done {
     let session = env.session()?;
     let Some(span) = args.watch else {
@@ -68,7 +68,7 @@ async fn watch(session: &Session, args: &StatusArgs, span: Duration, env: &Env) 
     let mut looks = 0;
     loop {
         if let Err(failure) = once(session, args, env).await {
-            // A watch outlives a missing quorum: that is when it is looked at.
+            // A watch continues without a quorum, which is when it is needed most.
             env.printer.fail(&failure);
         }
         looks += 1;
@@ -84,7 +84,7 @@ async fn once(session: &Session, args: &StatusArgs, env: &Env) -> Result<(), Fai
     let status = session.client.get_status(request).await?;
     if is_skewed(&status.version, env!("CARGO_PKG_VERSION")) {
         env.printer.say(format!(
-            "warning: the coordinator is version {}, this is {}",
+            "warning: the coordinator is version {}, but this CLI is {}",
             status.version,
             env!("CARGO_PKG_VERSION")
         ));
@@ -97,14 +97,16 @@ async fn once(session: &Session, args: &StatusArgs, env: &Env) -> Result<(), Fai
     if env.printer.is_live() {
         let mut paper = env.printer.paper();
         status.draw(&mut paper);
-        // Home, then clear each line and what is below: redrawing without a flicker.
+        // Move the cursor home, then clear each line and the rest of the screen, to redraw without
+        // flicker.
         let page = paper.into_text().replace('\n', "\u{1b}[K\n");
         return env.printer.raw(format!("\u{1b}[H{page}\u{1b}[J").as_bytes());
     }
     env.printer.event(&status)
 }
 
-/// Whether two versions differ by more than one minor version. What cannot be read is no skew.
+/// Returns whether two versions differ by more than one minor version. An unparsable version does
+/// not count.
 fn is_skewed(one: &str, other: &str) -> bool {
     let parse = |version: &str| {
         let mut parts = version.split('.');

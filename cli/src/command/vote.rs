@@ -1,4 +1,4 @@
-//! `quorate vote`: a person's verdict. Signing and submitting may happen on different machines.
+//! `quorate vote`: an operator's vote. It can be signed on one host and submitted from another.
 
 use std::path::{Path, PathBuf};
 
@@ -20,10 +20,10 @@ use crate::failure::{Failure, LocalReason, chain};
 use crate::signing::Signer;
 use crate::{files, guard};
 
-/// Verbs of `vote`.
+/// Subcommands of `vote`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Verb {
-    /// Approve a proposal; the answer means: verified, replicated, on disk at a majority
+    /// Approve a proposal; success means that the vote is verified and durable on a majority
     #[command(after_help = "\
 Examples:
   quorate vote approve 9f3c41 --key ana.pem
@@ -36,25 +36,25 @@ Examples:
   quorate vote reject 9f3c41 --key ana.pem
   quorate vote reject --note ana.note")]
     Reject(CastArgs),
-    /// Sign a vote on a machine without a network; the note goes to standard output
+    /// Sign a vote offline and print the signed note
     #[command(after_help = "\
 Examples:
   quorate vote sign --key ana.pem p.txt > ana.note
   quorate vote sign --reject --key ana.pem p.txt > ana.note
 
-p.txt comes from `quorate proposal show ID --text`. The key's guard file, beside the key, makes sure
-that it never signs two verdicts on one proposal: it must travel with the key. If the key's folder
-is read-only, QUORATE_GUARD_DIR names the directory for the guard.")]
+p.txt comes from `quorate proposal show ID --text`. The guard file beside the key prevents it from
+signing two verdicts on one proposal, so always move it with the key. If the key's directory is
+read-only, set QUORATE_GUARD_DIR to a directory for the guard.")]
     Sign(SignArgs),
 }
 
 /// Arguments of `vote approve` and `vote reject`.
 #[derive(Debug, Args)]
 pub(crate) struct CastArgs {
-    /// The proposal: its id, or the beginning of it
+    /// The proposal id, or a prefix of it
     #[arg(required_unless_present = "notes", conflicts_with = "notes")]
     id: Option<String>,
-    /// Votes signed elsewhere, by one or several people
+    /// Votes signed elsewhere, by one or more operators
     #[arg(long = "note", value_name = "FILE")]
     notes: Vec<PathBuf>,
     /// The key to sign with [default: key.pem of the identity]
@@ -83,7 +83,7 @@ pub(crate) struct SignArgs {
     reject: bool,
 }
 
-/// Runs the verb.
+/// Runs the subcommand.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Approve(args) => cast(args, Verdict::Approve, env).await,
@@ -109,14 +109,14 @@ impl From<GuardError> for Failure {
     }
 }
 
-/// The verdict that the guard remembers, if it refused because of one.
+/// Returns the earlier verdict, if the guard refused because of one.
 fn signed_before(error: &GuardError) -> Option<Verdict> {
     let GuardError::SignedOtherwise { before, .. } = error else { return None };
     Vote::parse(before).ok().map(|vote| vote.verdict)
 }
 
-/// Signs through the key's guard: durable before it is released, the other verdict never.
-/// What no coordinator would open is not signed: such a text came by another way.
+/// Signs through the key's guard, which records the vote durably first and never allows the
+/// opposite verdict. A proposal that coordinators would refuse is not signed.
 pub(super) fn signed(
     signer: &Signer,
     proposal: &Proposal,
@@ -124,8 +124,8 @@ pub(super) fn signed(
     env: &Env,
 ) -> Result<Signed<Vote>, Failure> {
     proposal::check_time_to_live(proposal).map_err(|mut failure| {
-        failure.message = format!("nobody opens this proposal: {}", failure.message);
-        failure.help("its proposer makes another one with `quorate proposal create`")
+        failure.message = format!("coordinators would refuse this proposal: {}", failure.message);
+        failure.help("ask its proposer to create a new one with `quorate proposal create`")
     })?;
     let guard = guard::of(signer, &env.printer)?;
     guard.sign_vote_on(signer.inner(), proposal, verdict).map_err(|error| {
@@ -194,7 +194,7 @@ async fn cast(args: CastArgs, verdict: Verdict, env: &Env) -> Done {
     }
 }
 
-/// Approving what cannot be undone asks first; every other vote is one person's word among several.
+/// Asks for confirmation before approving an irreversible action. Other votes need none.
 fn confirm(
     args: &CastArgs,
     verdict: Verdict,
@@ -216,7 +216,7 @@ fn confirm(
     question.settle(&args.confirmation, args.expect.expect_answering, &env.printer).map(drop)
 }
 
-/// Puts the lines of several notes under their one text.
+/// Combines the signatures of several notes with the same text.
 fn join(paths: &[PathBuf], verdict: Verdict) -> Result<Signed<Vote>, Failure> {
     let mut joined: Option<(String, Vec<SignatureLine>)> = None;
     for path in paths {
@@ -226,7 +226,7 @@ fn join(paths: &[PathBuf], verdict: Verdict) -> Result<Signed<Vote>, Failure> {
             Some((text, lines)) if *text == note.text => lines.extend(note.lines),
             Some(_) => {
                 return Err(Failure::unverified(format!(
-                    "{}: is a vote on another text than the first note",
+                    "{}: is a vote on a different text than the first note",
                     path.display()
                 )));
             }
@@ -234,10 +234,10 @@ fn join(paths: &[PathBuf], verdict: Verdict) -> Result<Signed<Vote>, Failure> {
     }
     let (text, lines) = joined.ok_or_else(|| Failure::usage("no note"))?;
     let vote = Vote::parse(&text)
-        .map_err(|error| Failure::unverified(format!("the note is no vote: {error}")))?;
+        .map_err(|error| Failure::unverified(format!("the note is not a vote: {error}")))?;
     if vote.verdict != verdict {
         return Err(Failure::usage(format!(
-            "the note says {}, the command {verdict}",
+            "the note's verdict is {}, but the command is {verdict}",
             vote.verdict
         )));
     }

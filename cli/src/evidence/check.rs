@@ -1,5 +1,5 @@
-//! Verifying an evidence file: its substance against what the verifier trusts, then every other word
-//! against the substance. `log verify` and a close before it signs run this same code.
+//! Verification of an evidence file: first its signed content against the root of trust, then the
+//! derived fields against that content. `log verify` and `incident close` both use it.
 
 use quorate_attest::agent_statement::Report;
 use quorate_attest::certificate::{
@@ -20,20 +20,20 @@ use super::source::{DecisionSource, Kept, LOST, NONE_NAMED, OutcomeSource, Prove
 use super::tell::tell;
 use crate::failure::{Failure, chain};
 
-/// What a verifier brings.
+/// The verifier's root of trust.
 pub(crate) enum Trust {
-    /// One charter: enough for decisions of its epoch.
+    /// One charter, which is enough for decisions of its epoch.
     Charter(Box<Charter>),
     /// A whole log, verified against a trusted charter.
     Log(Box<Known>),
 }
 
-/// A file that verified.
+/// A verified file.
 #[derive(Debug)]
 pub(crate) struct Checked {
     pub file: File,
     pub digest: Digest,
-    /// With the whole log: the close that names this very file.
+    /// With the whole log: the close that names this file.
     pub closed: Option<Closed>,
     /// With the whole log: a later close that names another one.
     pub closed_with_other: Option<Closed>,
@@ -42,7 +42,7 @@ pub(crate) struct Checked {
 /// Verifies a file, byte for byte.
 ///
 /// # Errors
-/// The first thing that does not hold, and where in the file it stands.
+/// The first fault and its location in the file.
 pub(crate) fn check(bytes: &[u8], trust: &Trust, now: LogTime) -> Result<Checked, Failure> {
     let file = File::from_bytes(bytes)?;
     let digest = File::digest(bytes);
@@ -51,7 +51,7 @@ pub(crate) fn check(bytes: &[u8], trust: &Trust, now: LogTime) -> Result<Checked
     let told = tell(&judge.origin, &judge.cluster, &judge.incident, &source);
     if told != file {
         let (place, found, right) = first_difference(&file, &told)?;
-        return Err(at(&place, format!("it says {found}, what is signed gives {right}")));
+        return Err(at(&place, format!("it says {found}, but the signed content gives {right}")));
     }
     let closed = judge.complete(&digest, &file)?;
     let newest = file.leaves().last().copied().unwrap_or_default();
@@ -64,12 +64,12 @@ pub(crate) fn check(bytes: &[u8], trust: &Trust, now: LogTime) -> Result<Checked
     Ok(Checked { file, digest, closed, closed_with_other })
 }
 
-/// A refusal that says where.
+/// Builds a failure with a location.
 fn at(place: &str, why: impl std::fmt::Display) -> Failure {
     Failure::unverified(format!("{place}: {why}")).with("where", place)
 }
 
-/// Judges one file.
+/// The verifier of one file.
 struct Judge<'t> {
     trust: &'t Trust,
     trusted: Trusted,
@@ -92,14 +92,14 @@ impl<'t> Judge<'t> {
             Trust::Log(known) => known.has_origin(&origin),
         };
         if !is_known {
-            return Err(at("origin", "the trusted charter is of another log"));
+            return Err(at("origin", "the trusted charter belongs to a different log"));
         }
         let cluster = file.cluster.parse().map_err(|error| at("cluster", error))?;
         let incident = file.incident.parse().map_err(|error| at("incident", error))?;
         Ok(Self { trust, trusted, now, origin, cluster, incident })
     }
 
-    /// The substance of the file, each piece verified by itself and in its place.
+    /// Verifies each signed item of the file, and its position.
     fn source(&self, file: &File) -> Result<Source, Failure> {
         let mut source = Source::default();
         for (nth, told) in file.decisions.iter().enumerate() {
@@ -107,7 +107,7 @@ impl<'t> Judge<'t> {
             let one = self.decision(&place, told)?;
             let before = source.decisions.last().map(|one| one.decision.leaf.number);
             if before.is_some_and(|before| before >= one.decision.leaf.number) {
-                return Err(at(&place, "the decisions are not in their order"));
+                return Err(at(&place, "the decisions are out of order"));
             }
             source.decisions.push(one);
         }
@@ -123,16 +123,19 @@ impl<'t> Judge<'t> {
             let place = format!("voids[{nth}].proof");
             let (index, leaf) = self.void(&place, &told.proof)?;
             if leaf.decision().is_some() {
-                return Err(at(&place, "it ends a decision, so it stands with that one"));
+                return Err(at(
+                    &place,
+                    "it ends a decision, so it must be listed with that decision",
+                ));
             }
             if last.is_some_and(|last| last >= index) {
-                return Err(at(&place, "the voids are not in their order"));
+                return Err(at(&place, "the voids are out of order"));
             }
             last = Some(index);
             source.voids.push(Proved { leaf, proof: told.proof.clone() });
         }
         if source.decisions.is_empty() && source.voids.is_empty() {
-            return Err(at("decisions", "the file is about nothing that the log holds"));
+            return Err(at("decisions", "the file refers to nothing in the log"));
         }
         Ok(source)
     }
@@ -141,7 +144,7 @@ impl<'t> Judge<'t> {
         let inside = |name: &str| format!("{place}.{name}");
         let (index, decision) = self.certified(&inside("certificate"), &told.certificate)?;
         if decision.proposal.incident != self.incident || decision.cluster != self.cluster {
-            return Err(at(&inside("certificate"), "it is of another incident"));
+            return Err(at(&inside("certificate"), "it belongs to a different incident"));
         }
         let mut outcomes = Vec::new();
         let mut last = index;
@@ -149,7 +152,7 @@ impl<'t> Judge<'t> {
             let place = format!("{place}.outcomes[{nth}]");
             let (leaf, found) = self.outcome(&place, one, index, &decision)?;
             if leaf <= last {
-                return Err(at(&place, "the outcomes are not in their order"));
+                return Err(at(&place, "the outcomes are out of order"));
             }
             last = leaf;
             outcomes.push(found);
@@ -170,7 +173,7 @@ impl<'t> Judge<'t> {
             let place = inside("abandoned.proof");
             let (_, leaf) = self.certified(&place, &end.proof)?;
             if abandons(&leaf) != Some(decision.number) || leaf.cluster != self.cluster {
-                return Err(at(&place, "it does not give this decision up"));
+                return Err(at(&place, "it does not abandon this decision"));
             }
             abandoned = Some(Proved { leaf, proof: end.proof.clone() });
         }
@@ -178,8 +181,8 @@ impl<'t> Judge<'t> {
         Ok(DecisionSource { decision, outcomes, refused, abandoned })
     }
 
-    /// A decision: certified by the coordinators, and approved by its validators. Who brings the log
-    /// has judged its votes there, with what the log says of the voters.
+    /// Verifies a decision's certificate and votes. With a whole log, the votes were already
+    /// verified against the voters' status in it.
     fn certified(&self, place: &str, text: &str) -> Result<(LeafIndex, Decision), Failure> {
         let bytes = text.as_bytes();
         match self.trust {
@@ -195,7 +198,7 @@ impl<'t> Judge<'t> {
         }
     }
 
-    /// A leaf that the coordinators certified, and that the log has there, if it is at hand.
+    /// Verifies that a leaf is certified and, if the log is available, that the log contains it.
     fn proved(&self, place: &str, text: &str) -> Result<ProvedLeaf, Failure> {
         let found = verify_leaf(text.as_bytes(), &self.trusted, self.now)
             .map_err(|error| self.unproved(place, &error))?;
@@ -212,10 +215,12 @@ impl<'t> Judge<'t> {
     fn unproved(&self, place: &str, error: &CertificateRefused) -> Failure {
         let failure = at(place, format!("step {}: {}", error.step(), chain(error)));
         match self.trust {
-            // A later charter, or a voter that the log silenced: the charter alone cannot tell.
-            Trust::Charter(_) if error.step() > 2 => failure
-                .with("step", error.step())
-                .help("across charters and deaths the whole log decides: --log EXPORT"),
+            // The cause may be a later charter or a tombstoned voter, which the charter alone
+            // cannot show.
+            Trust::Charter(_) if error.step() > 2 => failure.with("step", error.step()).help(
+                "after an amendment or a declare-dead decision the whole log is needed; add \
+                     --log EXPORT",
+            ),
             Trust::Charter(_) | Trust::Log(_) => failure.with("step", error.step()),
         }
     }
@@ -226,7 +231,7 @@ impl<'t> Judge<'t> {
             return Err(at(place, format!("it proves a {:?} leaf", found.leaf.kind())));
         };
         if void.cluster != self.cluster || void.proposal.incident != self.incident {
-            return Err(at(place, "it is of another incident"));
+            return Err(at(place, "it belongs to a different incident"));
         }
         Ok((found.index, void))
     }
@@ -250,7 +255,7 @@ impl<'t> Judge<'t> {
         Ok((found.index, OutcomeSource { outcome, record }))
     }
 
-    /// The record that the report names, or why there is none.
+    /// Returns the record that the report names, or the reason why there is none.
     fn record(
         &self,
         place: &str,
@@ -266,7 +271,7 @@ impl<'t> Judge<'t> {
                     self.operator(place, name)?;
                     Ok(Kept::SignedOff(name.clone()))
                 }
-                _ => Err(at(&inside, "it is missing, and nobody answers for that")),
+                _ => Err(at(&inside, "it is missing, and no operator has signed that off")),
             };
         };
         let record =
@@ -275,12 +280,12 @@ impl<'t> Judge<'t> {
         let acted = format!("{inside}.certificate");
         let (_, under) = self.certified(&acted, &record.certificate)?;
         if under != *decision {
-            return Err(at(&acted, "the agent acted under another decision"));
+            return Err(at(&acted, "the agent acted under a different decision"));
         }
         Ok(Kept::Here(text.clone()))
     }
 
-    /// Who answers for a missing record is an operator. That it was this one says the close.
+    /// Checks that a missing record was signed off by an operator. The close proves which one.
     fn operator(&self, place: &str, name: &str) -> Result<(), Failure> {
         let is_operator = |charter: &Charter| {
             charter.operator.iter().any(|line| line.key.name().as_str() == name)
@@ -292,8 +297,8 @@ impl<'t> Judge<'t> {
         if known { Ok(()) } else { Err(at(&format!("{place}.signedOff"), "no such operator")) }
     }
 
-    /// With the log: nothing about the incident is left out, up to the close that names this file,
-    /// and whoever answers for a missing record signed that close.
+    /// With the log, checks that the file omits nothing up to its close, and that each operator who
+    /// signed off a record also signed that close.
     fn complete(&self, digest: &Digest, file: &File) -> Result<Option<Closed>, Failure> {
         let Trust::Log(known) = self.trust else { return Ok(None) };
         let closed = known.close_of(digest).cloned();
@@ -301,7 +306,10 @@ impl<'t> Judge<'t> {
         for entry in &known.entries {
             let is_later = closed.as_ref().is_some_and(|closed| closed.index < entry.index);
             if !is_later && !held.contains(&entry.index.get()) {
-                let why = format!("the log has leaf {} about it, the file has not", entry.index);
+                let why = format!(
+                    "the log has leaf {} about this incident, but the file does not",
+                    entry.index
+                );
                 return Err(at("decisions", why));
             }
         }

@@ -1,11 +1,11 @@
-//! The first word that a file says and its substance does not.
+//! Finds the first field in which a file differs from its signed content.
 
 use serde_json::Value;
 
 use super::file::File;
 use crate::failure::Failure;
 
-/// Where two documents differ first, and what each says there.
+/// Returns the first difference between two documents, with both values.
 ///
 /// # Errors
 /// Never for these types.

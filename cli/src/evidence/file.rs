@@ -1,4 +1,4 @@
-//! The document: one form, byte for byte.
+//! The evidence document and its canonical encoding.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
 
-/// What an evidence file says of itself.
+/// The format identifier.
 pub(crate) const FORMAT: &str = "quorate-evidence/v1";
 /// The largest file that is read.
 pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
@@ -19,7 +19,7 @@ pub(crate) const FILE_BYTES_MAX: u64 = 64 << 20;
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct File {
     pub format: String,
-    /// The log.
+    /// The log's origin.
     pub origin: String,
     pub cluster: String,
     pub incident: String,
@@ -28,16 +28,16 @@ pub(crate) struct File {
     pub severity: Option<String>,
     /// Log time of its first decision.
     pub since: Option<String>,
-    /// Log time of the last outcome, if the last decision worked everywhere.
+    /// Log time of the last outcome, if the last decision was effective everywhere.
     pub recovered: Option<String>,
     pub rto: Option<RtoTold>,
-    /// In their order.
+    /// The decisions, in order.
     pub decisions: Vec<DecisionTold>,
-    /// Proposals that ended without a decision, in their order.
+    /// Proposals that ended without a decision, in order.
     pub voids: Vec<VoidTold>,
 }
 
-/// Which playbook.
+/// A playbook's id and digest.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct PlaybookTold {
@@ -45,7 +45,7 @@ pub(crate) struct PlaybookTold {
     pub digest: String,
 }
 
-/// The recovery time that was promised, counted from `since`, and whether it was kept.
+/// The recovery time objective, counted from `since`, and whether it was met.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct RtoTold {
@@ -68,7 +68,7 @@ pub(crate) struct DecisionTold {
     pub target: String,
     pub proposal: String,
     pub reason: String,
-    /// The decision whose action it goes on with.
+    /// The decision whose action it continues.
     pub continues: Option<String>,
     /// `step 1, attempt 2 of 3`.
     pub rung: Option<String>,
@@ -80,11 +80,11 @@ pub(crate) struct DecisionTold {
     pub outcomes: Vec<OutcomeTold>,
     /// The end of a decision that coordinators refused to certify, or cancelled.
     pub refused: Option<EndTold>,
-    /// The operators' decision that gave it up.
+    /// The operators' decision that abandoned it.
     pub abandoned: Option<EndTold>,
 }
 
-/// Who voted, and how.
+/// A voter and its verdict.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct VoterTold {
@@ -92,7 +92,7 @@ pub(crate) struct VoterTold {
     pub verdict: String,
 }
 
-/// What one agent reported, and its record.
+/// One agent's report and record.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct OutcomeTold {
@@ -108,13 +108,13 @@ pub(crate) struct OutcomeTold {
     pub proof: String,
     /// The agent's record, exact bytes: certificate, witness before and after, times.
     pub record: Option<String>,
-    /// Why there is no record.
+    /// The reason why there is no record.
     pub without_record: Option<String>,
-    /// The operator who answers for the missing record.
+    /// The operator who signed off the missing record.
     pub signed_off: Option<String>,
 }
 
-/// How a decision ended otherwise than by its executors' reports.
+/// The end of a decision by other means than its executors' reports.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct EndTold {
@@ -140,49 +140,51 @@ pub(crate) struct VoidTold {
 }
 
 impl File {
-    /// Its one form.
+    /// Encodes the file canonically.
     ///
     /// # Errors
     /// Never for these types.
     pub(crate) fn to_bytes(&self) -> Result<Vec<u8>, Failure> {
         let mut bytes = serde_json::to_vec_pretty(self)
-            .map_err(|error| Failure::unverified(format!("the evidence: {error}")))?;
+            .map_err(|error| Failure::unverified(format!("cannot encode the evidence: {error}")))?;
         bytes.push(b'\n');
         Ok(bytes)
     }
 
-    /// Reads one, strictly. Nothing is verified.
+    /// Parses a file strictly, without verifying it.
     ///
     /// # Errors
-    /// Another format, an unknown or missing field, or another spelling of the same.
+    /// The format is unknown, a field is unknown or missing, or the encoding is not canonical.
     pub(crate) fn from_bytes(bytes: &[u8]) -> Result<Self, Failure> {
         let refused = |why: String| Failure::unverified(why).with("where", "the whole file");
         let file: Self = serde_json::from_slice(bytes).map_err(|error| {
-            refused(format!("it is no evidence file: {}", redact::parser_message(&error)))
+            refused(format!("it is not an evidence file: {}", redact::parser_message(&error)))
         })?;
         if file.format != FORMAT {
             return Err(refused(format!(
-                "it is {:?}, this version reads {FORMAT}",
+                "its format is {:?}, but this version reads {FORMAT}",
                 redact::value(&file.format)
             )));
         }
         if file.to_bytes()? != bytes {
-            return Err(refused("it is not in its one form, byte for byte".to_owned()));
+            return Err(refused(
+                "it is not in canonical form; use the file exactly as it was written".to_owned(),
+            ));
         }
         Ok(file)
     }
 
-    /// Whether bytes say of themselves that they are one, as far as their beginning shows.
+    /// Returns whether `bytes` start like an evidence file.
     pub(crate) fn begins(bytes: &[u8]) -> bool {
         bytes.first() == Some(&b'{')
     }
 
-    /// What the close of the incident names.
+    /// Returns the digest that the incident's close names.
     pub(crate) fn digest(bytes: &[u8]) -> Digest {
         Digest::of(bytes)
     }
 
-    /// The same with each proof replaced by the leaf that it proves: heads grow, leaves stay.
+    /// Replaces each proof with the leaf that it proves, for comparison across different heads.
     pub(crate) fn without_heads(&self) -> Self {
         let mut bare = self.clone();
         let strip = |proof: &mut String| {
@@ -199,12 +201,12 @@ impl File {
         bare
     }
 
-    /// Every outcome in it.
+    /// Returns every outcome.
     pub(crate) fn outcomes(&self) -> impl Iterator<Item = &OutcomeTold> {
         self.decisions.iter().flat_map(|decision| &decision.outcomes)
     }
 
-    /// The indexes of the leaves it proves.
+    /// Returns the indexes of the leaves that it proves.
     pub(super) fn leaves(&self) -> BTreeSet<u64> {
         let decisions = self.decisions.iter().flat_map(|one| {
             let ends = [&one.refused, &one.abandoned].into_iter().flatten().map(|end| &end.proof);

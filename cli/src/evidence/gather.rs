@@ -1,5 +1,5 @@
-//! The evidence of an incident, from the coordinators: the whole log, verified as it streams by, then
-//! the proofs of the leaves about the incident, then the agents' records.
+//! Collects an incident's evidence from the coordinators: the whole log, verified while it streams,
+//! then proofs of the incident's leaves, then the agents' records.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -23,19 +23,19 @@ use crate::connect::Session;
 use crate::failure::Failure;
 use crate::files;
 
-/// What is asked for.
+/// The request.
 pub(crate) struct Wanted {
     pub cluster: ClusterId,
     pub incident: IncidentId,
     /// Records that were copied from their agents' hosts.
     pub records: Vec<PathBuf>,
-    /// Agents whose records are lost for ever.
+    /// Agents whose records are permanently lost.
     pub without: Vec<String>,
-    /// The operator who answers for these.
+    /// The operator who signs these off.
     pub signed_off: Option<KeyName>,
 }
 
-/// Gathers the evidence. Every leaf in it was judged by this process.
+/// Collects the evidence. This process verifies every leaf in it.
 ///
 /// # Errors
 /// The log does not verify, a decision has not ended, or a record is missing.
@@ -86,7 +86,7 @@ pub(crate) async fn gather(session: &Session, wanted: &Wanted) -> Result<(File, 
     }
     records.all_used()?;
     if source.decisions.is_empty() && source.voids.is_empty() {
-        let why = format!("nothing in the log is about an incident {}", wanted.incident);
+        let why = format!("the log has no entries for the incident {}", wanted.incident);
         return Err(Failure::usage(why).help("quorate incident list"));
     }
     let file = tell(known.history.origin(), &wanted.cluster, &wanted.incident, &source);
@@ -104,7 +104,7 @@ async fn whole_log(session: &Session, wanted: &Wanted) -> Result<Known, Failure>
     reader.finish(pinned.map(|charter| charter.id()), latest()?)
 }
 
-/// The slot is freed by state alone: a decision that holds it may still act.
+/// Refuses while a decision holds the slot, because it may still act.
 fn check_ended(known: &Known, wanted: &Wanted) -> Result<(), Failure> {
     let cluster = known.history.cluster(&wanted.cluster);
     let Some(slot) = cluster.and_then(|cluster| cluster.slot()) else { return Ok(()) };
@@ -133,7 +133,7 @@ async fn proof_of(session: &Session, index: LeafIndex) -> Result<String, Failure
         .map_err(|_| Failure::unverified(format!("the proof of leaf {index} is not UTF-8")))
 }
 
-/// The records at hand, and what to do about those that are not.
+/// The available records, and the handling of missing ones.
 struct Records<'w> {
     wanted: &'w Wanted,
     given: BTreeMap<Digest, (PathBuf, Vec<u8>)>,
@@ -151,7 +151,7 @@ impl<'w> Records<'w> {
         Ok(Self { wanted, given, used: Vec::new(), lost: Vec::new() })
     }
 
-    /// The record that a report names.
+    /// Fetches the record that a report names.
     async fn of(&mut self, session: &Session, report: &Report) -> Result<Kept, Failure> {
         if !report.names_record() {
             return Ok(Kept::NoneNamed);
@@ -183,15 +183,15 @@ impl<'w> Records<'w> {
         self.lost.push(typed.clone());
         let by = self.wanted.signed_off.as_ref();
         by.map(|by| Kept::SignedOff(by.to_string()))
-            .ok_or_else(|| Failure::usage("nobody answers for the missing record"))
+            .ok_or_else(|| Failure::usage("no operator has signed off the missing record"))
     }
 
-    /// A flag that changed nothing was meant for something else.
+    /// Refuses an option that had no effect, because it is probably a mistake.
     fn all_used(&self) -> Result<(), Failure> {
         if let Some((_, (path, _))) =
             self.given.iter().find(|(digest, _)| !self.used.contains(digest))
         {
-            let why = "it is no record that a report of this incident names";
+            let why = "no report of this incident names that record";
             return Err(Failure::usage(format!("--record {}: {why}", path.display())));
         }
         match self.wanted.without.iter().find(|typed| !self.lost.contains(typed)) {
@@ -203,7 +203,7 @@ impl<'w> Records<'w> {
     }
 }
 
-/// Says which record, where its agent keeps it, and how to hand it in.
+/// Builds the failure for a missing record, with its path on the agent's host and the next step.
 fn missing(report: &Report, why: Option<String>) -> Failure {
     let agent = crate::view::last(report.agent.as_str());
     let token = format!("{}.{}", report.origin.incarnation, report.number);
@@ -217,7 +217,7 @@ fn missing(report: &Report, why: Option<String>) -> Failure {
         .with("agent", &report.agent)
         .with("decision", report.number)
         .help(format!(
-            "copy it here and add --record FILE; only if that host is gone for ever: \
-             --without-record {agent}"
+            "copy it here and add --record FILE; if that host is permanently lost, add \
+                 --without-record {agent}"
         ))
 }

@@ -1,7 +1,7 @@
-//! What a whole log says of one incident: every charter, every leaf about it, in order.
+//! One incident as a whole log shows it: every charter and every related leaf, in order.
 //!
-//! With the log at hand a file can be checked in full: decisions of older epochs, votes of members
-//! that are dead since, that nothing was left out, and who closed the incident with which file.
+//! The log allows a full check of a file: decisions of older epochs, votes of members that have
+//! since died, omissions, and who closed the incident with which file.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -22,10 +22,10 @@ use quorate_attest::terms::Terms;
 
 use crate::failure::{Failure, chain};
 
-/// A log that verified, as far as one incident is concerned.
+/// The part of a verified log that concerns one incident.
 #[derive(Debug)]
 pub(crate) struct Known {
-    /// What its leaves determine.
+    /// The state derived from its leaves.
     pub history: History,
     /// Its charters, each with its leaf.
     pub charters: Vec<(LeafIndex, Charter)>,
@@ -38,11 +38,11 @@ pub(crate) struct Known {
 /// One leaf about the incident.
 #[derive(Debug, Clone)]
 pub(crate) struct Entry {
-    /// Where it stands.
+    /// Its index.
     pub index: LeafIndex,
     /// Its hash.
     pub hash: Hash,
-    /// What it says.
+    /// Its content.
     pub leaf: Leaf,
 }
 
@@ -57,7 +57,7 @@ pub(crate) struct Closed {
     pub by: Vec<String>,
 }
 
-/// Reads a log as it streams by.
+/// A streaming reader of the log.
 #[derive(Debug)]
 pub(crate) struct Reader {
     verifier: ExportVerifier,
@@ -75,9 +75,8 @@ struct Found {
 }
 
 impl Known {
-    /// What the incident's ladder acts on, and the checks that its playbook closes it with: as its
-    /// newest decision on a ladder says, which stands in the log also when the ladder is over. None:
-    /// it follows no playbook, so nothing was promised of its end.
+    /// Returns the incident's target and closing checks, from its latest playbook decision. Both
+    /// are empty if it follows no playbook.
     pub(crate) fn checklist(&self) -> (String, Vec<String>) {
         let decisions = self.entries.iter().rev().filter_map(|entry| {
             if let Leaf::Decision(decision) = &entry.leaf { Some(&decision.proposal) } else { None }
@@ -92,7 +91,7 @@ impl Known {
 }
 
 impl Reader {
-    /// Begins.
+    /// Creates a reader.
     pub(crate) fn new(cluster: ClusterId, incident: IncidentId) -> Self {
         let found = Found {
             cluster,
@@ -102,24 +101,24 @@ impl Reader {
             entries: Vec::new(),
             closes: Vec::new(),
         };
-        // The charter that is trusted may be a later one than the first: `finish` finds it.
+        // The trusted charter may be later than the first one; `finish` looks for it.
         Self { verifier: ExportVerifier::new(Root::OwnCharter), found }
     }
 
     /// Reads the next bytes of the export.
     ///
     /// # Errors
-    /// The first entry that is wrong.
+    /// The first invalid entry.
     pub(crate) fn push(&mut self, bytes: &[u8]) -> Result<(), ExportRefused> {
         let found = &mut self.found;
         self.verifier.push(bytes, |index, leaf| found.note(index, leaf))
     }
 
-    /// The log, if `pinned` is one of its charters: each names the one before by its digest, so
-    /// whoever trusts one trusts all before it, and its operators signed the next.
+    /// Returns the log if `pinned` is one of its charters. Each charter names the previous one by
+    /// digest and is signed by its operators, so trusting one is trusting the chain.
     ///
     /// # Errors
-    /// The head does not verify, or the log has another root of trust.
+    /// The head does not verify, or the log has a different root of trust.
     pub(crate) fn finish(
         self,
         pinned: Option<CharterId>,
@@ -130,14 +129,14 @@ impl Reader {
         if let Some(pinned) = pinned
             && !charters.iter().any(|(_, charter)| charter.id() == pinned)
         {
-            let why = format!("the log has no charter {pinned}, which is the trusted one");
+            let why = format!("the log does not contain the trusted charter {pinned}");
             return Err(Failure::unverified(why));
         }
         Ok(Known { history: verified.history, charters, entries, closes })
     }
 }
 
-/// Exit 3, naming the entry.
+/// Builds a failure with exit code 3 that names the entry.
 pub(crate) fn bad_log(error: &ExportRefused) -> Failure {
     let failure = Failure::unverified(format!("the log: {}", chain(error)));
     match error.entry() {
@@ -196,14 +195,14 @@ impl Found {
     }
 }
 
-/// The decision that an abandon gives up.
+/// Returns the decision that `decision` abandons, if any.
 pub(crate) fn abandons(decision: &Decision) -> Option<DecisionNumber> {
     let Target::Decision(number) = decision.proposal.target() else { return None };
     (decision.proposal.kind == Kind::Abandon).then_some(number)
 }
 
 impl Known {
-    /// Whom it makes a judge of proofs.
+    /// Returns the keys that proofs are verified against.
     pub(crate) fn trusted(&self) -> Option<Trusted> {
         let mut charters = self.charters.iter();
         let (_, first) = charters.next()?;
@@ -211,12 +210,12 @@ impl Known {
         Some(charters.fold(pinned, |all, (leaf, charter)| all.then(*leaf, charter.clone())))
     }
 
-    /// Whether the log ever had that origin.
+    /// Returns whether the log ever had that origin.
     pub(crate) fn has_origin(&self, origin: &Origin) -> bool {
         self.charters.iter().any(|(_, charter)| charter.origin == *origin)
     }
 
-    /// The close that names a file.
+    /// Returns the close that names a file.
     pub(crate) fn close_of(&self, file: &Digest) -> Option<&Closed> {
         self.closes.iter().find(|closed| closed.file.as_ref() == Some(file))
     }

@@ -1,15 +1,15 @@
-//! The evidence file of one incident, `quorate-evidence/v1`: what shows that it was recovered from,
-//! and how, to anybody who has the charter.
+//! The evidence file of an incident, `quorate-evidence/v1`. It proves to anyone with the charter
+//! that the incident was resolved, and how.
 //!
-//! Its substance are texts that others signed or the log contains: the certificate of each decision,
-//! each outcome with its proof, each agent's record, the ends of proposals that were not decided. All
-//! else is *told* from these, for people. Who verifies a file verifies the substance, tells the rest
-//! anew and compares: so no word of it can be changed without being found.
+//! Its signed content consists of each decision's certificate, each outcome with its proof, each
+//! agent's record, and the ends of undecided proposals. All other fields are derived from these. A
+//! verifier checks the signed content, derives the rest again and compares, so any change is
+//! detected.
 //!
-//! * [`file`](mod@file): the document. [`source`]: its substance, once verified. [`tell`]: from the one to the
-//!   other. [`check`]: what `log verify` does, and a close before it signs.
-//! * [`known`]: what a whole verified log says of an incident. [`gather`]: from the coordinators.
-//! * [`write`](mod@write): onto the disk, and back.
+//! * [`file`](mod@file): the document. [`source`]: its verified signed content. [`tell`]:
+//!   derivation of the document. [`check`]: verification.
+//! * [`known`]: the incident in a verified log. [`gather`]: collection from the coordinators.
+//! * [`write`](mod@write): writing and reading the file.
 
 pub(crate) mod check;
 mod difference;

@@ -1,4 +1,4 @@
-//! What an agent signed, against the decision that it carried out.
+//! Checks of an agent's report and record against the decision that it executed.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use quorate_proto::record::Record;
 
 use crate::failure::chain;
 
-/// Whether an outcome is a report on this decision, signed by an agent that carried it out.
+/// Checks that an outcome is a report on this decision, signed by one of its executors.
 pub(super) fn reported(
     charter: Option<&Charter>,
     decision: &Decision,
@@ -20,7 +20,7 @@ pub(super) fn reported(
 ) -> Result<(), String> {
     let report = &outcome.report.statement;
     let same = |what: &str, same: bool| {
-        if same { Ok(()) } else { Err(format!("it is of another decision: {what}")) }
+        if same { Ok(()) } else { Err(format!("it belongs to a different decision: {what}")) }
     };
     same("origin", report.origin == decision.origin)?;
     same("epoch", report.epoch == decision.epoch)?;
@@ -29,7 +29,7 @@ pub(super) fn reported(
     same("proposal", report.proposal == decision.proposal.id())?;
     let agent = &report.agent;
     if outcome.agent != *agent || !decision.proposal.executor.contains(agent) {
-        return Err(format!("{agent} is no executor of the decision"));
+        return Err(format!("{agent} is not an executor of the decision"));
     }
     let charter = charter.ok_or("no charter is trusted")?;
     let own = |line: &SignatureLine| charter.agent_of_line(line).filter(|key| key.name() == agent);
@@ -39,7 +39,8 @@ pub(super) fn reported(
     }
 }
 
-/// Whether a record is the one its agent's signed report names, and of this decision.
+/// Checks that a record is the one that its agent's signed report names, and that it belongs to
+/// this decision.
 pub(super) fn fits(record: &Record, report: &Report, decision: &Decision) -> Result<(), String> {
     record.check(report).map_err(|error| error.to_string())?;
     let proposal = &decision.proposal;
@@ -53,5 +54,5 @@ pub(super) fn fits(record: &Record, report: &Report, decision: &Decision) -> Res
         && record.incident == proposal.incident
         && record.token == decision.token()
         && record.decided == decision.time;
-    if same { Ok(()) } else { Err("the record is of another decision".to_owned()) }
+    if same { Ok(()) } else { Err("the record belongs to a different decision".to_owned()) }
 }

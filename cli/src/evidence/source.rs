@@ -1,8 +1,8 @@
-//! The substance of an evidence file, verified.
+//! The verified signed content of an evidence file.
 
 use quorate_attest::leaf::{Decision, Outcome, Void};
 
-/// All of it.
+/// The decisions and voids of one incident.
 #[derive(Debug, Default)]
 pub(crate) struct Source {
     /// In the order of their numbers.
@@ -11,10 +11,10 @@ pub(crate) struct Source {
     pub voids: Vec<Proved<Void>>,
 }
 
-/// A leaf, and the tlog-proof file that shows it in the log.
+/// A leaf and the tlog-proof file of its inclusion.
 #[derive(Debug)]
 pub(crate) struct Proved<L> {
-    /// What it says.
+    /// The leaf.
     pub leaf: L,
     /// The file.
     pub proof: String,
@@ -23,17 +23,17 @@ pub(crate) struct Proved<L> {
 /// One decision, and how it ended.
 #[derive(Debug)]
 pub(crate) struct DecisionSource {
-    /// With its certificate.
+    /// The decision and its certificate.
     pub decision: Proved<Decision>,
     /// In the order of their leaves.
     pub outcomes: Vec<OutcomeSource>,
     /// The void of a decision that coordinators refused to certify, or cancelled.
     pub refused: Option<Proved<Void>>,
-    /// The decision that gave it up.
+    /// The decision that abandoned it.
     pub abandoned: Option<Proved<Decision>>,
 }
 
-/// What one agent reported, and its record.
+/// One agent's report and record.
 #[derive(Debug)]
 pub(crate) struct OutcomeSource {
     /// The leaf with the signed report.
@@ -45,22 +45,22 @@ pub(crate) struct OutcomeSource {
 /// The record of an outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Kept {
-    /// Here, exact bytes.
+    /// Present, as exact bytes.
     Here(String),
     /// The signed report names none.
     NoneNamed,
-    /// Missing, and this operator answers for it.
+    /// Missing, and signed off by this operator.
     SignedOff(String),
 }
 
-/// What a file says of a record that its report does not name.
+/// The file's text for a report that names no record. Verifiers compare it, so it must not change.
 pub(crate) const NONE_NAMED: &str = "the signed report names no record";
-/// What a file says of a record that is lost.
+/// The file's text for a lost record. Verifiers compare it, so it must not change.
 pub(crate) const LOST: &str = "no coordinator holds it, and an operator closes without it";
 
 impl DecisionSource {
-    /// Whether nobody can act under it any more: refused, given up, continued by `later`, or each
-    /// executor has reported on its action. Else who has not.
+    /// Returns the executors whose reports are still awaited. There are none if the decision was
+    /// refused, abandoned or continued by a later one.
     pub(crate) fn awaited(&self, all: &[Self]) -> Vec<String> {
         let decision = &self.decision.leaf;
         let continued =

@@ -1,5 +1,5 @@
-//! From the substance to the document: every word that is not itself substance is told here, when a
-//! file is written and again when it is verified.
+//! Derives the document from the signed content, both when a file is written and when it is
+//! verified. The derived text is therefore part of the format and must not change.
 
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::{ClusterId, IncidentId, Origin};
@@ -15,7 +15,7 @@ use super::file::{
 };
 use super::source::{DecisionSource, Kept, LOST, NONE_NAMED, OutcomeSource, Proved, Source};
 
-/// The document that this substance gives.
+/// Derives the document.
 pub(crate) fn tell(
     origin: &Origin,
     cluster: &ClusterId,
@@ -52,7 +52,7 @@ fn rung(proposal: &Proposal) -> Option<Rung> {
     Rung::of(proposal).ok().flatten()
 }
 
-/// Log time of the last outcome of the last decision, if all of them say that it worked.
+/// Returns the log time of the last decision's last outcome, if all its outcomes are effective.
 fn recovered(source: &Source) -> Option<LogTime> {
     let last = source.decisions.iter().rev().find(|one| one.refused.is_none())?;
     let worked =

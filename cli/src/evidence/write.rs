@@ -1,4 +1,5 @@
-//! Onto the disk, and back: a recovery is complete once its evidence can be read again and verifies.
+//! Writing and reading of evidence files. A recovery is complete once its file has been read back
+//! and verified.
 
 use std::fs;
 use std::io::Write as _;
@@ -10,19 +11,20 @@ use super::check::{Checked, Trust, check};
 use super::file::{FILE_BYTES_MAX, File};
 use crate::failure::{Failure, LocalReason};
 
-/// What an operator can do about a file that cannot be written, read or verified.
-const REMEDY: &str = "make room or mend it, or name another place with --out FILE; then try again";
+/// The next step for a file that cannot be written, read or verified.
+const REMEDY: &str =
+    "free some space, fix the permissions, or choose another path with --out FILE; then try again";
 
-/// Where a file goes unless somebody says otherwise, below the current directory.
+/// Returns the default path, below the current directory.
 pub(crate) fn default_path(cluster: &str, incident: &str) -> PathBuf {
     Path::new("evidence").join(cluster).join(format!("{incident}.json"))
 }
 
-/// Writes the file durably, reads it back and verifies it. A file that is there already and says the
-/// same under older heads is kept as it is; one that says anything else is not touched.
+/// Writes the file durably, reads it back and verifies it. An existing file is never changed; it is
+/// accepted if it differs only in having older heads.
 ///
 /// # Errors
-/// It cannot be written, read or verified; or another one is in its place. Exit 1, with the remedy.
+/// The file cannot be written, read or verified, or a different one exists. Exit code 1.
 pub(crate) fn write(
     path: &Path,
     file: &File,
@@ -36,10 +38,10 @@ pub(crate) fn write(
     let says_the_same =
         File::from_bytes(&found).is_ok_and(|found| found.without_heads() == file.without_heads());
     if !says_the_same {
-        let why = "there is another file already, and it is not overwritten";
+        let why = "a different file exists there and is not overwritten";
         return Err(Failure::local(LocalReason::FileExists, format!("{}: {why}", path.display()))
             .with("path", path.display())
-            .help("move it away, or name another place with --out FILE"));
+            .help("move it away, or choose another path with --out FILE"));
     }
     check(&found, trust, now).map_err(|failure| unusable(path, &failure.message))
 }
@@ -47,7 +49,7 @@ pub(crate) fn write(
 /// Reads a file of bounded size.
 ///
 /// # Errors
-/// It cannot be read, or is larger.
+/// It is unreadable or too large.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Failure> {
     quorate_proto::file::read(path, FILE_BYTES_MAX).map_err(|error| Failure::file(path, error))
 }
@@ -57,7 +59,7 @@ fn unusable(path: &Path, why: &str) -> Failure {
         .help(REMEDY)
 }
 
-/// The file appears whole or not at all, and never in the place of another.
+/// Creates the file atomically, and never replaces an existing one.
 fn create(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     let folder = folder.unwrap_or(Path::new("."));
@@ -68,17 +70,17 @@ fn create(path: &Path, bytes: &[u8]) -> std::io::Result<()> {
     let written = fs::File::create_new(&part).and_then(|mut file| {
         file.write_all(bytes)?;
         file.sync_all()?;
-        // A link, because a rename would replace what somebody else has put there meanwhile.
+        // Link instead of renaming, which would replace a file created in the meantime.
         fs::hard_link(&part, path)
     });
-    // Whatever came of it, the part is ours.
+    // Remove the temporary file whether or not the link succeeded.
     let removed = fs::remove_file(&part);
     written?;
     removed?;
     sync_folders(folder)
 }
 
-/// A crash from here on leaves the file: its folder, and those above that may be new.
+/// Syncs the file's directory and its possibly new ancestors, so that the file survives a crash.
 fn sync_folders(folder: &Path) -> std::io::Result<()> {
     let real = fs::canonicalize(folder)?;
     for folder in real.ancestors().take(3) {

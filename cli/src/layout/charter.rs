@@ -1,4 +1,4 @@
-//! The first charter of a deployment: every number written out.
+//! The first charter of a deployment, with every setting explicit.
 
 use quorate_attest::charter::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, Charter, ClassLine, ClassPolicy, ClusterLine,
@@ -13,45 +13,45 @@ use quorate_attest::remediation::Class;
 
 use super::{Deployment, Patience};
 
-/// One budget: units at once, one more every `period_ms`, `cooldown_ms` of quiet after each.
+/// One budget: a burst, one more unit every `period_ms`, and a cooldown after each action.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Budget {
-    /// Units at once.
+    /// The most units available at once.
     pub burst: u32,
-    /// Milliseconds until one more.
+    /// The time to regain one unit, in milliseconds.
     pub period_ms: u64,
-    /// Quiet after a completion, in milliseconds.
+    /// The cooldown after an action completes, in milliseconds.
     pub cooldown_ms: u64,
 }
 
-/// The numbers of a charter.
+/// The numeric settings of a charter.
 #[derive(Debug, Clone)]
 pub(crate) struct Policy {
-    /// How far two honest clocks may be apart, in milliseconds.
+    /// The largest skew between two correct clocks, in milliseconds.
     pub skew_ms: u64,
-    /// How old a head may be for a start, in milliseconds.
+    /// The oldest log head on which a member may start, in milliseconds.
     pub max_age_ms: u64,
     /// How long after its not-before an irreversible decision may be started, in milliseconds. Other
     /// decisions have at most a minute.
     pub start_window_ms: u64,
-    /// How long operators may veto an approved irreversible act, in milliseconds.
+    /// The veto window of an irreversible action, in milliseconds.
     pub veto_ms: u64,
-    /// Local acts of a cluster.
+    /// The budget for a cluster's local actions.
     pub local: Budget,
-    /// Acts on a whole cluster.
+    /// The budget for actions on a whole cluster.
     pub cluster: Budget,
-    /// Irreversible acts of a cluster.
+    /// The budget for a cluster's irreversible actions.
     pub irreversible: Budget,
-    /// Acts on one target.
+    /// The budget for actions on one target.
     pub target: Budget,
-    /// All acts.
+    /// The budget for all actions.
     pub global: Budget,
     /// Named rules and their values.
     pub rules: Vec<(&'static str, String)>,
 }
 
 impl Policy {
-    /// The numbers `init` writes for a cluster of `members`.
+    /// Returns the settings that `init` writes for a cluster of `members`.
     pub(crate) fn real(members: usize) -> Policy {
         const MINUTE: u64 = 60_000;
         let budget = |burst, period_ms, cooldown_ms| Budget { burst, period_ms, cooldown_ms };
@@ -84,7 +84,8 @@ pub(crate) fn coordinator_threshold(count: usize, faults: u32) -> u32 {
     n.saturating_add(faults) / 2 + 1
 }
 
-/// f for n coordinators unless said otherwise: ⌊(n-1)/3⌋, but 5 prefer to survive two crashes.
+/// Returns the default f for n coordinators: ⌊(n-1)/3⌋, except that 5 use f = 0 to survive two
+/// crashes.
 pub(crate) fn faults_default(count: u16) -> u32 {
     match count {
         5 => 0,
@@ -99,7 +100,7 @@ pub(super) struct Keys {
     pub(super) agents: Vec<VerifierKey>,
 }
 
-/// The charter of epoch 1, unsigned.
+/// Builds the unsigned charter of epoch 1.
 pub(super) fn first(
     deployment: &Deployment,
     origin: Origin,

@@ -1,11 +1,10 @@
-//! The configuration files of a deployment. Comments say what may be changed; paths are relative to
-//! the file.
+//! The text of a deployment's configuration files. Paths in them are relative to the file.
 
 use std::fmt::Write;
 
 use super::{Deployment, Member};
 
-/// A TOML string.
+/// Quotes `text` as a TOML string.
 pub(super) fn quoted(text: &str) -> String {
     toml::Value::String(text.to_owned()).to_string()
 }
@@ -78,7 +77,7 @@ pub(super) fn agent(deployment: &Deployment, own: &Member) -> String {
         line(&mut file, "include", &include.file);
     }
     if !deployment.playbooks.is_empty() {
-        file.push_str("# What it follows; only files whose digest the charter pins are used.\n");
+        file.push_str("# Only playbooks whose digest the charter pins are used.\n");
         line(&mut file, "playbooks", "playbooks");
     }
     file.push_str("endpoints = [\n");
@@ -90,7 +89,7 @@ pub(super) fn agent(deployment: &Deployment, own: &Member) -> String {
     file.push_str(TLS);
     let _ = write!(
         file,
-        "\n# How its own member is asked whether it works, and when silence becomes a suspicion.\n\
+        "\n# The health check of its own member, and how many failures in a row make it suspect.\n\
          [probe]\naddress = {}\ninterval_ms = {}\ntimeout_ms = {}\n\
          failures = {}\nfreshness_ms = {}\n",
         probes(own),

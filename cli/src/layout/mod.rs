@@ -1,4 +1,4 @@
-//! One deployment on paper, and its directory: what `init` and the demo write.
+//! The description of a deployment, and the directory that `init` and the demo write for it.
 //!
 //! ```text
 //! config.toml                     contexts of the command line
@@ -8,8 +8,7 @@
 //! agent-ID/                       agent.toml, ADAPTER.toml, playbooks/, vote.pem, TLS, data/
 //! ```
 //!
-//! The operators' keys are made here for convenience and leave this directory with the people they
-//! belong to.
+//! The operators' keys are generated here for convenience. Move each to its owner afterwards.
 
 mod address;
 mod charter;
@@ -35,17 +34,17 @@ pub(crate) use recovery_time::RecoveryTime;
 pub(crate) use warnings::warning_lines;
 pub(crate) use write::{enrol, write};
 
-/// The public port of the first coordinator of a host; the peers' port follows it.
+/// The client port of the first coordinator on a host. Its peer port is the next one.
 pub(crate) const PORT_DEFAULT: u16 = 7700;
 
-/// Where one coordinator is reached.
+/// The addresses of one coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Addresses {
     /// Its host, a name or an IP address.
     pub host: String,
-    /// Clients, agents, browsers.
+    /// The port for clients, agents and browsers.
     pub client_port: u16,
-    /// The other coordinators.
+    /// The port for the other coordinators.
     pub peer_port: u16,
 }
 
@@ -70,7 +69,7 @@ impl Addresses {
     }
 }
 
-/// Gives each coordinator its ports: two for each one, rising where hosts repeat.
+/// Assigns two ports to each coordinator. Coordinators on the same host get consecutive pairs.
 pub(crate) fn addresses(hosts: &[String], count: u16, port: u16) -> Option<Vec<Addresses>> {
     let mut all: Vec<Addresses> = Vec::new();
     for at in 0..count {
@@ -95,9 +94,9 @@ pub(crate) struct Member {
     pub domain: Option<Domain>,
     /// The addresses of its probes, one per line.
     pub probe: String,
-    /// How its agent starts it again; empty: the agent cannot.
+    /// Its start command; empty if its agent cannot restart it.
     pub command: Vec<String>,
-    /// Where its process id stands.
+    /// Its pid file.
     pub pid_file: PathBuf,
     /// Its ban list, if it has one.
     pub ban_list: Option<String>,
@@ -108,42 +107,42 @@ pub(crate) struct Member {
 /// A playbook that the charter pins and every agent gets a copy of.
 #[derive(Debug, Clone)]
 pub(crate) struct PinnedPlaybook {
-    /// What it says.
+    /// The parsed playbook.
     pub playbook: Playbook,
-    /// What its file is called.
+    /// Its file name.
     pub file: String,
-    /// The file, byte for byte: its digest is pinned.
+    /// The exact text whose digest is pinned.
     pub text: String,
 }
 
 /// Raft's timeouts, in milliseconds.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RaftTimes {
-    /// Between two heartbeats of the leader.
+    /// The interval between the leader's heartbeats.
     pub(crate) heartbeat_ms: u64,
-    /// The least election timeout.
+    /// The minimum election timeout.
     pub(crate) election_min_ms: u64,
-    /// The greatest election timeout.
+    /// The maximum election timeout.
     pub(crate) election_max_ms: u64,
 }
 
-/// How patient the agents are, in milliseconds.
+/// The agents' timeouts, in milliseconds.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Patience {
-    /// Between two probes.
+    /// The interval between probes.
     pub probe_interval_ms: u64,
-    /// For one probe.
+    /// The timeout of one probe.
     pub probe_timeout_ms: u64,
     /// Probes that must fail in a row.
     pub failures: u32,
-    /// How long a fact counts.
+    /// The time for which an observation is valid.
     pub freshness_ms: u64,
-    /// How long a restarted member must live.
+    /// The time for which a restarted member must stay up.
     pub stable_ms: u64,
 }
 
 impl Patience {
-    /// For real clusters.
+    /// The defaults for real clusters.
     pub(crate) const REAL: Patience = Patience {
         probe_interval_ms: 1_000,
         probe_timeout_ms: 5_000,
@@ -153,36 +152,36 @@ impl Patience {
     };
 }
 
-/// Everything that a deployment is made of, but its keys.
+/// The description of a deployment, without its keys.
 #[derive(Debug, Clone)]
 pub(crate) struct Deployment {
-    /// What all its names begin with.
+    /// The prefix of all its names.
     pub network: NetworkName,
     /// The guarded cluster.
     pub cluster: ClusterId,
-    /// What acts on it.
+    /// The cluster's adapter.
     pub adapter: AdapterName,
     /// Its members, one agent each.
     pub members: Vec<Member>,
     /// The coordinators; their ids are 1, 2, 3, …
     pub coordinators: Vec<Addresses>,
-    /// f: lying coordinators tolerated.
+    /// f: the number of Byzantine coordinators tolerated.
     pub faults: u32,
     /// The operators' ids.
     pub operators: Vec<String>,
-    /// The numbers of the charter.
+    /// The charter's numeric settings.
     pub policy: Policy,
-    /// What the agents follow.
+    /// The playbooks to pin.
     pub playbooks: Vec<PinnedPlaybook>,
-    /// How patient the agents are.
+    /// The agents' timeouts.
     pub patience: Patience,
-    /// Raft's timeouts, where the server's own do not fit.
+    /// Raft's timeouts, if they differ from the defaults.
     pub(crate) raft: Option<RaftTimes>,
     /// A plain-text listener of role `reader` at the first coordinator: the demo only.
     pub reader_listen: Option<SocketAddr>,
 }
 
-/// Lines of a charter that are numbers.
+/// The numeric lines of a charter.
 pub(crate) type Numbers = (Vec<ClassLine>, Vec<BudgetLine>, Vec<RuleLine>, Span);
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! What a charter cannot bear to lose, in one line for each class and cause.
+//! Warnings about single points of failure in a charter, one line per class and cause.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -6,18 +6,17 @@ use quorate_attest::charter::{CharterWarning, Missing};
 
 use crate::view::last;
 
-const OPERATORS: &str = "another operator (`init --operators`) avoids it";
-const MEMBERS: &str = "another member with an agent (`init --members`) avoids it";
+const OPERATORS: &str = "add another operator (`init --operators`) to avoid this";
+const MEMBERS: &str = "add another member with an agent (`init --members`) to avoid this";
 
-/// The warnings of a charter, for people: who must not be lost, what that would block, and what
-/// avoids it.
+/// Formats a charter's warnings: whose loss would block what, and how to avoid that.
 pub(crate) fn warning_lines(warnings: &BTreeSet<CharterWarning>) -> Vec<String> {
-    // Whoever blocks the same things is named in one line.
+    // Operators or members whose loss blocks the same things share a line.
     let mut blocked: BTreeMap<(&'static str, String), BTreeSet<String>> = BTreeMap::new();
     for warning in warnings {
         let (who, what) = match warning {
             CharterWarning::ClassFragile { cluster, class, missing, .. } => {
-                (who(missing), format!("{class} acts on {cluster}"))
+                (who(missing), format!("{class} actions on {cluster}"))
             }
             CharterWarning::CharterFragile { missing } => (
                 (OPERATORS, last(missing.as_str()).to_owned()),

@@ -1,7 +1,7 @@
-//! Writes a deployment: keys, certificates, charter, configuration, empty stores.
+//! Writes a deployment: keys, certificates, charter, configuration and empty stores.
 //!
-//! Everything is written beside the final name and renamed at the end, so that a directory either
-//! is a whole deployment or is not there: half of one would look like one.
+//! Everything is written to a temporary directory, validated and then renamed, so an incomplete
+//! deployment never appears under the final name.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,14 +25,14 @@ use super::{Deployment, RecoveryTime, config};
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files;
 
-/// What was written.
+/// A summary of the written deployment.
 #[derive(Debug)]
 pub(crate) struct Written {
     /// The name of the log.
     pub origin: Origin,
-    /// The digest of the charter: what people read to each other.
+    /// The charter's digest, which operators compare.
     pub charter: CharterId,
-    /// Where the loss of one person or member makes a class unreachable.
+    /// The classes of action that the loss of one operator or member would block.
     pub warnings: BTreeSet<CharterWarning>,
     /// The waits that the charter imposes on the recovery of a dead cluster.
     pub recovery: RecoveryTime,
@@ -41,16 +41,16 @@ pub(crate) struct Written {
 /// Writes `deployment` to `directory`, which must not exist.
 ///
 /// # Errors
-/// The directory exists, a file cannot be written, or the numbers make no valid charter.
+/// The directory exists, a file cannot be written, or the charter or a configuration is invalid.
 pub(crate) fn write(deployment: &Deployment, directory: &Path) -> Result<Written, Failure> {
     if directory.exists() {
-        let message = format!("{}: exists already and is not touched", directory.display());
+        let message = format!("{}: already exists and is left unchanged", directory.display());
         return Err(
             Failure::local(LocalReason::FileExists, message).help("choose another directory")
         );
     }
     let mut name = directory.file_name().map(ToOwned::to_owned).ok_or_else(|| {
-        Failure::usage(format!("{}: is no name of a directory", directory.display()))
+        Failure::usage(format!("{}: is not a valid name for a new directory", directory.display()))
     })?;
     name.push(format!(".{}.unfinished", std::process::id()));
     let unfinished = directory.with_file_name(name);
@@ -62,7 +62,7 @@ pub(crate) fn write(deployment: &Deployment, directory: &Path) -> Result<Written
         Ok(written)
     });
     if written.is_err() && unfinished.exists() {
-        // The reason for the failure matters more than what is left behind.
+        // Report the original failure, even if the clean-up fails too.
         drop(fs::remove_dir_all(&unfinished));
         drop(new_parents.into_iter().try_for_each(fs::remove_dir));
     }
@@ -84,10 +84,10 @@ impl Writer<'_> {
         // Parsing validates: a charter that could not work is refused here, before anything starts.
         // The limits come first, because a text far past them is not parsed at all.
         if let Some(excess) = charter.excesses().first() {
-            return Err(Failure::usage(format!("no valid charter: {excess}")));
+            return Err(Failure::usage(format!("invalid charter: {excess}")));
         }
         let charter = Charter::parse(&charter.text())
-            .map_err(|error| Failure::usage(format!("no valid charter: {error}")))?;
+            .map_err(|error| Failure::usage(format!("invalid charter: {error}")))?;
         for pinned in &self.deployment.playbooks {
             pinned
                 .playbook
@@ -134,7 +134,7 @@ impl Writer<'_> {
         })
     }
 
-    /// Every agent's own copies: it uses those whose digest its charter has.
+    /// Writes an agent's copies of the playbooks.
     fn playbooks(&self, folder: &str) -> Result<(), Failure> {
         if self.deployment.playbooks.is_empty() {
             return Ok(());
@@ -154,7 +154,7 @@ impl Writer<'_> {
         Ok(Origin { network, incarnation: Incarnation::MIN, salt })
     }
 
-    /// Makes every signing key, and returns the operators' signers for the charter.
+    /// Generates every signing key, and returns the operators' signers for the charter.
     fn keys(&self) -> Result<(Keys, Vec<NoteSigner>), Failure> {
         let mut operators = Vec::new();
         let mut keys = Keys { coordinators: Vec::new(), operators: Vec::new(), agents: Vec::new() };
@@ -219,13 +219,13 @@ impl Writer<'_> {
     }
 }
 
-/// All operators sign: the charter class asks for more than half, and all are here.
+/// Signs the charter with every operator's key.
 fn sign(charter: Charter, operators: &[NoteSigner]) -> Signed<Charter> {
     let lines = operators.iter().map(|operator| operator.sign(&charter)).collect();
     Signed::new(charter, lines)
 }
 
-/// Makes the journal of an agent, with an instance drawn now: a start never makes one.
+/// Creates an agent's journal with a new random instance id. `agent run` never creates one.
 pub(crate) fn enrol(
     data: &Path,
     name: KeyName,

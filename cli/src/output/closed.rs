@@ -33,8 +33,9 @@ pub(crate) fn is_closed() -> bool {
     runtime.is_ok_and(|runtime| runtime.block_on(look).is_ok())
 }
 
-/// The failure of a wait that lost its reader. It is no success, because the outcome is unknown.
+/// Builds the failure for a wait whose reader has gone. It is not a success, because the outcome is
+/// unknown.
 pub(crate) fn wait_abandoned() -> Failure {
-    let message = "standard output was closed, so the wait ended; what was sent goes on";
+    let message = "standard output was closed, so the wait ended; the submitted request continues";
     Failure::local(LocalReason::Interrupted, message)
 }

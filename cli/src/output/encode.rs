@@ -1,4 +1,4 @@
-//! Answers and failures as JSON and YAML.
+//! JSON and YAML encoding of results and failures.
 
 use quorate_attest::terminal::{escape_json, is_unsafe};
 use serde::Serialize;
@@ -7,22 +7,22 @@ use super::Format;
 use crate::failure::{Failure, LocalReason};
 
 fn refused(error: impl std::fmt::Display) -> Failure {
-    Failure::local(LocalReason::FileFailed, format!("the answer cannot be encoded: {error}"))
+    Failure::local(LocalReason::FileFailed, format!("cannot encode the output: {error}"))
 }
 
-/// One JSON document, indented, with a last line end.
+/// Encodes one indented JSON document with a final newline.
 pub(super) fn json<T: Serialize + ?Sized>(value: &T) -> Result<String, Failure> {
     serde_json::to_string_pretty(value)
         .map(|text| format!("{}\n", escape_json(&text)))
         .map_err(refused)
 }
 
-/// One JSON object on one line.
+/// Encodes one JSON object on one line.
 pub(super) fn line<T: Serialize + ?Sized>(value: &T) -> Result<String, Failure> {
     serde_json::to_string(value).map(|text| format!("{}\n", escape_json(&text))).map_err(refused)
 }
 
-/// The same data in YAML. Ambiguous words come out quoted.
+/// Encodes the same data as YAML, quoting ambiguous strings.
 pub(super) fn yaml<T: Serialize + ?Sized>(value: &T) -> Result<String, Failure> {
     let value = serde_json::to_value(value).map_err(refused)?;
     let mut text = serde_saphyr::to_string(&value).map_err(refused)?;
@@ -41,7 +41,7 @@ struct Envelope<'a> {
     error: &'a Failure,
 }
 
-/// A failure for programs, or `None` where eyes read it.
+/// Encodes a failure, or returns `None` for the human-readable format.
 pub(super) fn failure(failure: &Failure, format: Format) -> Option<String> {
     let envelope = Envelope { error: failure };
     match format {

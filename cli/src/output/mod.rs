@@ -1,7 +1,8 @@
-//! Data to standard output, words to standard error, in the format asked for.
+//! Output: data goes to standard output and messages to standard error, in the requested format.
 //!
-//! `json` is one document, `jsonl` one object a line, `yaml` the same data as `json`, `table` is
-//! for eyes and not stable. Failures obey the format too: one object on standard error.
+//! `json` is one document, `jsonl` is one object per line, and `yaml` has the same data as `json`.
+//! `table` is human-readable and not stable. A failure is printed in the same format, on standard
+//! error.
 
 mod closed;
 mod encode;
@@ -20,20 +21,20 @@ pub(crate) use paper::{Paper, Tone};
 
 use crate::failure::{Failure, LocalReason};
 
-/// How answers are printed.
+/// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Format {
-    /// For eyes; not stable.
+    /// Human-readable; not stable.
     Table,
     /// One JSON document.
     Json,
-    /// One JSON object a line.
+    /// One JSON object per line.
     Jsonl,
     /// The same data as JSON, in YAML.
     Yaml,
 }
 
-/// When colours are used.
+/// The choice of when to use colours.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum ColorChoice {
     /// On a terminal, unless `NO_COLOR` is set or `TERM` is `dumb`.
@@ -44,7 +45,7 @@ pub(crate) enum ColorChoice {
     Never,
 }
 
-/// How times are shown in tables.
+/// The format of times in tables.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub(crate) enum TimeFormat {
     /// `2m ago (2026-01-31T05:06:51Z)`.
@@ -53,12 +54,13 @@ pub(crate) enum TimeFormat {
     Iso8601,
 }
 
-/// The answer of a command: data for programs, a page for eyes.
+/// A command's result, serializable for programs and drawable as a page.
 pub(crate) trait View: Serialize {
     /// Draws the page.
     fn draw(&self, paper: &mut Paper);
 
-    /// The items that `jsonl` prints one a line; `None` for an answer that is one object.
+    /// Returns the items that `jsonl` prints one per line, or `None` if the result is a single
+    /// object.
     fn items(&self) -> Option<Vec<serde_json::Value>> {
         None
     }
@@ -69,7 +71,7 @@ pub(crate) fn items<T: Serialize>(all: &[T]) -> Option<Vec<serde_json::Value>> {
     all.iter().map(|item| serde_json::to_value(item).ok()).collect()
 }
 
-/// Prints answers and failures in one format.
+/// A printer of results and failures in one format.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Printer {
     format: Format,
@@ -79,34 +81,34 @@ pub(crate) struct Printer {
 }
 
 impl Printer {
-    /// A printer for these choices.
+    /// Creates a printer.
     pub(crate) fn new(format: Format, color: ColorChoice, time: TimeFormat) -> Self {
         Self { format, color, time, is_asked: false }
     }
 
-    /// The same, where somebody asked for this format by name: then a stream obeys it, terminal or
-    /// not.
+    /// Records whether the format was chosen explicitly, in which case streams use it even without
+    /// a terminal.
     #[must_use]
     pub(crate) fn asked(self, is_asked: bool) -> Self {
         Self { is_asked, ..self }
     }
 
-    /// The format asked for.
+    /// Returns the format.
     pub(crate) fn format(&self) -> Format {
         self.format
     }
 
-    /// Whether standard output is a terminal that may be redrawn.
+    /// Returns whether standard output is a terminal that may be redrawn.
     pub(crate) fn is_live(&self) -> bool {
         self.format == Format::Table && io::stdout().is_terminal()
     }
 
-    /// An empty page for standard output.
+    /// Returns an empty page for standard output.
     pub(crate) fn paper(&self) -> Paper {
         Paper::new(self.colored(io::stdout().is_terminal()), self.time)
     }
 
-    /// An empty page for standard error.
+    /// Returns an empty page for standard error.
     pub(crate) fn aside(&self) -> Paper {
         Paper::new(self.colored(io::stderr().is_terminal()), self.time)
     }
@@ -123,10 +125,10 @@ impl Printer {
         }
     }
 
-    /// Prints one answer.
+    /// Prints one result.
     ///
     /// # Errors
-    /// Standard output could not be written; a reader that closed the pipe is no error.
+    /// Standard output could not be written. A closed pipe is not an error.
     pub(crate) fn print<V: View>(&self, view: &V) -> Result<(), Failure> {
         let text = match self.format {
             Format::Table => {
@@ -144,8 +146,8 @@ impl Printer {
         self.raw(text.as_bytes())
     }
 
-    /// Prints one event of a stream: an object a line, a document each in YAML, and a page on a
-    /// terminal or where somebody asked for pages.
+    /// Prints one event of a stream: as a JSON line, as a YAML document, or as a page on a terminal
+    /// or with an explicit `-o table`.
     ///
     /// # Errors
     /// As [`Printer::print`].

@@ -1,6 +1,6 @@
-//! A page for eyes: lines, aligned facts, tables. Every colour stands beside a word or a sign.
+//! Human-readable pages of lines, aligned facts and tables.
 //!
-//! All text is escaped as it is put on the page, so a view may pass on anything that it was given.
+//! All text is escaped as it is added, so a view may pass on untrusted input.
 
 use std::fmt::Display;
 
@@ -10,7 +10,7 @@ use quorate_attest::terminal::escape;
 use super::{TimeFormat, time};
 use crate::failure::Failure;
 
-/// What a piece of text means. A colour is never the only carrier of it.
+/// The emphasis of a piece of text. A word or symbol always conveys the same as the colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Tone {
     /// Good news.
@@ -47,23 +47,23 @@ pub(crate) struct Paper {
 }
 
 impl Paper {
-    /// An empty page.
+    /// Creates an empty page.
     pub(super) fn new(is_colored: bool, time: TimeFormat) -> Self {
         Self { text: String::new(), is_colored, time, now: time::now_ms() }
     }
 
-    /// The finished page.
+    /// Returns the finished page.
     pub(crate) fn into_text(self) -> String {
         self.text
     }
 
-    /// Text in a tone.
+    /// Applies a tone to `text`.
     pub(crate) fn tone(&self, tone: Tone, text: impl Display) -> String {
         let (start, _) = COLORS[tone as usize];
         if self.is_colored { format!("{start}{text}{RESET}") } else { text.to_string() }
     }
 
-    /// A time beside now.
+    /// Formats a time relative to now.
     pub(crate) fn time(&self, ms: u64) -> String {
         time::shown(ms, self.now, self.time)
     }
@@ -79,7 +79,7 @@ impl Paper {
         self.text.push('\n');
     }
 
-    /// A heading, after an empty line where something stands above.
+    /// Adds a heading, preceded by an empty line unless the page is empty.
     pub(crate) fn heading(&mut self, text: impl Display) {
         if !self.text.is_empty() {
             self.text.push('\n');
@@ -88,7 +88,7 @@ impl Paper {
         self.line(text);
     }
 
-    /// Aligned facts, one a line. A fact without a value is left out.
+    /// Adds aligned facts, one per line. Facts with an empty value are omitted.
     pub(crate) fn facts(&mut self, facts: &[(&str, String)]) {
         self.facts_with_prose(facts, "");
     }
@@ -106,7 +106,7 @@ impl Paper {
         }
     }
 
-    /// A table, or `none` where there is no row.
+    /// Adds a table, or `none` if there are no rows.
     pub(crate) fn table(&mut self, header: &[&str], rows: Vec<Vec<String>>) {
         if rows.is_empty() {
             let none = self.tone(Tone::Dim, "none");
@@ -131,7 +131,7 @@ impl Paper {
     }
 }
 
-/// Draws a failure: what and why, when, how to go on.
+/// Draws a failure with its cause, retry time and next step.
 pub(super) fn failure(paper: &mut Paper, failure: &Failure) {
     let error = paper.tone(Tone::Bad, "error:");
     paper.line(format_args!("{error} {}", failure.message));

@@ -1,5 +1,5 @@
-//! Times and spans as people and programs read them. Milliseconds since 1970 inside, RFC 3339
-//! outside.
+//! Formatting and parsing of times and durations. Times are milliseconds since 1970 internally, and
+//! RFC 3339 in output.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -7,21 +7,21 @@ use quorate_proto::wkt::Timestamp;
 
 use super::TimeFormat;
 
-/// Now, in milliseconds since 1970.
+/// Returns the current time in milliseconds since 1970.
 pub(crate) fn now_ms() -> u64 {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// `2026-01-31T05:06:51Z`, with milliseconds where there are any: letter for letter as the same time
-/// stands in the JSON of a message. A time beyond the calendar stays a number of seconds.
+/// Formats a time exactly as the API's JSON does, such as `2026-01-31T05:06:51Z`, with milliseconds
+/// if there are any. A time out of range is printed in seconds.
 pub(crate) fn rfc3339(ms: u64) -> String {
     let seconds = i64::try_from(ms / 1_000).unwrap_or(i64::MAX);
     let nanos = i32::try_from(ms % 1_000 * 1_000_000).unwrap_or(0);
     Timestamp { seconds, nanos }.to_string()
 }
 
-/// `1h 2m`, `2m 3s`, `3s`, `250ms`: the two largest units that say something.
+/// Formats a duration in its two largest units, such as `1h 2m`, `3s` or `250ms`.
 pub(crate) fn span(ms: u64) -> String {
     if ms < 1_000 {
         return format!("{ms}ms");
@@ -39,7 +39,7 @@ pub(crate) fn span(ms: u64) -> String {
     parts.join(" ")
 }
 
-/// A time in a table, next to `now`.
+/// Formats a time for a table, relative to `now`.
 pub(crate) fn shown(ms: u64, now: u64, format: TimeFormat) -> String {
     let absolute = rfc3339(ms);
     match format {
@@ -49,15 +49,15 @@ pub(crate) fn shown(ms: u64, now: u64, format: TimeFormat) -> String {
     }
 }
 
-/// Parses a span such as `90s`, `2h 30m` or `1d`.
+/// Parses a duration such as `90s`, `2h 30m` or `1d`.
 ///
 /// # Errors
-/// The words are no span, in humantime's terms.
+/// The text is not a duration.
 pub(crate) fn parse_span(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|error| format!("{error}; write it as 90s, 2h or 1d"))
 }
 
-/// A span in whole milliseconds.
+/// Converts a duration to whole milliseconds.
 pub(crate) fn ms_of(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }

@@ -1,4 +1,4 @@
-//! Agents.
+//! The list of agents.
 
 use quorate_proto::pb::v1::{ListAgentsResponse, MemberState};
 
@@ -23,7 +23,7 @@ impl View for ListAgentsResponse {
                 } else {
                     format!("{}+{}", short(&agent.instance), agent.sequence)
                 };
-                let votes = if agent.observer { "observer" } else { "mute" };
+                let votes = if agent.observer { "observer" } else { "no" };
                 vec![
                     last(&agent.name).to_owned(),
                     format!("{}/{}", agent.cluster, agent.member),
@@ -37,7 +37,7 @@ impl View for ListAgentsResponse {
             })
             .collect();
         paper.table(
-            &["agent", "member", "domain", "votes", "says", "journal", "tombstone", "heard"],
+            &["agent", "member", "domain", "votes", "reports", "journal", "tombstone", "last seen"],
             rows,
         );
     }

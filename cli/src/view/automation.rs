@@ -1,4 +1,4 @@
-//! Actions, budgets, pauses, overrides, operators' acts.
+//! Views of actions, budgets, pauses, overrides and operators' acts.
 
 use quorate_proto::pb::v1::{
     Action, ListActionsResponse, ListBudgetsResponse, ListOverridesResponse, ListPausesResponse,
@@ -9,7 +9,7 @@ use quorate_proto::pb::v1::{
 use super::{at, lasts, read_line, short, span_ms};
 use crate::output::{Paper, Tone, View, items, time::span};
 
-/// The action in one cluster's slot.
+/// Draws the running action of one cluster.
 pub(super) fn draw_action(paper: &mut Paper, action: &Action) {
     let Some(decision) = &action.decision else {
         paper.line(format_args!("{}: no remediation in effect", action.cluster));
@@ -98,7 +98,7 @@ fn pause_rows(paper: &Paper, pauses: &[Pause]) -> Vec<Vec<String>> {
         .collect()
 }
 
-/// The pauses in force.
+/// Draws the active pauses.
 pub(super) fn draw_pauses(paper: &mut Paper, pauses: &[Pause]) {
     let rows = pause_rows(paper, pauses);
     paper.table(&["", "cluster", "by", "until", "reason"], rows);
@@ -124,7 +124,7 @@ impl View for SubmitPauseResponse {
             draw_pauses(paper, &self.pauses);
         }
         for action in &self.running {
-            paper.line("already started, goes on:");
+            paper.line("already started, and continuing:");
             draw_action(paper, action);
         }
     }

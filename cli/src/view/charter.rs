@@ -1,11 +1,11 @@
-//! Charters.
+//! Views of charters.
 
 use quorate_proto::pb::v1::{AmendCharterResponse, Charter, GetCharterResponse};
 
 use super::{last, read_line, short, tally_lines};
 use crate::output::{Paper, Tone, View};
 
-/// `1 2 3` of verifier keys `…/coordinator/1+…`.
+/// Shortens verifier keys such as `…/coordinator/1+…` to their ids.
 fn key_names(vkeys: &[String]) -> String {
     vkeys
         .iter()
@@ -23,7 +23,7 @@ fn draw(paper: &mut Paper, charter: &Charter) {
         ("coordinators", key_names(&charter.coordinators)),
         (
             "cosignatures",
-            format!("{} needed, {} liars tolerated", charter.threshold, charter.faults),
+            format!("{} needed, {} Byzantine faults tolerated", charter.threshold, charter.faults),
         ),
         ("operators", key_names(&charter.operators)),
     ]);
@@ -59,8 +59,8 @@ impl View for AmendCharterResponse {
             draw(paper, charter);
         }
         for (title, tally) in [
-            ("Operators of the charter before", &self.old_operators),
-            ("Its own operators", &self.new_operators),
+            ("Operators of the previous charter", &self.old_operators),
+            ("Operators of the new charter", &self.new_operators),
         ] {
             if let Some(tally) = tally {
                 paper.heading(title);

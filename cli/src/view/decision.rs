@@ -1,4 +1,4 @@
-//! Decisions: one, a list, a watch.
+//! Views of decisions.
 
 use quorate_attest::preflight::printable;
 use quorate_proto::pb::v1::{
@@ -98,7 +98,7 @@ impl View for Decision {
         paper.facts_with_prose(&facts, "acknowledged");
         if !self.executions.is_empty() {
             let rows = self.executions.iter().map(|one| execution(paper, one)).collect();
-            paper.table(&["executor", "says", "journal", "started", "finished"], rows);
+            paper.table(&["executor", "report", "journal", "started", "finished"], rows);
         }
     }
 }
@@ -112,7 +112,7 @@ impl View for GetDecisionResponse {
     }
 }
 
-/// One row of a list of decisions.
+/// Formats one row of a list of decisions.
 pub(super) fn row(paper: &Paper, one: &Decision) -> Vec<String> {
     let acknowledged = if one.acknowledged { "✔" } else { "" };
     vec![

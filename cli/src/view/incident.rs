@@ -1,4 +1,4 @@
-//! Incidents: how far each is, and whether people are asked.
+//! Views of incidents.
 
 use quorate_proto::pb::v1::{Incident, ListIncidentsResponse};
 use quorate_proto::wkt::Timestamp;
@@ -6,7 +6,7 @@ use quorate_proto::wkt::Timestamp;
 use super::{at, lasts, read_line};
 use crate::output::{Paper, Tone, View, items};
 
-/// Open, closed, or the people's turn: to help, or to look at what has no evidence.
+/// Formats an incident's status: open, closed, escalated, or missing its evidence.
 fn state(paper: &Paper, incident: &Incident) -> String {
     match (&incident.escalated, &incident.unverified, incident.closed) {
         (Some(_), _, _) => paper.tone(Tone::Bad, "ESCALATED"),
@@ -16,14 +16,14 @@ fn state(paper: &Paper, incident: &Incident) -> String {
     }
 }
 
-/// When a promise is due, and whether it was kept or missed.
+/// Formats a timer's deadline, and whether it was met.
 fn due(paper: &Paper, incident: &Incident, timer: &str, time: Option<&Timestamp>) -> String {
     let when = at(paper, time);
     let answered = timer == "first-response" && incident.answered;
     match (time, incident.overdue.iter().any(|missed| missed == timer)) {
         (None, _) => when,
         (Some(_), true) => format!("{when} {}", paper.tone(Tone::Bad, "OVERDUE")),
-        (Some(_), false) if answered => format!("{when} (an operator has looked)"),
+        (Some(_), false) if answered => format!("{when} (an operator has responded)"),
         (Some(_), false) => when,
     }
 }
@@ -72,7 +72,7 @@ impl View for Incident {
             ("state", state(paper, self)),
             ("severity", self.severity.clone()),
             ("playbook", self.playbook.clone()),
-            ("newest attempt", self.attempt.clone()),
+            ("latest attempt", self.attempt.clone()),
             ("since", at(paper, self.since.as_ref())),
             ("escalated", at(paper, self.escalated.as_ref())),
             ("unverified", at(paper, self.unverified.as_ref())),
@@ -80,7 +80,7 @@ impl View for Incident {
             ("RTO target", due(paper, self, "rto-target", self.rto_target.as_ref())),
             ("RTO maximum", due(paper, self, "rto-max", self.rto_max.as_ref())),
             ("resolution", due(paper, self, "resolution", self.resolution.as_ref())),
-            ("asked", self.asked.join(" → ")),
+            ("escalates to", self.asked.join(" → ")),
             ("decisions", lasts(&self.tokens)),
         ]);
     }

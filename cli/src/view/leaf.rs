@@ -1,11 +1,11 @@
-//! Leaves and heads of the decision log.
+//! Views of the decision log's leaves and heads.
 
 use quorate_proto::pb::v1::{GetCheckpointResponse, Head, LeafKind, ListLeavesResponse};
 
 use super::{at, hex, lasts, read_line, word};
 use crate::output::{Paper, View, items};
 
-/// A head in facts.
+/// Formats a head as facts.
 pub(super) fn head_facts(paper: &Paper, head: &Head) -> Vec<(&'static str, String)> {
     vec![
         ("origin", head.origin.clone()),

@@ -1,5 +1,5 @@
-//! How each answer looks to eyes. Programs get the message itself, in the proto3 JSON mapping: the
-//! same fields as over gRPC and HTTP.
+//! Human-readable views of API responses. Programs get the message itself in the proto3 JSON
+//! mapping, with the same fields as over gRPC and HTTP.
 
 mod agent;
 mod automation;
@@ -25,7 +25,7 @@ use quorate_proto::wkt::{Duration, Timestamp};
 
 use crate::output::{Paper, Tone};
 
-/// The word of an enum value: `DECISION_STATE_EFFECTIVE` is `effective`.
+/// Returns the short name of an enum value: `DECISION_STATE_EFFECTIVE` becomes `effective`.
 macro_rules! word {
     ($enum:ty, $raw:expr, $prefix:literal) => {
         <$enum>::try_from($raw).map_or_else(
@@ -40,7 +40,7 @@ macro_rules! word {
 }
 pub(crate) use word;
 
-/// Milliseconds since 1970 of a timestamp; times before 1970 do not occur in a log.
+/// Converts a timestamp to milliseconds since 1970. Earlier times do not occur in a log.
 pub(crate) fn ms(time: Option<&Timestamp>) -> Option<u64> {
     let time = time?;
     let seconds = u64::try_from(time.seconds).ok()?;
@@ -48,7 +48,7 @@ pub(crate) fn ms(time: Option<&Timestamp>) -> Option<u64> {
     seconds.checked_mul(1_000)?.checked_add(nanos / 1_000_000)
 }
 
-/// Milliseconds of a span.
+/// Converts a duration to milliseconds.
 pub(crate) fn span_ms(span: Option<&Duration>) -> Option<u64> {
     let span = span?;
     let seconds = u64::try_from(span.seconds).ok()?;
@@ -56,28 +56,28 @@ pub(crate) fn span_ms(span: Option<&Duration>) -> Option<u64> {
     seconds.checked_mul(1_000)?.checked_add(nanos / 1_000_000)
 }
 
-/// A time as the page shows it, empty if there is none.
+/// Formats an optional time; `None` becomes an empty string.
 pub(crate) fn at(paper: &Paper, time: Option<&Timestamp>) -> String {
     ms(time).map(|ms| paper.time(ms)).unwrap_or_default()
 }
 
-/// The last part of a key name: `ana` of `example.org/prod/operator/ana`.
+/// Returns the last part of a key name, such as `ana` for `example.org/prod/operator/ana`.
 pub(crate) fn last(name: &str) -> &str {
     name.rsplit('/').next().unwrap_or(name)
 }
 
-/// Key names as a short list.
+/// Formats key names as a short list.
 pub(crate) fn lasts<S: AsRef<str>>(names: &[S]) -> String {
     names.iter().map(|name| last(name.as_ref())).collect::<Vec<_>>().join(" ")
 }
 
-/// The first twelve digits of a digest: enough to type, and accepted everywhere.
+/// Returns the first twelve digits of a digest, which every command accepts.
 pub(crate) fn short(id: &str) -> &str {
     let hex = id.strip_prefix("sha256:").unwrap_or(id);
     hex.get(..12).unwrap_or(hex)
 }
 
-/// From which state a stale answer comes; says nothing of a linearizable one.
+/// Adds the source and age of a stale read. A linearizable read gets no line.
 pub(crate) fn read_line(paper: &mut Paper, read: Option<&ReadState>) {
     let Some(read) = read else { return };
     let age = span_ms(read.age.as_ref()).unwrap_or(0);
@@ -93,8 +93,8 @@ pub(crate) fn read_line(paper: &mut Paper, read: Option<&ReadState>) {
     }
 }
 
-/// Says that the facts shown are old where no state is believed for that reason: agents tell facts
-/// while a proposal is open.
+/// Notes that the facts are too old to determine any state. Agents refresh them while a proposal is
+/// open.
 pub(crate) fn stale_facts(paper: &mut Paper, is_any_known: bool, newest: Option<u64>) {
     let Some(newest) = newest.filter(|_| !is_any_known) else { return };
     let age = crate::output::time::span(crate::output::time::now_ms().saturating_sub(newest));
@@ -103,7 +103,7 @@ pub(crate) fn stale_facts(paper: &mut Paper, is_any_known: bool, newest: Option<
     paper.line(text);
 }
 
-/// A message whose page is its JSON: answers that are files.
+/// A message whose page is its JSON, for results that are files.
 pub(crate) struct Plain<'a, T>(pub &'a T);
 
 impl<T: serde::Serialize> serde::Serialize for Plain<'_, T> {

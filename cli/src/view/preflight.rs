@@ -60,7 +60,7 @@ fn loss(paper: &Paper, preflight: &Preflight) -> String {
         loss.known
     );
     match (loss.known, loss.has_unknown) {
-        (0, false) => paper.tone(Tone::Good, "none, up to the last known positions"),
+        (0, false) => paper.tone(Tone::Good, "none, as of the last known positions"),
         (0, true) => paper.tone(Tone::Warn, "unknown: not every position is known"),
         (_, false) => paper.tone(Tone::Bad, behind),
         (_, true) => paper.tone(Tone::Bad, format!("{behind}, and not every position is known")),

@@ -1,4 +1,4 @@
-//! Proposals: one, a list, what opening one would mean, what a vote did.
+//! Views of proposals, dry runs and votes.
 
 use quorate_attest::shell;
 use quorate_proto::pb::v1::{
@@ -31,7 +31,7 @@ fn state(paper: &Paper, raw: i32) -> String {
     paper.tone(tone, text)
 }
 
-/// What an approved proposal waits for, one line each: reason, words, when, command.
+/// Draws what an approved proposal waits for: the reason, message, retry time and command.
 pub(crate) fn waiting(paper: &mut Paper, refusals: &[Refusal]) {
     for refusal in refusals {
         let mut line = obstacle(refusal);
@@ -54,8 +54,8 @@ pub(crate) fn obstacle(refusal: &Refusal) -> String {
     }
 }
 
-/// The lines to paste for each operator whose vote is missing: by the context of that name, where
-/// the client's file has one, else by a key file.
+/// Builds the vote command for each operator who has not voted, with that operator's context if
+/// there is one and otherwise with a key file.
 pub(crate) fn next_votes(proposal: &Proposal, contexts: &[String]) -> Vec<String> {
     let missing = proposal.tally.as_ref().map(|tally| tally.missing.as_slice()).unwrap_or_default();
     missing
@@ -87,7 +87,7 @@ fn draw(paper: &mut Paper, proposal: &Proposal) {
     let facts = [
         ("proposal", proposal.id.clone()),
         ("state", state(paper, proposal.state)),
-        ("because", proposal.end_detail.clone()),
+        ("cause", proposal.end_detail.clone()),
         ("act", format!("{} {} in {}", proposal.kind, proposal.target, proposal.cluster)),
         ("class", class),
         ("incident", proposal.incident.clone()),
@@ -166,7 +166,7 @@ fn budget_line(paper: &Paper, budget: &Budget) -> String {
 }
 
 fn draw_assessment(paper: &mut Paper, assessment: &Assessment, would_be_declined: bool) {
-    paper.heading("What it would mean");
+    paper.heading("Impact");
     if let Some(tally) = &assessment.tally {
         tally_lines(paper, tally);
     }
@@ -183,7 +183,7 @@ fn draw_assessment(paper: &mut Paper, assessment: &Assessment, would_be_declined
         let warning = paper.tone(Tone::Warn, "● it could be decided, but its preflight fails now");
         paper.line(warning);
     } else if assessment.blocks.is_empty() {
-        let clear = paper.tone(Tone::Good, "✔ nothing but votes stands in its way");
+        let clear = paper.tone(Tone::Good, "✔ it needs only votes");
         paper.line(clear);
     } else {
         paper.line("blocked by");
@@ -195,7 +195,7 @@ impl View for OpenProposalResponse {
     fn draw(&self, paper: &mut Paper) {
         if self.existed {
             let note =
-                paper.tone(Tone::Warn, "an equal proposal was open already; this is that one");
+                paper.tone(Tone::Warn, "an identical proposal is already open; it is shown here");
             paper.line(note);
         }
         if let Some(proposal) = &self.proposal {
@@ -213,7 +213,7 @@ impl View for VetoProposalResponse {
         if let Some(proposal) = &self.proposal {
             draw(paper, proposal);
         } else if self.held {
-            paper.line("held: this coordinator will not cosign a decision against it");
+            paper.line("received: this coordinator will not cosign a decision against it");
         }
     }
 }
@@ -223,7 +223,7 @@ impl View for SubmitVoteResponse {
         paper.facts(&[
             ("proposal", self.proposal_id.clone()),
             ("state", state(paper, self.state)),
-            ("counted before", lasts(&self.already_counted)),
+            ("already counted", lasts(&self.already_counted)),
         ]);
         if let Some(tally) = &self.tally {
             tally_lines(paper, tally);

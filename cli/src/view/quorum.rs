@@ -1,4 +1,4 @@
-//! The coordinators.
+//! The list of coordinators.
 
 use quorate_proto::pb::v1::{CoordinatorRole, ListCoordinatorsResponse, TransferLeaderResponse};
 
@@ -21,7 +21,7 @@ impl View for ListCoordinatorsResponse {
                 vec![
                     one.id.to_string(),
                     role,
-                    // A coordinator that was asked itself does not know the other followers' terms.
+                    // A follower does not know the other followers' terms.
                     if one.term == 0 { "-".to_owned() } else { one.term.to_string() },
                     one.matched_index.to_string(),
                     one.trails_by.to_string(),
@@ -38,9 +38,9 @@ impl View for ListCoordinatorsResponse {
                 "role",
                 "term",
                 "matched",
-                "trails by",
+                "lag",
                 "cosigned",
-                "heard",
+                "last seen",
                 "address",
                 "in charter",
             ],
@@ -48,12 +48,12 @@ impl View for ListCoordinatorsResponse {
         );
         let text = match (self.leader_id, self.can_lose) {
             (0, _) => paper.tone(Tone::Bad, "✖ no leader is known"),
-            (_, 0) => paper.tone(Tone::Warn, "● quorum; none may be lost"),
-            (_, more) => paper.tone(Tone::Good, format!("✔ quorum; {more} more may be lost")),
+            (_, 0) => paper.tone(Tone::Warn, "● quorum; no further failure is tolerated"),
+            (_, more) => paper.tone(Tone::Good, format!("✔ quorum; {more} more can fail")),
         };
         paper.line(text);
         if self.changing {
-            let text = paper.tone(Tone::Warn, "● the set is being changed to the charter's");
+            let text = paper.tone(Tone::Warn, "● Raft membership is changing to match the charter");
             paper.line(text);
         }
     }

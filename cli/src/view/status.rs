@@ -1,4 +1,4 @@
-//! The first page: what needs a person comes first.
+//! The status page. Items that need an operator come first.
 
 use quorate_proto::pb::v1::{
     AgentState, ClusterStatus, GetStatusResponse, MemberState, MemberStatus,
@@ -102,7 +102,10 @@ impl View for GetStatusResponse {
         paper.facts(&[
             ("origin", self.origin.clone()),
             ("charter", format!("epoch {}, {}", self.epoch, short(&self.charter_id))),
-            ("asked", format!("coordinator {}, version {}", self.coordinator_id, self.version)),
+            (
+                "answered by",
+                format!("coordinator {}, version {}", self.coordinator_id, self.version),
+            ),
             ("leader", leader),
             ("quorum", format!("{} coordinators: {}", self.coordinators, self.safety)),
             ("log", format!("{} leaves", self.log_size)),

@@ -1,4 +1,4 @@
-//! k of n, with names.
+//! Views of vote tallies.
 
 use quorate_proto::pb::v1::{Tally, Voter};
 
@@ -9,7 +9,8 @@ fn names(voters: &[Voter]) -> String {
     voters.iter().map(|voter| last(&voter.name)).collect::<Vec<_>>().join(" ")
 }
 
-/// `votes 2/3 (of 4)`, with the operators where the class asks for some.
+/// Formats progress such as `votes 2/3 (of 4)`, with the operators' count if the class requires
+/// any.
 pub(crate) fn progress(tally: &Tally) -> String {
     let mut text = format!("{}/{} (of {})", tally.have, tally.need, tally.voices);
     if tally.operators_need > 0 {
@@ -18,7 +19,7 @@ pub(crate) fn progress(tally: &Tally) -> String {
     text
 }
 
-/// Who approved, who rejected, who is missing, who does not count and why.
+/// Draws the approving, rejecting, missing and excluded voters.
 pub(crate) fn tally_lines(paper: &mut Paper, tally: &Tally) {
     let mut facts = vec![("votes", progress(tally))];
     if !tally.approved.is_empty() {

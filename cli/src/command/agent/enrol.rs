@@ -25,13 +25,13 @@ pub(crate) struct EnrolArgs {
     /// The agent's id or key name
     #[arg(required_unless_present = "new_journal", requires = "reason")]
     agent: Option<String>,
-    /// Create a journal for the agent of this configuration; without AGENT nothing is signed or sent
+    /// Create a journal for the agent in this configuration file; without AGENT, nothing is sent
     #[arg(long, value_name = "FILE")]
     new_journal: Option<PathBuf>,
     /// Move a used or damaged journal aside for the new one
     #[arg(long, requires = "new_journal")]
     replace: bool,
-    /// The instance of its new journal, 32 hex digits
+    /// Instance id of the new journal, 32 hex digits
     #[arg(long, value_name = "HEX", required_unless_present = "new_journal")]
     instance: Option<JournalInstance>,
     /// The reason, in any language, up to 1,000 characters
@@ -60,7 +60,7 @@ impl View for NewJournal {
             ("instance", self.instance.clone()),
             ("journal", self.journal.display().to_string()),
         ]);
-        paper.heading("Next, by an operator");
+        paper.heading("Next, as an operator");
         for step in &self.next_steps {
             paper.line(format_args!("  {step}"));
         }

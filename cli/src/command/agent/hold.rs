@@ -1,4 +1,4 @@
-//! `quorate agent hold` and `release`: this host's member kept stopped, on a person's word.
+//! `quorate agent hold` and `release`: keep this host's member stopped at an operator's request.
 
 use std::path::{Path, PathBuf};
 use std::thread;
@@ -17,13 +17,13 @@ use crate::files::AGENT_CONFIG;
 use crate::output::{Paper, View};
 use crate::{Done, signing};
 
-/// How often a hold is looked at.
+/// The interval at which a hold is polled.
 const LOOK: Duration = Duration::from_millis(200);
 
 /// Arguments of `agent hold`.
 #[derive(Debug, Args)]
 pub(crate) struct HoldArgs {
-    /// The configuration of the agent beside the member, which runs on this host
+    /// Configuration file of the agent on this host
     #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
     config: PathBuf,
     /// The reason, in any language, up to 1,000 characters
@@ -36,7 +36,7 @@ pub(crate) struct HoldArgs {
 /// Arguments of `agent release`.
 #[derive(Debug, Args)]
 pub(crate) struct ReleaseArgs {
-    /// The configuration of the agent beside the member, which runs on this host
+    /// Configuration file of the agent on this host
     #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
     config: PathBuf,
     #[command(flatten)]
@@ -60,11 +60,11 @@ impl View for Standing {
     fn draw(&self, paper: &mut Paper) {
         let or_none = |word: &Option<String>| word.clone().unwrap_or_else(|| "-".to_owned());
         let says = match self.progress {
-            Progress::Free => "it is not held",
-            Progress::Stopping => "it is held, and being stopped",
-            Progress::Stopped => "it does not run; no coordinator has heard so yet",
-            Progress::Signed => "it does not run, and its agent has signed so",
-            Progress::Releasing => "it is held until the coordinators know that the stop is over",
+            Progress::Free => "not held",
+            Progress::Stopping => "held; stopping",
+            Progress::Stopped => "stopped; not yet reported to a coordinator",
+            Progress::Signed => "stopped; its agent has signed the stop",
+            Progress::Releasing => "held until the coordinators have recorded the end of the stop",
         };
         let facts = [
             ("member", self.member.clone()),
@@ -76,7 +76,7 @@ impl View for Standing {
         paper.facts_with_prose(&facts, "reason");
         if self.progress == Progress::Signed {
             let member = &self.member;
-            paper.line(format_args!("a declaration may say --dead {member}=stop of it"));
+            paper.line(format_args!("a declare-dead proposal can use --dead {member}=stop"));
         }
     }
 }
@@ -89,7 +89,7 @@ pub(super) fn hold(args: &HoldArgs, env: &Env) -> Done {
     settle(&config, answered, Progress::Signed, &args.wait, env)
 }
 
-/// Releases it.
+/// Releases the member.
 pub(super) fn release(args: &ReleaseArgs, env: &Env) -> Done {
     let config = load(&args.config)?;
     let answered = ask_release(&config.data_dir);
@@ -100,7 +100,7 @@ fn load(path: &Path) -> Result<Config, Failure> {
     Config::load(path).map_err(|error| service::refused(path, &error))
 }
 
-/// Prints how far it has come, at once or when it is there.
+/// Prints the hold's progress, at once or after waiting for completion.
 fn settle(
     config: &Config,
     first: Result<Answered, AskFailed>,
@@ -113,14 +113,14 @@ fn settle(
     while let Some(end) = end.filter(|_| answered.progress != wanted) {
         if Instant::now() >= end {
             env.printer.print(&standing(config, &answered))?;
-            let words = "the hold goes on; `quorate agent hold` shows how far it has come";
+            let words = "the hold continues; `quorate agent hold` shows its progress";
             return Err(Failure::local(LocalReason::WaitTimedOut, words));
         }
         if crate::output::is_closed() {
             return Err(crate::output::wait_abandoned());
         }
         thread::sleep(LOOK);
-        // The agent may start anew meanwhile: what it was asked is in its journal.
+        // The agent may restart meanwhile; the request is in its journal.
         match ask_standing(&config.data_dir) {
             Ok(now) => answered = now,
             Err(AskFailed::Silent(_)) => {}
@@ -147,8 +147,8 @@ fn failure(failed: &AskFailed, config: &Config) -> Failure {
     let failure = failure.with("cluster", &config.cluster).with("member", &config.member);
     match failed {
         AskFailed::Silent(_) => failure.help("start it on this host: `quorate agent run`"),
-        AskFailed::Refused { .. } => {
-            failure.help("where an agent cannot stop its member, two operators attest how it was")
-        }
+        AskFailed::Refused { .. } => failure.help(
+            "if the agent cannot stop its member, two operators must attest that it is stopped",
+        ),
     }
 }

@@ -90,7 +90,7 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> Done {
     tokio::time::sleep(WATCHED).await;
     // A member that daemonizes has another id by now.
     let running =
-        supervisor.find().ok_or_else(|| failed("its process ended at once".to_owned()))?;
+        supervisor.find().ok_or_else(|| failed("its process exited immediately".to_owned()))?;
     if let Some(log) = log {
         env.printer.say_lines(log.request().await);
     }

@@ -18,7 +18,7 @@ fn the_reference_is_generated_from_both_tables() {
     let have = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         have == wanted,
-        "{} is not what the tables say; run UPDATE_REFERENCE=1 cargo test -p quorate reference",
+        "{} is out of date; run UPDATE_REFERENCE=1 cargo test -p quorate reference",
         path.display()
     );
 }

@@ -1,5 +1,5 @@
-//! `incident evidence` and `incident close`: the file first, on the disk and verified, and only then
-//! the signature. A recovery without written evidence is not complete.
+//! `incident evidence` and `incident close`. The evidence file is written and verified before the
+//! close is signed, because a recovery without evidence is not complete.
 
 use std::path::{Path, PathBuf};
 
@@ -24,21 +24,21 @@ use crate::output::{Paper, Tone, View};
 use crate::signing::Signer;
 use crate::{Done, clock, failure::Failure};
 
-/// What the file is made of, and where it goes.
+/// The inputs and the path of the evidence file.
 #[derive(Debug, Args)]
 pub(crate) struct FileArgs {
     /// The incident
     incident: IncidentId,
-    /// Its cluster; may be left out where there is one
+    /// The cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
-    /// Where the evidence file goes [default: evidence/CLUSTER/INCIDENT.json]
+    /// Path of the evidence file [default: evidence/CLUSTER/INCIDENT.json]
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
-    /// A record copied from its agent's host, where no coordinator holds it; several times
+    /// Execution record copied from an agent's host, if no coordinator has it; repeatable
     #[arg(long = "record", value_name = "FILE")]
     records: Vec<PathBuf>,
-    /// Answer for the missing record of an agent whose host is gone for ever; several times
+    /// Sign off the missing record of an agent whose host is permanently lost; repeatable
     #[arg(long = "without-record", value_name = "AGENT")]
     without: Vec<String>,
     /// The key to sign with [default: key.pem of the identity]
@@ -54,7 +54,7 @@ pub(crate) struct CloseArgs {
     /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE")]
     reason: String,
-    /// A closing check that you sign off, because no machine passed it; `all` for each of them
+    /// Sign off a closing check that did not pass automatically; `all` for every such check
     #[arg(long = "sign-off", value_name = "CHECK")]
     sign_off: Vec<String>,
     #[command(flatten)]
@@ -69,7 +69,7 @@ struct Written {
     digest: String,
     decisions: usize,
     without_records: Vec<String>,
-    /// Of the close; none: it was not closed.
+    /// The leaf of the close, or `None` if the incident was not closed.
     leaf_index: Option<String>,
     next_steps: Vec<String>,
 }
@@ -95,7 +95,7 @@ impl View for Written {
     }
 }
 
-/// The evidence of one incident, gathered and judged, not yet on the disk.
+/// The verified evidence of one incident, not yet written.
 struct Gathered {
     file: File,
     trust: Trust,
@@ -141,10 +141,10 @@ fn written(checked: &Checked, path: &Path, leaf_index: Option<u64>) -> Written {
     }
 }
 
-/// `incident evidence`.
+/// Runs `incident evidence`.
 pub(super) async fn evidence(args: &FileArgs, env: &Env) -> Done {
     let session = env.session()?;
-    // Only who answers for a missing record has to be somebody.
+    // A signer is needed only to sign off a missing record.
     let signer = (!args.without.is_empty())
         .then(|| Signer::of(args.key.as_deref(), &session.context))
         .transpose()?;
@@ -157,8 +157,8 @@ pub(super) async fn evidence(args: &FileArgs, env: &Env) -> Done {
     Ok(Exit::Ok)
 }
 
-/// The reason with the checks that the operator signs off. Which checks there are says the verified
-/// log, so that no coordinator can leave one out.
+/// Returns the reason with the signed-off checks. The list of checks comes from the verified log,
+/// so a coordinator cannot omit one.
 async fn signed_reason(
     session: &Session,
     args: &CloseArgs,
@@ -179,14 +179,14 @@ async fn signed_reason(
     checks::sign_off(&args.reason, &checks, &args.sign_off, bytes_max)
 }
 
-/// `incident close`. A crash before the act is sent leaves the file and an open incident: the same
-/// command goes on from there.
+/// Runs `incident close`. After a crash before the act is sent, the file exists and the incident is
+/// open; repeating the command completes it.
 pub(super) async fn close(args: CloseArgs, env: &Env) -> Done {
     let session = env.session()?;
     let signer = Signer::of(args.file.key.as_deref(), &session.context)?;
     let Gathered { file, trust, cluster, path } =
         gathered(&session, &args.file, Some(&signer)).await?;
-    // Before anything is written: who has not looked has no file to sign either.
+    // Check the sign-offs before anything is written.
     let reason = signed_reason(&session, &args, &cluster, &trust).await?;
     let now = clock::now()?;
     let checked = if args.mutation.dry_run {

@@ -1,4 +1,4 @@
-//! `log export`: every leaf, then the certified head, as one text that anyone can verify.
+//! `log export`: writes every leaf and then the certified head, as one verifiable text.
 
 use clap::Args;
 use quorate_attest::export::{HEADER, export_leaf};
@@ -12,7 +12,7 @@ use crate::connect::Session;
 use crate::exit::Exit;
 use crate::failure::Failure;
 
-/// How many leaves are asked for at once: answers stay below four mebibytes.
+/// The page size, which keeps responses below 4 MiB.
 const PAGE: i32 = 64;
 
 /// Arguments of `log export`.
@@ -29,18 +29,18 @@ pub(super) async fn run(args: &ExportArgs, env: &Env) -> Done {
         let charter = session.charter().await?;
         let policy = charter
             .head_policy()
-            .map_err(|error| Failure::unverified(format!("the charter: {error}")))?;
+            .map_err(|error| Failure::unverified(format!("invalid charter: {error}")))?;
         env.printer.raw(write_policy(&policy, None).as_bytes())?;
         return Ok(Exit::Ok);
     }
     let size = write(&session, &mut |bytes| env.printer.document(bytes)).await?;
     env.printer.say(format!(
-        "{size} leaves; check them with: quorate log verify FILE --charter charter.leaf"
+        "{size} leaves; verify them with: quorate log verify FILE --charter charter.leaf"
     ));
     Ok(Exit::Ok)
 }
 
-/// Streams the log up to its newest certified head. Nothing is kept: memory stays bounded.
+/// Streams the log up to its latest certified head, in bounded memory.
 pub(crate) async fn write(
     session: &Session,
     out: &mut dyn FnMut(&[u8]) -> Result<(), Failure>,
@@ -66,7 +66,7 @@ pub(crate) async fn write(
         for leaf in page.leaves.iter().filter(|leaf| leaf.index < head.size) {
             if leaf.index != next {
                 return Err(Failure::unverified(format!(
-                    "asked for leaf {next}, the coordinator sent leaf {}",
+                    "requested leaf {next}, but the coordinator sent leaf {}",
                     leaf.index
                 )));
             }

@@ -1,4 +1,4 @@
-//! `log replay`: the state rebuilt from an export, its hash *compared* with another, not asserted.
+//! `log replay`: rebuilds the state from an export and compares its hash with an independent one.
 
 use std::io::Read;
 use std::path::{Path, PathBuf};
@@ -26,13 +26,13 @@ pub(crate) struct ReplayArgs {
     /// The charter you trust
     #[arg(long, value_name = "FILE")]
     charter: Option<PathBuf>,
-    /// Compare with this hash instead of asking every coordinator for its own
+    /// Compare with this hash instead of each coordinator's
     #[arg(long, value_name = "DIGEST")]
     against: Option<Digest>,
-    /// Only rebuild: compare with nothing
+    /// Rebuild the state without comparing it
     #[arg(long, conflicts_with = "against")]
     offline: bool,
-    /// Also write the result to this file, as JSON; never overwritten
+    /// Also write the result as JSON to this file, which must not exist
     #[arg(long, value_name = "FILE")]
     evidence: Option<PathBuf>,
 }
@@ -48,13 +48,13 @@ struct Compared {
     result: Comparison,
 }
 
-/// What a comparison says.
+/// The result of a comparison.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 enum Comparison {
     Equal,
     Different,
-    /// Another size of the log: nothing can be said.
+    /// The logs differ in size, so they cannot be compared.
     OtherSize,
 }
 
@@ -81,7 +81,7 @@ impl View for ReplayView {
             let (tone, word) = match one.result {
                 Comparison::Equal => (Tone::Good, "✔ equal"),
                 Comparison::Different => (Tone::Bad, "✖ DIFFERENT"),
-                Comparison::OtherSize => (Tone::Warn, "– another size, not comparable"),
+                Comparison::OtherSize => (Tone::Warn, "– different size, not comparable"),
             };
             let text = paper.tone(tone, format!("{word}: {} at size {}", one.with, one.log_size));
             paper.line(text);
@@ -132,12 +132,14 @@ pub(super) async fn run(args: &ReplayArgs, env: &Env) -> Done {
     }
     env.printer.print(&view)?;
     if view.compared.iter().any(|one| one.result == Comparison::Different) {
-        return Err(Failure::unverified("the replayed state differs: replay-equal is broken")
-            .with("ledger_hash", &view.ledger_hash));
+        return Err(Failure::unverified(
+            "the replayed state differs, which violates the replay-equal guarantee",
+        )
+        .with("ledger_hash", &view.ledger_hash));
     }
     if !args.offline && !view.compared.iter().any(|one| one.result == Comparison::Equal) {
-        return Err(Failure::unverified("nothing of the same size to compare with")
-            .help("export again, or --against DIGEST, or --offline"));
+        return Err(Failure::unverified("there is no state of the same log size to compare with")
+            .help("export the log again, or use --against DIGEST or --offline"));
     }
     Ok(Exit::Ok)
 }

@@ -1,4 +1,4 @@
-//! `log verify`: an export, a certificate or an incident's evidence file, offline.
+//! `log verify`: verifies an export, a certificate or an evidence file offline.
 
 mod evidence;
 mod signatures;
@@ -26,9 +26,9 @@ use crate::{Done, clock, files};
 
 use self::signatures::Checkers;
 
-/// How much of a file is read at once.
+/// The size of one read.
 pub(super) const CHUNK_BYTES: usize = 64 * 1024;
-/// How a tlog-proof file begins.
+/// The start of a tlog-proof file.
 const PROOF_HEADER: &[u8] = b"c2sp.org/tlog-proof@v1\n";
 
 /// Arguments of `log verify`.
@@ -36,15 +36,15 @@ const PROOF_HEADER: &[u8] = b"c2sp.org/tlog-proof@v1\n";
 pub(crate) struct VerifyArgs {
     /// An export (`quorate log export`), a certificate (a tlog-proof file), or an evidence file
     file: PathBuf,
-    /// The charter you trust; without one an export is only consistent in itself
+    /// The charter you trust; without it, an export is checked only for internal consistency
     #[arg(long, value_name = "FILE")]
     charter: Option<PathBuf>,
-    /// Check an evidence file against this export too: charters since, what it leaves out, its close
+    /// Also check an evidence file against this export, for later charters, omissions and its close
     #[arg(long, value_name = "EXPORT")]
     log: Option<PathBuf>,
 }
 
-/// Whether the verifier brought the root of trust.
+/// Whether the user supplied the root of trust.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
 enum Trust {
@@ -90,9 +90,9 @@ impl View for LogView {
             ("cosigned by", self.cosigned_by.join(" ")),
             ("as of", paper.time(self.as_of)),
             (
-                "holds",
+                "contains",
                 format!(
-                    "{} decisions, {} outcomes, {} voids, {} of evidence",
+                    "{} decisions, {} outcomes, {} voids, {} equivocations",
                     self.decisions, self.outcomes, self.voids, self.evidence
                 ),
             ),
@@ -139,7 +139,7 @@ impl View for CertificateView {
     }
 }
 
-/// Verifies a file; exit 3 names what is wrong.
+/// Verifies a file. A fault is reported with exit code 3.
 pub(super) fn run(args: &VerifyArgs, env: &Env) -> Done {
     let charter = match super::pinned(args.charter.as_ref(), env)? {
         Some(path) => Some(read_charter(&path)?),
@@ -151,7 +151,9 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> Done {
     begin.truncate(read);
     if begin == PROOF_HEADER {
         let charter = charter.ok_or_else(|| {
-            Failure::usage("a certificate proves nothing without the charter: --charter FILE")
+            Failure::usage(
+                "a certificate can be verified only against a charter; add --charter FILE",
+            )
         })?;
         let mut bytes = begin;
         let limit = quorate_attest::proof::MAX_PROOF_FILE_BYTES as u64 + 1;
@@ -163,7 +165,9 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> Done {
     }
     if File::begins(&begin) {
         let charter = charter.ok_or_else(|| {
-            Failure::usage("an evidence file proves nothing without the charter: --charter FILE")
+            Failure::usage(
+                "an evidence file can be verified only against a charter; add --charter FILE",
+            )
         })?;
         let bytes = quorate_proto::file::read_from(begin.as_slice().chain(file), FILE_BYTES_MAX)
             .map_err(|error| Failure::file(&args.file, error))?;
@@ -171,7 +175,7 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> Done {
         return Ok(Exit::Ok);
     }
     if args.log.is_some() {
-        return Err(Failure::usage("--log goes with an evidence file, which this is not"));
+        return Err(Failure::usage("--log applies only to evidence files, and this is not one"));
     }
     let root = charter.as_ref().map_or(Root::OwnCharter, |charter| Root::Pinned(charter.id()));
     let mut counts = Counts::default();
@@ -180,11 +184,11 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> Done {
     Ok(Exit::Ok)
 }
 
-/// The charter of a note or a bare text. Its signatures do not matter: the caller trusts the file.
+/// Reads a signed charter. Its signatures are not checked, because the caller trusts the file.
 pub(crate) fn read_charter(path: &Path) -> Result<Charter, Failure> {
     let bytes = files::read_note(path)?;
     Signed::<Charter>::parse(&bytes).map(|signed| signed.statement).map_err(|error| {
-        Failure::usage(format!("{}: is no charter: {}", path.display(), chain(&error)))
+        Failure::usage(format!("{}: is not a signed charter: {}", path.display(), chain(&error)))
     })
 }
 
@@ -208,8 +212,8 @@ fn fill(file: &mut impl Read, buffer: &mut [u8]) -> std::io::Result<usize> {
     Ok(at)
 }
 
-/// Verifies an export in bounded memory, whatever its length. `on_leaf` sees entries whose signatures may
-/// still turn out to be false: what it made of them counts only if all of it verifies.
+/// Verifies an export in bounded memory. `on_leaf` sees entries before their signatures are
+/// checked, so its results are valid only if this function succeeds.
 fn stream(
     mut file: impl Read,
     begin: &[u8],
@@ -231,7 +235,7 @@ fn stream(
             break;
         }
     }
-    // An entry with a false signature comes before the one that was judged last.
+    // An entry with an invalid signature precedes the one that was validated last.
     if let Some(refused) = checkers.first_false() {
         return Err(bad_entry(path, &refused));
     }
@@ -239,13 +243,13 @@ fn stream(
     judged.and_then(|()| verifier.finish(latest)).map_err(|refused| bad_entry(path, &refused))
 }
 
-/// The latest cosignature time that is believed: coordinators' clocks may be a little ahead of this
-/// one.
+/// Returns the latest acceptable cosignature time, allowing for coordinators' clocks that are
+/// slightly ahead.
 pub(crate) fn latest() -> Result<CosignTime, Failure> {
     Ok(clock::now()?.saturating_add(Span::from_secs(10)).to_cosign_time())
 }
 
-/// Exit 3, naming the entry, or the file if it is no export at all.
+/// Builds a failure with exit code 3 that names the entry, or the file if it is not an export.
 pub(super) fn bad_entry(path: &Path, error: &ExportRefused) -> Failure {
     if matches!(error, ExportRefused::Header { .. }) {
         return Failure::unverified(format!("{}: {error}", path.display()));
@@ -257,7 +261,7 @@ pub(super) fn bad_entry(path: &Path, error: &ExportRefused) -> Failure {
     }
 }
 
-/// What an export holds.
+/// The numbers of leaves in an export, by kind.
 #[derive(Debug, Default)]
 struct Counts {
     decisions: usize,

@@ -1,4 +1,4 @@
-//! `quorate playbook show`: one playbook, whole, as people read it.
+//! `quorate playbook show`: prints a whole playbook for reading.
 
 use std::path::Path;
 
@@ -10,7 +10,7 @@ use serde::Serialize;
 use super::{Row, able};
 use crate::output::{Paper, View};
 
-/// One playbook, whole.
+/// The full view of a playbook.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Whole {
@@ -70,11 +70,11 @@ fn charter_line(playbook: &Playbook) -> String {
 fn step_line(playbook: &Playbook, step: &Step) -> String {
     let who = match (step.automatic, playbook.beginning()) {
         (true, Beginning::Seen) => "automatic",
-        (true, Beginning::Found) => "automatic, once an adapter finds it",
+        (true, Beginning::Found) => "automatic, when an adapter detects it",
         (true, Beginning::People) => {
-            "automatic, but opened by people (no signal member or present)"
+            "automatic, but opened by an operator (no `member` or `present` signal)"
         }
-        (false, _) => "by a person",
+        (false, _) => "by an operator",
     };
     let opens = match step.after.and_then(|after| playbook.steps.get(after)) {
         None => "first".to_owned(),
@@ -105,13 +105,13 @@ fn step_line(playbook: &Playbook, step: &Step) -> String {
     let system = playbook.system.as_str();
     if is_out_of_reach(system, step.kind) && system != "any" {
         line += &format!(
-            "; by nobody where the charter names {system}: it would have to name {}",
+            "; cannot be executed if the charter names {system}: it would have to name {}",
             able(step.kind)
         );
     } else if step.kind == Kind::Readmit {
         line += "; by the gate of the member's own agent";
     } else if carrier.is_none() && system != "any" {
-        line += &format!("; not by the adapter {system}: by another one beside it");
+        line += &format!("; not by the adapter {system}, but by another one on the same agent");
     }
     line
 }
@@ -119,7 +119,7 @@ fn step_line(playbook: &Playbook, step: &Step) -> String {
 impl View for Whole {
     fn draw(&self, paper: &mut Paper) {
         paper.facts(&[
-            ("row", self.row.id.clone()),
+            ("id", self.row.id.clone()),
             ("title", self.row.title.clone()),
             ("system", self.row.system.clone()),
             ("severity", self.row.severity.clone()),
@@ -127,7 +127,7 @@ impl View for Whole {
             ("resolution", self.resolution.clone()),
             ("RTO target", self.rto_target.clone()),
             ("RTO maximum", self.rto_max.clone()),
-            ("people", self.people.join(" → ")),
+            ("escalates to", self.people.join(" → ")),
             ("witness", self.witness.join(" ")),
             ("closes when", self.closing.join(" ")),
             ("evidence", self.evidence.join(" ")),
@@ -153,12 +153,12 @@ mod tests {
         let crash = of(include_str!("../../../../deploy/playbooks/s35-node-crash.toml"));
         assert!(crash.contains("(local), automatic, 3 ×"), "{crash}");
         let cache = include_str!("../../../../deploy/playbooks/s28-cache-down.toml");
-        assert!(of(cache).contains("(local), by a person, 3 ×"), "{}", of(cache));
+        assert!(of(cache).contains("(local), by an operator, 3 ×"), "{}", of(cache));
         let cache = of(&cache.replacen("automatic = false", "automatic = true", 1));
-        let why = "automatic, but opened by people (no signal member or present)";
+        let why = "automatic, but opened by an operator (no `member` or `present` signal)";
         assert!(cache.contains(why), "{cache}");
         let stall = of(include_str!("../../../../deploy/playbooks/s41-consensus-stalled.toml"));
-        assert!(stall.contains("automatic, once an adapter finds it"), "{stall}");
+        assert!(stall.contains("automatic, when an adapter detects it"), "{stall}");
     }
 
     #[test]
@@ -172,12 +172,12 @@ mod tests {
             (
                 include_str!("../../../../deploy/playbooks/s36-database-corruption.toml"),
                 0,
-                "; not by the adapter neo: by another one beside it",
+                "; not by the adapter neo, but by another one on the same agent",
             ),
             (
                 include_str!("../../../../deploy/playbooks/s36-database-corruption.toml"),
                 1,
-                "; by nobody where the charter names neo: it would have to name exec or http or jsonrpc",
+                "; cannot be executed if the charter names neo: it would have to name exec or http or jsonrpc",
             ),
         ] {
             let playbook = Playbook::parse(text).unwrap();

@@ -1,4 +1,4 @@
-//! A proposal's text, made on this machine from the charter in force.
+//! Builds a proposal's text locally, from the current charter.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use crate::failure::Failure;
 use crate::output::time::now_ms;
 use crate::signing::nonce;
 
-/// What a person wants done.
+/// The action that an operator requests.
 #[derive(Debug, Clone)]
 pub(crate) struct Draft {
     pub(crate) kind: Kind,
@@ -28,17 +28,18 @@ pub(crate) struct Draft {
     pub(crate) reason: Sentence,
     pub(crate) incident: Option<IncidentId>,
     pub(crate) params: Vec<Param>,
-    /// Agents by key name or id; empty: the usual ones.
+    /// Agents by key name or id; empty for the default executors.
     pub(crate) executors: Vec<String>,
     pub(crate) evidence: Vec<Digest>,
-    /// How long votes may be collected; none: [`EXPIRES`].
+    /// The voting period, or `None` for [`EXPIRES`].
     pub(crate) expires: Option<Duration>,
 }
 
-/// How long votes may be collected where nobody says it.
+/// The default voting period.
 const EXPIRES: Duration = Duration::from_secs(600);
 
-/// Completes a draft: origin, epoch, charter, executors, the plan that every agent computes alike.
+/// Completes a draft with the origin, epoch, charter, executors and plan. Every agent computes the
+/// same plan.
 pub(crate) fn open_draft(
     draft: Draft,
     charter: &Charter,
@@ -85,11 +86,11 @@ pub(crate) fn open_draft(
     check_declaration(&proposal, charter)?;
     // The canonical text sorts repeated lines; what is returned is exactly what will be signed.
     Proposal::parse(&proposal.text())
-        .map_err(|error| Failure::usage(format!("no valid proposal: {error}")))
+        .map_err(|error| Failure::usage(format!("invalid proposal: {error}")))
 }
 
-/// What no coordinator opens and no agent carries out: a ban for good, a time to live that cannot be
-/// read, or one of a kind that never ends by itself.
+/// Refuses a ban without a time to live, an unreadable one, or one on a kind that does not expire.
+/// Coordinators and agents would refuse them too.
 pub(in crate::command) fn check_time_to_live(proposal: &Proposal) -> Result<(), Failure> {
     let kind = proposal.kind;
     if !proposal.lacks_ttl() {
@@ -101,15 +102,15 @@ pub(in crate::command) fn check_time_to_live(proposal: &Proposal) -> Result<(), 
              --param {TTL_PARAM}=600000"
         ))
     } else {
-        Failure::usage(format!("{kind} does not end by itself: leave out --param {TTL_PARAM}"))
+        Failure::usage(format!("{kind} does not expire; remove --param {TTL_PARAM}"))
     })
 }
 
-/// A declaration that no coordinator would open, and whose executor would refuse it.
+/// Refuses a declaration that coordinators and its executor would refuse.
 fn check_declaration(proposal: &Proposal, charter: &Charter) -> Result<(), Failure> {
     Declaration::of(charter, proposal)
         .map(drop)
-        .map_err(|refused| Failure::usage(format!("no valid declaration: {refused}")))
+        .map_err(|refused| Failure::usage(format!("invalid declaration: {refused}")))
 }
 
 fn unknown(charter: &Charter, cluster: &ClusterId) -> Failure {
@@ -119,7 +120,7 @@ fn unknown(charter: &Charter, cluster: &ClusterId) -> Failure {
         .with("name", cluster)
 }
 
-/// The agents named, or the usual ones for the kind.
+/// Returns the named agents, or the default executors for the kind.
 fn executors(draft: &Draft, charter: &Charter) -> Result<Vec<KeyName>, Failure> {
     let agents: Vec<_> = charter.agents(&draft.cluster).collect();
     if !draft.executors.is_empty() {
@@ -146,7 +147,7 @@ fn executors(draft: &Draft, charter: &Charter) -> Result<Vec<KeyName>, Failure> 
     let usual = roster.choose(draft.kind, &draft.target, &draft.params).unwrap_or_default();
     if usual.is_empty() {
         return Err(Failure::usage(format!(
-            "no usual executor for {} {}: name the agents with --executor",
+            "{} {} has no default executor; name the agents with --executor",
             draft.kind, draft.target
         )));
     }
@@ -261,9 +262,9 @@ mod tests {
     fn what_never_ends_by_itself_takes_no_time_to_live() {
         let failure = open(Kind::Restart, &["ttl-ms 600000"]).unwrap_err();
         assert_eq!(failure.exit, Exit::Usage);
-        assert_eq!(failure.message, "restart does not end by itself: leave out --param ttl-ms");
+        assert_eq!(failure.message, "restart does not expire; remove --param ttl-ms");
         let failure = open(Kind::Quiesce, &["ttl-ms 600000"]).unwrap_err();
-        assert_eq!(failure.message, "quiesce does not end by itself: leave out --param ttl-ms");
+        assert_eq!(failure.message, "quiesce does not expire; remove --param ttl-ms");
         assert!(open(Kind::Restart, &[]).is_ok());
         assert!(open(Kind::IsolateMember, &[]).is_ok(), "it may end by itself, it need not");
     }

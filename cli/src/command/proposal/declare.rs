@@ -1,4 +1,4 @@
-//! The words of a declaration: `--survivor`, `--dead`, `--fenced`, `--disk` (R12).
+//! The options of a declaration: `--survivor`, `--dead`, `--fenced` and `--disk` (R12).
 
 use clap::Args;
 use quorate_attest::charter::Charter;
@@ -11,32 +11,32 @@ use quorate_proto::pb::v1::Fact;
 use super::Draft;
 use crate::failure::Failure;
 
-/// Who starts alone, who is dead, who is fenced: together the cluster's whole roster.
+/// The survivor, the dead members and the fenced ones. Together they must cover the whole cluster.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct DeclareArgs {
-    /// The one member that may start alone
+    /// The member that will restart as a single-node cluster
     #[arg(long, value_name = "MEMBER", help_heading = "Declaration")]
     pub(super) survivor: Option<MemberId>,
-    /// A dead member, and how it is known to act no longer: attest:TEXT, stop (what its agent
-    /// signs now), stop:DIGEST, proof (what an agent's fencing probe signs now) or proof:DIGEST
+    /// A dead member, and the evidence that it has stopped: attest:TEXT, stop (its agent's current
+    /// signed stop), stop:DIGEST, proof (an agent's current fencing proof) or proof:DIGEST
     #[arg(long, value_name = "MEMBER=HOW", requires = "survivor", help_heading = "Declaration")]
     pub(super) dead: Vec<String>,
-    /// A member that is alive and not chosen, and how it was stopped
+    /// A live member other than the survivor, and how it was stopped
     #[arg(long, value_name = "MEMBER=HOW", requires = "survivor", help_heading = "Declaration")]
     fenced: Vec<String>,
-    /// What the disk of a dead or fenced member says of itself, if it is known
+    /// The disk identity of a dead or fenced member, if it is known
     #[arg(long, value_name = "MEMBER=DIGEST", requires = "survivor", help_heading = "Declaration")]
     disk: Vec<String>,
 }
 
 impl DeclareArgs {
-    /// Whether `=stop` or `=proof` asks for what agents sign now.
+    /// Returns whether `=stop` or `=proof` needs the agents' current facts.
     pub(super) fn needs_facts(&self) -> bool {
         let typed = self.dead.iter().chain(&self.fenced);
         typed.filter_map(|word| word.split_once('=')).any(|(_, how)| key_of(how).is_some())
     }
 
-    /// The digests that agents sign now, in the place of `=stop` and `=proof`.
+    /// Replaces `=stop` and `=proof` with the digests that the agents currently sign.
     pub(super) fn looked_up(&self, facts: &[Fact]) -> Result<Self, Failure> {
         let fill = |typed: &[String]| {
             typed.iter().map(|word| filled(word, facts)).collect::<Result<Vec<_>, _>>()
@@ -44,7 +44,7 @@ impl DeclareArgs {
         Ok(Self { dead: fill(&self.dead)?, fenced: fill(&self.fenced)?, ..self.clone() })
     }
 
-    /// The parameters; none without a survivor. An identity that is not known is `-`.
+    /// Builds the parameters, which are empty without a survivor. An unknown identity is `-`.
     pub(super) fn params(&self) -> Result<Vec<Param>, Failure> {
         let Some(survivor) = &self.survivor else { return Ok(Vec::new()) };
         let identities = pairs("--disk", &self.disk)?;
@@ -65,7 +65,7 @@ impl DeclareArgs {
     }
 }
 
-/// Adds the usual `method` of the cluster's adapter to a declaration of death that names none.
+/// Adds the adapter's default `method` to a declaration that has none.
 pub(super) fn add_default_method(draft: &mut Draft, charter: &Charter) {
     let method = match charter.cluster(&draft.cluster).map(|line| line.adapter.as_str()) {
         Some("etcd") => "force-new-cluster",
@@ -78,7 +78,7 @@ pub(super) fn add_default_method(draft: &mut Draft, charter: &Charter) {
     }
 }
 
-/// Tells whoever opens or approves a declaration what its attestations promise.
+/// Tells the proposer or approver of a declaration what its attestations promise.
 pub(in crate::command) fn warn_of_attestations(
     proposal: &quorate_attest::proposal::Proposal,
     env: &crate::command::Env,
@@ -98,7 +98,7 @@ pub(in crate::command) fn warn_of_attestations(
     }
 }
 
-/// The fact that a bare word asks for.
+/// Returns the key of the fact that a bare `stop` or `proof` refers to.
 fn key_of(how: &str) -> Option<&'static str> {
     match how {
         "stop" => Some("stopped"),
@@ -119,11 +119,11 @@ fn filled(word: &str, facts: &[Fact]) -> Result<String, Failure> {
     }
     let (missing, help) = match how {
         "stop" => (
-            "its agent signs no stop",
+            "its agent has not signed a stop",
             format!("on the host of {member}: quorate agent hold --reason '…' --wait"),
         ),
         _ => (
-            "no agent's fencing probe says that it is off",
+            "no agent's fencing probe reports it as off",
             format!("configure [[fence]] for {member} at an agent, or attest: {member}=attest:HOW"),
         ),
     };
@@ -200,6 +200,6 @@ mod tests {
         assert_eq!(looked_up("stop:sha256:cc").unwrap(), "n2=stop:sha256:cc");
         assert_eq!(looked_up("attest:burnt").unwrap(), "n2=attest:burnt");
         let refused = args(&["n3=stop"], &[]).looked_up(&facts).unwrap_err();
-        assert_eq!(refused.message, "n3: its agent signs no stop");
+        assert_eq!(refused.message, "n3: its agent has not signed a stop");
     }
 }

@@ -49,8 +49,8 @@ pub(super) async fn choose(
         if roster.is_silent(line) {
             let (member, kind) = (&line.member, draft.kind);
             printer.explain(format!(
-                "warning: the agent of {member} is silent, and only it can carry out {kind}: \
-                 start it with `quorate agent run` on its host"
+                "warning: the agent of {member} is silent, and only it can execute {kind}: \
+                     start it with `quorate agent run` on its host"
             ));
         }
     }

@@ -1,4 +1,4 @@
-//! Finding proposals: a list, and an id from its beginning.
+//! Listing of proposals, and lookup by id prefix.
 
 use clap::{Args, ValueEnum};
 use quorate_attest::id::{ClusterId, ProposalId};
@@ -14,24 +14,24 @@ use crate::failure::Failure;
 /// Arguments of `proposal list`.
 #[derive(Debug, Args)]
 pub(crate) struct ListArgs {
-    /// Only of this cluster
+    /// Only this cluster
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
-    /// Only in this state; may be given several times
+    /// Only this state; repeatable
     #[arg(long = "state", value_enum, value_name = "STATE")]
     states: Vec<State>,
-    /// Only of this kind
+    /// Only this kind
     #[arg(long, value_name = "KIND")]
     kind: Option<String>,
-    /// Only with this target
+    /// Only this target
     #[arg(long, value_name = "TARGET")]
     target: Option<String>,
-    /// At most this many
+    /// Maximum number of results
     #[arg(long, default_value_t = 50, value_name = "N")]
     limit: u32,
 }
 
-/// A state to look for.
+/// A state to filter by.
 #[derive(Debug, Clone, Copy, ValueEnum)]
 enum State {
     Open,
@@ -100,10 +100,10 @@ pub(in crate::command) async fn all(
     }
 }
 
-/// The full id of a proposal from its id or the beginning of it.
+/// Resolves a proposal id or a prefix of one.
 ///
 /// # Errors
-/// No or several proposals begin so.
+/// No proposal matches, or several do.
 pub(in crate::command) async fn resolve(session: &Session, typed: &str) -> Result<String, Failure> {
     let hex = typed.trim_end_matches('…');
     let hex = hex.strip_prefix("sha256:").unwrap_or(hex);
@@ -112,8 +112,10 @@ pub(in crate::command) async fn resolve(session: &Session, typed: &str) -> Resul
         return Ok(whole);
     }
     if hex.len() < 4 || !hex.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'f')) {
-        return Err(Failure::usage(format!("{typed:?} is no proposal id, nor four digits of one"))
-            .help("quorate proposal list"));
+        return Err(Failure::usage(format!(
+            "{typed:?} is not a proposal id or a prefix of at least four digits"
+        ))
+        .help("quorate proposal list"));
     }
     let request = ListProposalsRequest {
         consistency: session.consistency,

@@ -27,7 +27,7 @@ use crate::failure::{Failure, LocalReason};
 use crate::signing::{Signer, sentence};
 use crate::view::{next_votes, progress, short};
 
-/// How much is at stake in a class.
+/// Returns the danger level of a class.
 pub(in crate::command) fn danger_of(class: Class) -> Danger {
     match class {
         Class::Local => Danger::Local,
@@ -36,7 +36,7 @@ pub(in crate::command) fn danger_of(class: Class) -> Danger {
     }
 }
 
-/// The question for an act, from the coordinators' own assessment.
+/// Builds the confirmation prompt from the coordinators' assessment.
 pub(in crate::command) fn question(
     class: Class,
     cluster: &str,
@@ -69,7 +69,12 @@ pub(in crate::command) fn question(
 /// Returns the key name under which the session opens proposals.
 pub(super) fn proposer(session: &Session) -> Result<KeyName, Failure> {
     let name = session.identity.as_ref().map(quorate_proto::identity::Identity::key_name);
-    name.ok_or_else(|| Failure::local(LocalReason::ConfigInvalid, "proposing needs an identity"))
+    name.ok_or_else(|| {
+        Failure::local(
+            LocalReason::ConfigInvalid,
+            "a proposal needs a client identity; add --identity or --context",
+        )
+    })
 }
 
 pub(super) async fn create(args: CreateArgs, env: &Env) -> Done {
@@ -158,7 +163,7 @@ async fn assess(
     let is_binding = preflight::is_required(charter, &proposal);
     if args.accept_loss.is_some() && !is_binding {
         let why = "--accept-loss applies only to an irreversible kind under a charter of version 2";
-        return Err(Failure::usage(why).help("leave it out"));
+        return Err(Failure::usage(why).help("remove the option"));
     }
     for missing in not_said(&proposal, charter) {
         env.printer.say(missing);
@@ -227,7 +232,7 @@ pub(super) async fn approve(
     Ok(())
 }
 
-/// The declaration, with the digests that agents sign now.
+/// Completes a declaration with the digests that the agents currently sign.
 async fn declared(
     args: &CreateArgs,
     session: &Session,
@@ -244,8 +249,8 @@ async fn declared(
     args.declare.looked_up(&session.client.list_facts(request).await?.facts)
 }
 
-/// What the cluster's own adapter could not prepare it without. Another adapter may carry it out, so
-/// this is told and does not refuse.
+/// Returns warnings for parameters that the cluster's adapter needs and that are missing. They are
+/// not errors, because another adapter may execute the proposal.
 fn not_said(
     proposal: &quorate_attest::proposal::Proposal,
     charter: &quorate_attest::charter::Charter,
@@ -305,7 +310,7 @@ fn draft(
     })
 }
 
-/// Prints the new proposal, and the lines that the missing operators paste.
+/// Prints the new proposal, and the vote commands for the remaining operators.
 fn report(response: &OpenProposalResponse, contexts: &[String], env: &Env) -> Result<(), Failure> {
     env.printer.print(response)?;
     if let Some(proposal) = &response.proposal {
@@ -320,7 +325,7 @@ fn report(response: &OpenProposalResponse, contexts: &[String], env: &Env) -> Re
     Ok(())
 }
 
-/// The code that the real call under `--wait` would end with: the first thing that blocks it.
+/// Returns the exit code that the real command would have with `--wait`, from its first obstacle.
 fn exit_of(assessment: Option<&Assessment>) -> Exit {
     let blocks = assessment.map(|assessment| assessment.blocks.as_slice()).unwrap_or_default();
     blocks.first().map_or(Exit::Ok, refusal_exit)

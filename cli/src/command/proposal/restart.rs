@@ -42,7 +42,7 @@ pub(crate) struct RestartArgs {
     /// Restart every member that is not dead, removed or held; failing ones first
     #[arg(long, conflicts_with = "members")]
     all: bool,
-    /// The guarded cluster; may be left out where there is one
+    /// The guarded cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
     /// The reason, in any language, up to 1,000 characters

@@ -1,7 +1,7 @@
-//! `proposal create --playbook`: a step that a person opens, in its place on the ladder.
+//! `proposal create --playbook`: opens a playbook step by hand.
 //!
-//! With its rung the proposal takes part in the incident's ladder, timers and recovery time. Everything
-//! here is checked again by observers and by the log's own judge.
+//! The proposal then counts towards the incident's attempts, timers and recovery time. Observers
+//! and the log's validation repeat every check made here.
 
 use std::time::Duration;
 
@@ -20,16 +20,17 @@ use crate::output::time::now_ms;
 /// The step of a playbook.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct RungArgs {
-    /// Open it as a step of this playbook, whose digest the charter pins
+    /// Open it as a step of this playbook, which the charter must pin
     #[arg(long, value_name = "FILE", help_heading = "Playbook")]
     pub(super) playbook: Option<std::path::PathBuf>,
-    /// Which step, by name or place [default: the only one of this kind]
+    /// The step, by name or number [default: the only one of this kind]
     #[arg(long, value_name = "STEP", requires = "playbook", help_heading = "Playbook")]
     step: Option<String>,
 }
 
 impl RungArgs {
-    /// The draft with what the step fixes, its rung and its incident; unchanged without a playbook.
+    /// Adds the step's parameters, attempt and incident to the draft. Without a playbook, the draft
+    /// is unchanged.
     pub(super) async fn climb(
         &self,
         draft: Draft,
@@ -48,8 +49,7 @@ impl RungArgs {
     }
 }
 
-/// The charter's adapter is the one the playbook was written for: another one would be asked for what
-/// it does not know.
+/// Checks that the playbook was written for the cluster's adapter.
 fn check_system(playbook: &Playbook, draft: &Draft, charter: &Charter) -> Result<(), Failure> {
     let adapter = charter.cluster(&draft.cluster).map(|line| &line.adapter);
     match adapter.filter(|adapter| !playbook.is_for(adapter)) {
@@ -62,7 +62,7 @@ fn check_system(playbook: &Playbook, draft: &Draft, charter: &Charter) -> Result
     }
 }
 
-/// The draft on its rung, after what the coordinators say of the incident.
+/// Places the draft at the next attempt, given the incident's state as the coordinators report it.
 fn place(
     mut draft: Draft,
     playbook: &Playbook,
@@ -112,7 +112,7 @@ fn only(playbook: &Playbook, draft: &Draft) -> Result<usize, Failure> {
             Err(Failure::usage(format!("{id} has no step {}; it has {kinds}", draft.kind)))
         }
         (Some(_), Some(_)) => {
-            let why = format!("{} has several steps {}: say which", playbook.id, draft.kind);
+            let why = format!("{} has several {} steps; choose one", playbook.id, draft.kind);
             Err(Failure::usage(why).help("--step NAME"))
         }
     }
@@ -127,7 +127,7 @@ fn check_target(playbook: &Playbook, draft: &Draft) -> Result<(), Failure> {
     Err(Failure::usage(format!("{id} acts on {word}:<name>, not on {target}")))
 }
 
-/// The incident of this target that follows this playbook and whose ladder has not ended.
+/// Returns the open incident of this target that follows this playbook.
 fn follows<'k>(
     playbook: &Playbook,
     draft: &Draft,
@@ -150,7 +150,7 @@ fn newest(incident: &Incident) -> Result<Newest, Failure> {
     let end = match incident.ended.as_str() {
         "" => None,
         word => Some(Opens::read(word).ok_or_else(|| {
-            Failure::unverified(format!("the coordinator says {word} of an attempt's end"))
+            Failure::unverified(format!("the coordinator sent an unknown attempt result: {word}"))
         })?),
     };
     Ok(Newest { step: incident.step, attempt: incident.step_attempt, end })

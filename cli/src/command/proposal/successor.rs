@@ -46,7 +46,7 @@ impl Successor {
         Ok(Some(Self { id, lifted }))
     }
 
-    /// Returns the sentence that tells a person of it.
+    /// Describes the supersession for the operator.
     pub(in crate::command) fn describe(&self) -> String {
         let Override { scope, rule, reason, .. } = &self.lifted.statement;
         let scope = scope.to_string();

@@ -23,7 +23,7 @@ use crate::output;
 use crate::output::time::{now_ms, span};
 use crate::view::{decision_outcome, ms, progress, short, word};
 
-/// The interval between two looks at a decision.
+/// The interval at which a decision is polled.
 const LOOK: Duration = Duration::from_millis(300);
 /// A line that differs only in its numbers, such as the time left, is printed this often.
 const REPEAT_AFTER: Duration = Duration::from_secs(10);
@@ -91,7 +91,7 @@ async fn within(
         () = output::closed() => output::wait_abandoned(),
         () = tokio::time::sleep(limit) => {
             let after = humantime::format_duration(limit);
-            Failure::local(LocalReason::WaitTimedOut, format!("not ended after {after}"))
+            Failure::local(LocalReason::WaitTimedOut, format!("not finished after {after}"))
         }
     };
     Err(failure.help(help()))

@@ -1,4 +1,4 @@
-//! An evidence file, offline: against the charter alone, or against a whole log.
+//! Offline verification of an evidence file, against a charter or a whole log.
 
 use std::path::Path;
 
@@ -13,7 +13,7 @@ use crate::evidence::known::{self, Reader};
 use crate::failure::Failure;
 use crate::output::{Paper, Tone, View};
 
-/// What only a whole log can show.
+/// The checks that need the whole log.
 const NOT_CHECKED: &str = "that nothing is left out, and that the incident was closed with this \
                            file: that takes the log, --log EXPORT";
 
@@ -32,7 +32,7 @@ pub(super) struct EvidenceView {
     rto: Option<String>,
     decisions: Vec<String>,
     voids: usize,
-    /// Agents whose records are missing, and who answers for each.
+    /// The agents whose records are missing, each with the operator who signed that off.
     without_records: Vec<String>,
     /// With the log: the leaf that closed the incident with this file, and who signed it.
     closed: Option<String>,
@@ -74,7 +74,7 @@ impl View for EvidenceView {
 /// Verifies the bytes of an evidence file.
 ///
 /// # Errors
-/// The first thing that does not hold, and where; exit 3.
+/// The first fault and its location, with exit code 3.
 pub(super) fn verify(
     bytes: &[u8],
     charter: Charter,
@@ -95,7 +95,8 @@ pub(super) fn verify(
     if let Some(other) = &checked.closed_with_other {
         let named = other.file.map_or_else(|| "none".to_owned(), |file| file.to_string());
         let what = format!(
-            "leaf {} of the log closed the incident with another file than this one, {}: {named}",
+            "leaf {} of the log closed the incident with a different file than this one, {}: \
+                 {named}",
             other.index, checked.digest
         );
         return Err(Failure::unverified(what).with("where", "the whole file"));
@@ -132,7 +133,7 @@ fn view(checked: Checked, with_log: bool) -> EvidenceView {
     }
 }
 
-/// One decision on one line.
+/// Formats a decision as one line.
 fn told(one: &crate::evidence::file::DecisionTold) -> String {
     let effects: Vec<String> = one
         .outcomes

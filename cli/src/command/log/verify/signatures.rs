@@ -1,20 +1,20 @@
-//! The signatures of an export, checked on every processor while its entries are judged.
+//! Parallel verification of an export's signatures while its entries are validated.
 //!
-//! There is one thread for each processor, the judge's included: it checks signatures whenever it is ahead. So
-//! none of them pushes another one off its processor.
+//! There is one thread per CPU, including the validating thread, which checks signatures whenever
+//! it is ahead. The threads therefore do not compete for CPUs.
 
 use std::sync::mpsc::{SyncSender, TrySendError, sync_channel};
 use std::thread::{JoinHandle, available_parallelism, spawn};
 
 use quorate_attest::export::{EntrySignatures, ExportRefused};
 
-/// Batches that wait for one thread: what is read ahead of the signatures stays small.
+/// The number of batches queued per thread, which bounds the read-ahead.
 const WAITING: usize = 4;
 
-/// Threads that check signatures, and the caller's own.
+/// The threads that check signatures, including the caller's.
 pub(super) struct Checkers {
     others: Vec<Checker>,
-    /// What the caller's thread has found.
+    /// The result of the caller's thread.
     own: Result<(), ExportRefused>,
 }
 
@@ -24,14 +24,14 @@ struct Checker {
 }
 
 impl Checkers {
-    /// Starts one for each processor but the caller's.
+    /// Starts one thread per CPU, except for the caller's.
     pub(super) fn start() -> Self {
         let processors = available_parallelism().map_or(1, usize::from);
         Self { others: (1..processors).map(|_| Checker::start()).collect(), own: Ok(()) }
     }
 
-    /// Has a batch checked, here if all others are busy; later batches have later entries. Answers whether
-    /// to go on: not once a false signature is known.
+    /// Queues a batch, or checks it here if all threads are busy. Batches must arrive in log order.
+    /// Returns `false` once an invalid signature is known.
     pub(super) fn give(&mut self, mut batch: EntrySignatures) -> bool {
         for checker in &self.others {
             match checker.batches.try_send(batch) {
@@ -46,7 +46,7 @@ impl Checkers {
         self.own.is_ok()
     }
 
-    /// Waits for all: the first entry with a false signature.
+    /// Waits for all threads, and returns the first entry with an invalid signature.
     pub(super) fn first_false(self) -> Option<ExportRefused> {
         let found = self.others.into_iter().filter_map(Checker::end);
         found.chain(self.own.err()).min_by_key(ExportRefused::entry)
