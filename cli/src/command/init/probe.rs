@@ -3,7 +3,8 @@
 use quorate_attest::id::MemberId;
 
 use super::InitArgs;
-use crate::layout::{Member, System};
+use crate::layout::Member;
+use crate::layout::system::System;
 
 /// Splits a member's address into `host:port` and, if it was given as a URL, that URL.
 pub(super) fn split(address: &str) -> (&str, Option<&str>) {
