@@ -15,7 +15,10 @@ use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use serde::Deserialize;
 use thiserror::Error;
 
-use crate::adapters::{self, AdapterConfigError, Adapters, ProcessAdapter, ProcessConfig, Site};
+use crate::adapters::{
+    self, AdapterConfigError, Adapters, EvidenceCheck, EvidenceTable, ProcessAdapter,
+    ProcessConfig, Site,
+};
 use crate::gate::{GateConfig, Permits};
 use crate::offline::PeerStatementsConfig;
 use crate::probe::{Fence, ProbeAddressInvalid};
@@ -178,6 +181,7 @@ struct File {
     #[serde(default)]
     fence: Vec<FenceTable>,
     peer_statements: Option<PeerStatementsConfig>,
+    evidence: Option<EvidenceTable>,
 }
 
 /// A checked configuration.
@@ -221,6 +225,8 @@ pub struct Config {
     pub gate: GateConfig,
     /// The addresses for peer statements. Without them it neither gives nor collects any.
     pub peer_statements: Option<PeerStatementsConfig>,
+    /// The check of evidence for bans: the table `[evidence]`.
+    pub evidence: Option<Arc<EvidenceCheck>>,
 }
 
 impl Config {
@@ -275,7 +281,7 @@ impl Config {
             Some(process) => adapters.with(Arc::new(process)),
             None => adapters,
         };
-        Ok(adapters.judging_restarts())
+        Ok(adapters.judging_restarts().with_evidence(self.evidence.clone()))
     }
 
     /// What restarts the member's process, if this agent runs it.
@@ -304,11 +310,17 @@ impl Config {
             log_file: process.log_file.map(|log| base.join(log)),
             ..process
         };
+        let data_dir = base.join(file.data_dir);
+        let evidence = file.evidence.map(|table| EvidenceCheck::new(table, base, &data_dir));
+        let evidence = evidence
+            .transpose()
+            .map_err(|source| ConfigError::Access { table: "evidence".to_owned(), source })?;
         let config = Self {
             name: named("name", &file.name)?,
             cluster: named("cluster", &file.cluster)?,
             member: named("member", &file.member)?,
-            data_dir: base.join(file.data_dir),
+            data_dir,
+            evidence: evidence.map(Arc::new),
             charter: base.join(file.charter),
             vote_key: base.join(file.vote_key),
             endpoints: file.endpoints,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe};
-use quorate_attest::id::{ClusterId, MemberId, ProposalId};
+use quorate_attest::id::{ClusterId, Digest, MemberId, ProposalId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::position::Position;
@@ -241,6 +241,11 @@ impl Quorum for Link {
     async fn put_record(&self, coordinator: u64, record: &[u8]) -> Result<(), Asked> {
         let answer = self.quick.put_record(coordinator, record.to_vec()).await;
         answer.map(drop).map_err(untaken)
+    }
+
+    async fn evidence(&self, digest: &Digest) -> Option<Vec<u8>> {
+        let answer = self.quick.get_evidence(digest).await;
+        answer.inspect_err(|error| tracing::debug!(%digest, %error, "no evidence")).ok()
     }
 
     async fn vote(&self, vote: &Signed<Vote>) -> Result<(), Asked> {

@@ -6,7 +6,7 @@ use std::fmt;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe};
-use quorate_attest::id::{ClusterId, MemberId, Nonce, ProposalId};
+use quorate_attest::id::{ClusterId, Digest, MemberId, Nonce, ProposalId};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::position::Position;
 use quorate_attest::proposal::Proposal;
@@ -183,6 +183,11 @@ pub trait Quorum: Send + Sync + fmt::Debug {
     /// one agent.
     async fn positions(&self, _cluster: &ClusterId) -> Result<Vec<Signed<Position>>, Asked> {
         Ok(Vec::new())
+    }
+
+    /// Fetches the submitted evidence with `digest`; `None` if no coordinator returns it.
+    async fn evidence(&self, _digest: &Digest) -> Option<Vec<u8>> {
+        None
     }
 
     /// Publishes the current step, wait or failure of the work on decision `number`, for

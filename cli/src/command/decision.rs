@@ -194,7 +194,11 @@ async fn list(args: &ListArgs, env: &Env) -> Done {
     Ok(Exit::Ok)
 }
 
-async fn one(session: &Session, of: DecisionRef, view: View) -> Result<Decision, Failure> {
+pub(super) async fn one(
+    session: &Session,
+    of: DecisionRef,
+    view: View,
+) -> Result<Decision, Failure> {
     let response = session
         .client
         .get_decision(GetDecisionRequest {

@@ -8,6 +8,7 @@ mod charter;
 mod completions;
 mod coordinator;
 mod decision;
+mod evidence;
 mod gate;
 mod help;
 mod incident;
@@ -60,6 +61,9 @@ pub(crate) enum Command {
     /// Vote on a proposal, online or offline
     #[command(subcommand)]
     Vote(vote::Verb),
+    /// Ban a peer on evidence that the observers verify, and read that evidence
+    #[command(subcommand)]
+    Evidence(evidence::Verb),
     /// Inspect and acknowledge decisions, and print their certificates
     #[command(subcommand)]
     Decision(decision::Verb),
@@ -131,6 +135,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Proposal(verb) => block_on(proposal::run(verb, &env)),
         Command::Restart(args) => block_on(proposal::restart::run(args, &env)),
         Command::Vote(verb) => block_on(vote::run(verb, &env)),
+        Command::Evidence(verb) => block_on(evidence::run(verb, &env)),
         Command::Decision(verb) => block_on(decision::run(verb, &env)),
         Command::Log(verb) => block_on(log::run(verb, &env)),
         Command::Incident(verb) => block_on(incident::run(verb, &env)),

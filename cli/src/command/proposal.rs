@@ -223,23 +223,33 @@ async fn explain(proposal: &Proposal, session: &Session, env: &Env) -> Result<()
         let successor = successor::Successor::of(session, &proposal.id).await?;
         successor.iter().for_each(|successor| env.printer.say(successor.describe()));
     }
+    abstentions(proposal, session).await?.iter().for_each(|line| env.printer.say(line));
+    Ok(())
+}
+
+/// Returns one line for each observer that has given a reason for not voting on an open proposal.
+pub(super) async fn abstentions(
+    proposal: &Proposal,
+    session: &Session,
+) -> Result<Vec<String>, Failure> {
     let missing = proposal.tally.as_ref().map(|tally| tally.missing.as_slice()).unwrap_or_default();
     if proposal.state() != ProposalState::Open || missing.is_empty() {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let request = ListFactsRequest {
         cluster: proposal.cluster.clone(),
         consistency: session.consistency,
         ..ListFactsRequest::default()
     };
+    let mut lines = Vec::new();
     for fact in session.client.list_facts(request).await?.facts {
         let is_reason =
             fact.key == Abstention::KEY && missing.iter().any(|it| it.name == fact.agent);
         if let Some(why) = Abstention::reason(&fact.values, &proposal.id).filter(|_| is_reason) {
-            env.printer.say(format!("{} abstains: {why}", crate::view::last(&fact.agent)));
+            lines.push(format!("{} abstains: {why}", crate::view::last(&fact.agent)));
         }
     }
-    Ok(())
+    Ok(lines)
 }
 
 /// Fetches and parses a proposal, and verifies its id against its text.

@@ -3,8 +3,8 @@
 use quorate_attest::shell;
 use quorate_proto::pb::v1::{
     ActionClass, Assessment, Budget, GetProposalResponse, ListProposalsResponse,
-    OpenProposalResponse, Proposal, ProposalState, Refusal, SubmitVoteResponse, ValidatorRole,
-    VetoProposalResponse,
+    OpenProposalResponse, Proposal, ProposalState, Refusal, SubmitEvidenceResponse,
+    SubmitVoteResponse, ValidatorRole, VetoProposalResponse,
 };
 
 use super::{at, last, lasts, ms, progress, read_line, short, tally_lines, word};
@@ -205,6 +205,13 @@ impl View for OpenProposalResponse {
             let mut preflights = self.proposal.iter().flat_map(|proposal| &proposal.preflights);
             draw_assessment(paper, assessment, preflights.any(|preflight| !preflight.passed));
         }
+    }
+}
+
+impl View for SubmitEvidenceResponse {
+    fn draw(&self, paper: &mut Paper) {
+        let Self { proposal, assessment, existed, .. } = self.clone();
+        OpenProposalResponse { proposal, assessment, existed, applied_index: 0 }.draw(paper);
     }
 }
 

@@ -7,7 +7,7 @@ use quorate_attest::id::{AdapterName, Word};
 use quorate_attest::remediation::{Class, Kind};
 
 use super::restart::JudgedRestart;
-use super::{Adapter, Carrier, Description, PrepareRefused};
+use super::{Adapter, Carrier, Description, EvidenceCheck, PrepareRefused};
 use crate::gate::{GateConfig, ReadmitAdapter};
 
 /// The adapters of one agent, by the kinds they carry out.
@@ -18,6 +18,8 @@ pub struct Adapters {
     tables: BTreeSet<String>,
     /// The host and the data directory of this agent's member.
     place: Option<(Word, Word)>,
+    /// The check of evidence for bans.
+    evidence: Option<Arc<EvidenceCheck>>,
 }
 
 /// Who carries a kind out, and where that is configured.
@@ -56,6 +58,17 @@ impl Adapters {
         });
         let readmit = ReadmitAdapter::new(member, gate.clone()).joining_by(joiner);
         Self { place: gate.words(), ..self }.with(Arc::new(readmit))
+    }
+
+    /// Sets the check of evidence for bans.
+    #[must_use]
+    pub fn with_evidence(self, evidence: Option<Arc<EvidenceCheck>>) -> Self {
+        Self { evidence, ..self }
+    }
+
+    /// Returns the check of evidence for bans, if one is configured.
+    pub(crate) const fn evidence(&self) -> Option<&Arc<EvidenceCheck>> {
+        self.evidence.as_ref()
     }
 
     /// Returns the host and the directory that a readmission of this agent's member must name.

@@ -17,6 +17,7 @@ mod carriers;
 mod child;
 mod copies;
 mod etcd;
+mod evidence;
 mod exec;
 mod forensic;
 mod forgery;
@@ -61,6 +62,8 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::carriers::Adapters;
 pub use self::etcd::{EtcdAdapter, EtcdConfig, EtcdConfigInvalid};
+pub(crate) use self::evidence::EvidenceTable;
+pub use self::evidence::{EvidenceCheck, Offence};
 pub use self::exec::{ExecAdapter, ExecConfig, UnknownKind};
 pub use self::neo::NeoGoConfig;
 pub use self::orphan::kill_orphans;

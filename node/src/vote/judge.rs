@@ -45,8 +45,8 @@ pub enum Abstains {
     /// Its plan is not the one computed here.
     #[error(transparent)]
     Plan(#[from] PlanDiffers),
-    /// Somebody else than the target's own agents would carry it out.
-    #[error("its executors are not the agents of {target}")]
+    /// Its executors cannot perform the action: see [`can_perform`].
+    #[error("its executors are the wrong agents for this action on {target}")]
     Executors {
         /// The target.
         target: String,
@@ -108,8 +108,9 @@ pub struct Bench<'a> {
 pub enum Ballot {
     /// Approve.
     Approve,
-    /// Approve exactly if evidence of the log, by its digest, speaks against one of these: the
-    /// target's own agents in this cluster, with the keys they have now.
+    /// Approve if evidence of the log, by its digest, speaks against one of these: the
+    /// target's own agents in this cluster, with the keys they have now. Or if the agent's
+    /// [`EvidenceCheck`](crate::adapters::EvidenceCheck) proves an offence.
     ByEvidence(Vec<Accused>),
     /// Approve exactly if the adapter's own preconditions hold.
     ByAdapter(Box<Action>),
@@ -141,6 +142,9 @@ impl Bench<'_> {
         self.ladder(proposal)?;
         match (proposal.kind, proposal.target()) {
             (Kind::Restart, Target::Member(member)) => self.restart(proposal, &member),
+            (Kind::BanPeer, _) if !can_perform(charter, proposal) => {
+                Err(Abstains::Executors { target: proposal.target.to_string() })
+            }
             (Kind::BanPeer, Target::Member(member)) => {
                 let own = charter.agents(self.cluster).filter(|line| line.member == member);
                 Ok(Ballot::ByEvidence(own.map(Accused::of).collect()))

@@ -1,12 +1,15 @@
 //! Votes of this agent: from its own evidence only, and never two texts for one question.
 
 mod abstention;
+mod ban;
 mod evidence;
 mod guard;
 mod guard_file;
 mod judge;
+mod offences;
 
 pub use self::abstention::Abstention;
+pub(crate) use self::ban::BanCase;
 pub(crate) use self::evidence::is_evident;
 pub use self::guard::{GUARD_DIR, Guard, GuardError};
 pub use self::judge::{Abstains, Ballot, Bench};

@@ -5,17 +5,16 @@ use std::time::Duration;
 
 use quorate_attest::id::{AdapterName, ProposalId};
 use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
 use quorate_attest::vote::{Verdict, Vote};
 use tokio::sync::mpsc;
 
+use super::inquiry::Inquiry;
 use super::{Asking, Beliefs, Done, Judged, News, Watchman, WatchmanHalt, beside};
-use crate::adapters::{Action, Adapters};
-use crate::plan::plan_of;
+use crate::adapters::Action;
 use crate::quorum::{Asked, Stage};
-use crate::vote::{Abstains, Ballot, Bench, GuardError, is_evident};
+use crate::vote::{Abstains, Ballot, BanCase, Bench, GuardError};
 
-/// How long an adapter may take to judge a proposal.
-const MEASURE: Duration = Duration::from_secs(5);
 /// The pause after a vote could not be recorded.
 const RETRY: Duration = Duration::from_secs(1);
 
@@ -40,6 +39,8 @@ impl Watchman {
         let voting: Vec<Proposal> = beliefs
             .open
             .iter()
+            // Oldest first: of two bans for one offence, every observer approves the same.
+            .rev()
             .filter(|open| open.stage == Stage::Voting)
             .map(|open| open.proposal.clone())
             .collect();
@@ -87,6 +88,10 @@ impl Watchman {
             Bench { history, name, cluster, liveness, agreement, freshness, shelf, now }
                 .judge(proposal)
         };
+        let ask = |action| {
+            let line = history.charter().cluster(&self.cluster);
+            line.map_or(Evidence::NoVoice, |line| Evidence::Ask(action, line.adapter.clone()))
+        };
         match ballot {
             Ok(Ballot::Approve) => Ok(Evidence::For),
             Ok(Ballot::ByEvidence(agents)) => {
@@ -95,14 +100,21 @@ impl Watchman {
                     let mut accused = evidence.iter().filter_map(|leaf| journal.evidence(leaf));
                     accused.any(|accused| agents.contains(accused))
                 });
-                let none = || Abstains::NoEvidence { target: proposal.target.to_string() };
-                Ok(if known.await? { Evidence::For } else { Evidence::Missing(none().to_string()) })
+                let target = proposal.target.to_string();
+                Ok(if known.await? {
+                    Evidence::For
+                } else if proposal.evidence.is_empty() {
+                    Evidence::Missing(Abstains::NoEvidence { target }.to_string())
+                } else if self.adapters.evidence().is_none() {
+                    Evidence::Missing(format!(
+                        "it cannot verify evidence against {target}: its configuration has no \
+                         [evidence] table"
+                    ))
+                } else {
+                    ask(Box::new(Action::of(proposal)))
+                })
             }
-            Ok(Ballot::ByAdapter(action)) => {
-                let line = history.charter().cluster(&self.cluster);
-                let charter = line.map(|line| line.adapter.clone());
-                Ok(charter.map_or(Evidence::NoVoice, |charter| Evidence::Ask(action, charter)))
-            }
+            Ok(Ballot::ByAdapter(action)) => Ok(ask(action)),
             Err(Abstains::NoProbe { .. } | Abstains::NoVoice) => Ok(Evidence::NoVoice),
             Err(abstains) => Ok(Evidence::Missing(abstains.to_string())),
         }
@@ -119,13 +131,30 @@ impl Watchman {
     ) {
         let (adapters, tell) = (self.adapters.clone(), tell.clone());
         let (id, proposal) = (proposal.id(), proposal.clone());
+        let case = self.ban_case(&proposal);
+        let is_target = proposal.target_member().as_ref() == Some(&self.member);
         beside(async move {
-            let judging = judged(&adapters, &proposal, &action, &charter);
-            let late = |_| Err(format!("the adapter did not answer within {MEASURE:?}"));
-            let judged = tokio::time::timeout(MEASURE, judging).await.unwrap_or_else(late);
+            let inquiry = Inquiry { adapters, proposal, action, charter };
+            let judged = match case {
+                Some(case) => inquiry.by_evidence(case, is_target).await,
+                None => inquiry.by_adapter().await,
+            };
             let verdict = judged.map_or_else(Judged::Fails, |()| Judged::Holds);
             let _stopped = tell.send(News::Judged { proposal: id, verdict }).await;
         });
+    }
+
+    /// Returns the case of a ban, if this agent has an `[evidence]` table.
+    fn ban_case(&self, proposal: &Proposal) -> Option<BanCase> {
+        let check = self.adapters.evidence().filter(|_| proposal.kind == Kind::BanPeer)?;
+        let history = self.view.borrow().history()?.clone();
+        Some(BanCase {
+            proposal: proposal.clone(),
+            check: Arc::clone(check),
+            quorum: Arc::clone(&self.quorum),
+            history,
+            now: self.clock.now(),
+        })
     }
 
     /// An adapter has judged: it is voted on at once, if it is open still.
@@ -185,30 +214,4 @@ impl Watchman {
             let _stopped = tell.send(News::Voted { proposal: id, done }).await;
         });
     }
-}
-
-/// Asks the adapter that the charter names whether plan and preconditions hold, or returns why not.
-async fn judged(
-    adapters: &Adapters,
-    proposal: &Proposal,
-    action: &Action,
-    charter: &AdapterName,
-) -> Result<(), String> {
-    let kind = action.kind;
-    let adapter = adapters.named_by(charter, kind).map_err(|refused| refused.to_string())?;
-    if !adapter.describe().judges.contains(&kind) {
-        return Err(format!("its adapter does not judge {kind}"));
-    }
-    if !is_evident(&*adapter, proposal, action, MEASURE).await {
-        return Err(format!("its adapter verifies no evidence against {}", proposal.target));
-    }
-    let prepared = adapter.prepare(action, &plan_of(charter, action), MEASURE).await;
-    let prepared = prepared.map_err(|refused| refused.to_string())?;
-    if prepared.plan.digest != proposal.plan {
-        return Err("its adapter computes another plan".into());
-    }
-    if prepared.preconditions.is_empty() {
-        return Err(format!("its adapter measures no precondition of {kind}"));
-    }
-    prepared.why_not().map_or(Ok(()), Err)
 }

@@ -10,6 +10,7 @@ mod ballots;
 mod candidates;
 mod found;
 mod guard_health;
+mod inquiry;
 mod own;
 mod steps;
 mod voters;

@@ -1,0 +1,160 @@
+//! `quorate evidence`: submit evidence against a peer, and read it back.
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use quorate_attest::id::{ClusterId, Digest};
+use quorate_attest::leaf::Leaf;
+use quorate_attest::log_time::Span;
+use quorate_attest::shell;
+use quorate_proto::evidence::EVIDENCE_BYTES_MAX;
+use quorate_proto::pb::v1::{SubmitEvidenceRequest, View};
+
+use super::{Env, decision, proposal};
+use crate::args::Wait;
+use crate::connect::Session;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::output::time::parse_span;
+use crate::view::short;
+use crate::{Done, files, signing};
+
+/// The interval between two looks for abstentions.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// Verbs of `evidence`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Verb {
+    /// Store evidence and propose a ban; the observers verify it and vote without operators
+    #[command(after_help = "\
+Examples:
+  quorate evidence submit member:n4 commits.txt --wait
+  quorate evidence submit member:n2 duplicate-vote.json --ttl 1h --reason 'seen in block 812'")]
+    Submit(SubmitArgs),
+    /// Print the exact evidence of a decision
+    #[command(after_help = "\
+Examples:
+  quorate evidence get 7 > commits.txt
+  quorate evidence get chain/7")]
+    Get(GetArgs),
+}
+
+/// Arguments of `evidence submit`.
+#[derive(Debug, Args)]
+pub(crate) struct SubmitArgs {
+    /// The peer to ban, such as member:n4
+    target: String,
+    /// The evidence, up to 64 KiB, in the format of the agents' `[evidence]` table; - is standard input
+    file: PathBuf,
+    /// The duration of the ban [default: 24h]
+    #[arg(long, value_name = "SPAN", value_parser = parse_span)]
+    ttl: Option<Duration>,
+    /// The guarded cluster; may be left out where there is one
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<ClusterId>,
+    /// The reason, in any language, up to 1,000 characters
+    #[arg(long, value_name = "SENTENCE")]
+    reason: Option<String>,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+/// Arguments of `evidence get`.
+#[derive(Debug, Args)]
+pub(crate) struct GetArgs {
+    /// A decision (NUMBER, CLUSTER/NUMBER or TOKEN), or the evidence's digest (sha256:…)
+    #[arg(value_name = "DECISION|DIGEST")]
+    name: String,
+}
+
+/// Runs the verb.
+pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
+    match verb {
+        Verb::Submit(args) => submit(&args, env).await,
+        Verb::Get(args) => get(&args, env).await,
+    }
+}
+
+async fn submit(args: &SubmitArgs, env: &Env) -> Done {
+    let evidence = files::read_bytes(&args.file)?;
+    if !(1..=EVIDENCE_BYTES_MAX).contains(&evidence.len()) {
+        let (file, bytes) = (args.file.display(), evidence.len());
+        let why = format!("{file} has {bytes} bytes; evidence has 1 to {EVIDENCE_BYTES_MAX}");
+        return Err(Failure::usage(why).help("submit only the two conflicting messages"));
+    }
+    let session = env.session()?;
+    let charter = session.charter().await?;
+    let cluster = session.cluster(args.cluster.as_ref(), &charter)?;
+    let target = &args.target;
+    if charter.members(&cluster).any(|line| line.member.as_str() == target) {
+        return Err(Failure::usage(format!("{target} is a member; write member:{target}")));
+    }
+    let reason = args.reason.as_ref().map(|text| signing::sentence("--reason", text, &charter));
+    let millis = |ttl: Duration| u64::try_from(ttl.as_millis()).unwrap_or(u64::MAX);
+    let request = SubmitEvidenceRequest {
+        cluster: cluster.to_string(),
+        target: target.clone(),
+        evidence,
+        ttl: args.ttl.map(|ttl| Span::from_millis(millis(ttl)).into()),
+        reason: reason.transpose()?.map(|reason| reason.to_text()).unwrap_or_default(),
+    };
+    let response = session.client.submit_evidence(request).await?;
+    env.printer.print(&response)?;
+    let id = response.proposal.map(|proposal| proposal.id).unwrap_or_default();
+    let Some(limit) = args.wait.span() else {
+        let show = String::from(shell::quorate("proposal show").argument(short(&id)));
+        env.printer.say(format!("The observers now verify it. For their votes or reasons: {show}"));
+        return Ok(Exit::Ok);
+    };
+    tokio::select! {
+        done = proposal::wait_for(&session, &id, limit, env) => done,
+        never = show_abstentions(&session, &id, env) => match never {},
+    }
+}
+
+/// Prints each observer's reason for not voting when it appears.
+async fn show_abstentions(session: &Session, id: &str, env: &Env) -> Infallible {
+    let mut shown = BTreeSet::new();
+    loop {
+        tokio::time::sleep(LOOK).await;
+        // The wait beside this loop reports coordinators that do not answer.
+        let Ok((_, open)) = proposal::statement(session, id).await else { continue };
+        for line in proposal::abstentions(&open, session).await.unwrap_or_default() {
+            if shown.insert(line.clone()) {
+                env.printer.say(line);
+            }
+        }
+    }
+}
+
+async fn get(args: &GetArgs, env: &Env) -> Done {
+    let (session, name) = (env.session()?, &args.name);
+    let digest = if name.starts_with("sha256:") {
+        name.parse().map_err(|why| Failure::usage(format!("digest {name}: {why}")))?
+    } else {
+        evidence_of(&session, name).await?
+    };
+    env.printer.document(&session.client.get_evidence(&digest).await?)?;
+    Ok(Exit::Ok)
+}
+
+/// Returns the digest of the one piece of evidence that a decision names.
+async fn evidence_of(session: &Session, name: &str) -> Result<Digest, Failure> {
+    let of = decision::named(session, name, None).await?;
+    let leaf = decision::one(session, of, View::Full).await?.leaf;
+    let Ok(Leaf::Decision(decision)) = Leaf::parse(&leaf) else {
+        return Err(Failure::unverified(format!("the leaf of decision {name} cannot be read")));
+    };
+    match decision.proposal.evidence.as_slice() {
+        [digest] => Ok(*digest),
+        [] => Err(Failure::usage(format!("decision {name} names no evidence"))),
+        several => {
+            let digests: Vec<String> = several.iter().map(ToString::to_string).collect();
+            let why = format!("decision {name} names several digests: {}", digests.join(" "));
+            Err(Failure::usage(why).help("give one of them instead of the decision"))
+        }
+    }
+}

@@ -1,0 +1,132 @@
+//! The offences for which this observer has approved a ban, so that one offence bans once.
+//!
+//! An entry is durable before the vote is signed. Any two sets of observers that can approve a ban
+//! have an honest observer in common, which refuses the second ban.
+
+use std::path::{Path, PathBuf};
+
+use quorate_attest::history::{End, History};
+use quorate_attest::id::{Digest, ProposalId};
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::proposal::Proposal;
+use quorate_proto::file::{self, Replace};
+use serde::{Deserialize, Serialize};
+
+/// The version of the file's format.
+const VERSION: u32 = 1;
+/// The most entries. A further one replaces the oldest.
+const ENTRIES_MAX: usize = 2_048;
+/// [`History::last_on`] remembers a ban for at least this long after its proposal's expiry.
+const REMEMBERED: Span = Span::from_secs(30 * 24 * 60 * 60);
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Document {
+    version: u32,
+    offences: Vec<Entry>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Entry {
+    /// The digest of the cluster, the target and the offence's id.
+    offence: String,
+    /// The approved proposal.
+    proposal: String,
+    /// Its expiry, in milliseconds since 1970.
+    expires_ms: u64,
+    /// The number of the target's newest decision at the time of the vote.
+    last_decision: Option<u64>,
+}
+
+/// The content of the file.
+#[derive(Debug)]
+pub(super) struct Offences {
+    path: PathBuf,
+    entries: Vec<Entry>,
+}
+
+impl Offences {
+    /// Reads the file; a missing one is empty.
+    pub(super) fn read(path: &Path) -> Result<Self, String> {
+        let unreadable = |why: String| {
+            format!("restore or delete {}, which cannot be read: {why}", path.display())
+        };
+        let bytes = file::read_optional(path, file::TEXT_BYTES_MAX);
+        let Some(bytes) = bytes.map_err(|why| unreadable(why.to_string()))? else {
+            return Ok(Self { path: path.to_owned(), entries: Vec::new() });
+        };
+        match serde_json::from_slice::<Document>(&bytes) {
+            Ok(Document { version: VERSION, offences }) => {
+                Ok(Self { path: path.to_owned(), entries: offences })
+            }
+            Ok(Document { version, .. }) => Err(unreadable(format!("it has version {version}"))),
+            Err(why) => Err(unreadable(why.to_string())),
+        }
+    }
+
+    /// Refuses `proposal` if another one for the same offence was decided, or still may be.
+    pub(super) fn check(
+        &self,
+        (proposal, offence): (&Proposal, &str),
+        history: &History,
+        now: LogTime,
+    ) -> Result<(), String> {
+        let new = Entry::of(proposal, offence, history);
+        let mut others = self.entries.iter().filter(|entry| entry.proposal != new.proposal);
+        let Some(earlier) = others.find(|entry| entry.offence == new.offence) else {
+            return Ok(());
+        };
+        let id = earlier.proposal.parse::<ProposalId>().ok();
+        let short = earlier.proposal.trim_start_matches("sha256:");
+        let was_decided = match id.and_then(|id| history.ended(&id)).map(|ended| ended.end) {
+            Some(End::Void(_)) => false,
+            Some(End::Decided(_)) => true,
+            None if now.get() < earlier.expires_ms => {
+                return Err(format!("it has approved proposal {short:.12} for the same offence"));
+            }
+            // The log has forgotten the proposal. If it was decided, it changed the target's newest
+            // decision.
+            None => {
+                new.last_decision != earlier.last_decision
+                    || now.get() - earlier.expires_ms > REMEMBERED.get()
+            }
+        };
+        if was_decided {
+            return Err(format!(
+                "the evidence is replayed: this offence already led to a ban (proposal \
+                 {short:.12}); only operators can ban for it again"
+            ));
+        }
+        Ok(())
+    }
+
+    /// Records durably that this observer approves `proposal` for `offence`.
+    pub(super) fn record(
+        mut self,
+        (proposal, offence): (&Proposal, &str),
+        history: &History,
+    ) -> Result<(), String> {
+        let new = Entry::of(proposal, offence, history);
+        if self.entries.iter().any(|it| it.offence == new.offence && it.proposal == new.proposal) {
+            return Ok(());
+        }
+        self.entries.retain(|entry| entry.offence != new.offence);
+        self.entries.push(new);
+        let offences = self.entries.split_off(self.entries.len().saturating_sub(ENTRIES_MAX));
+        let bytes = serde_json::to_vec(&Document { version: VERSION, offences });
+        let written = bytes.map_err(std::io::Error::from);
+        let written = written.and_then(|bytes| file::replace(&self.path, &bytes, Replace::DURABLE));
+        written.map_err(|why| format!("cannot write {}: {why}", self.path.display()))
+    }
+}
+
+impl Entry {
+    fn of(proposal: &Proposal, offence: &str, history: &History) -> Self {
+        let Proposal { cluster, target, .. } = proposal;
+        Self {
+            offence: Digest::of(format!("{cluster}\n{target}\n{offence}").as_bytes()).to_string(),
+            proposal: proposal.id().to_string(),
+            expires_ms: proposal.expires.get(),
+            last_decision: history.last_on(cluster, target).map(|last| last.number.get()),
+        }
+    }
+}
