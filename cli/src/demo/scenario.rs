@@ -137,10 +137,16 @@ impl Scenario<'_> {
     }
 
     async fn status(&self) -> Result<GetStatusResponse, Failure> {
+        self.status_after(0).await
+    }
+
+    /// Waits for a certified head and a leader other than `former`. Id 0 means that there is none.
+    async fn status_after(&self, former: u64) -> Result<GetStatusResponse, Failure> {
         self.until("a leader and a certified head", async || {
             let status = self.client.get_status(GetStatusRequest::default()).await;
             let status = status.map_err(|why| chain(&why))?;
-            require(status.head.is_some() && status.leader_id != 0, "no head").map(|()| status)
+            let has_leader = ![0, former].contains(&status.leader_id);
+            require(status.head.is_some() && has_leader, &status).map(|()| status)
         })
         .await
     }

@@ -37,7 +37,12 @@ impl Scenario<'_> {
         let confirm = format!("--confirm={CLUSTER}");
         let vote = ["vote", "approve", short(&id), "--context", OPERATORS[1], &confirm];
         self.show_command(&vote)?;
-        self.until("the second vote", async || self.cluster.run(&vote).await).await?;
+        self.until("the second vote", async || {
+            // A vote may count although its command timed out.
+            let cast = self.cluster.run(&vote).await;
+            require(cast.is_ok() || self.proposal(&id).await?.approved.is_some(), cast)
+        })
+        .await?;
         let not_before = ms(self.certified(KIND).await?.not_before.as_ref()).unwrap_or(0);
         let text = format!(
             "{SURVIVOR}'s agent waits {}, until no lost host can still hold a permission to start.",
@@ -77,7 +82,7 @@ impl Scenario<'_> {
         self.cluster.kill(&format!("c{old}"));
         let text = format!("Before the second vote, the leader, coordinator {old}, is killed.");
         self.narrator.say("leaderKilled", &text)?;
-        let new = self.status().await?;
+        let new = self.status_after(old).await?;
         let kept = self.until("the proposal", async || self.proposal(proposal).await).await?;
         let voters = kept.tally.map(|tally| tally.approved).unwrap_or_default();
         if !voters.iter().any(|voter| last(&voter.name) == OPERATORS[0]) {
