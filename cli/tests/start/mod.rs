@@ -345,7 +345,7 @@ fn configurations_are_read_as_editors_save_them() {
         let coordinator = quorate_coordinator::Config::load(&coordinator).expect("its own");
         let client = host.at("config.toml");
         let contexts = quorate(&["status", "--client-config", text(&client), "--context", "x"]);
-        assert!(contexts.err.contains("there are ana, ben"), "{}", contexts.err);
+        assert!(contexts.err.contains("the contexts are ana, ben"), "{}", contexts.err);
         format!("{:?} {:?} {coordinator:?}", agent.endpoints, agent.member_process)
     };
     let expected = read();
