@@ -225,14 +225,14 @@ async fn later_decisions_on_the_target_never_make_a_ban_permanent() {
     assert!(!site.list().exists());
 }
 
+/// The fixture follows the pinned history of a log with a ban and its unban. Never regenerate it.
 #[test]
-fn tmp_write_fixture() {
-    let mut site = Site::new(Version::V2);
-    site.execute(1, Kind::BanPeer, "peer:x");
-    site.execute(2, Kind::UnbanPeer, "peer:x");
-    let all = site.world.trust().pinned().expect("a head").history;
-    let at = all.windows(13).position(|it| it == b"quorate-bans/").expect("bans");
-    if let Some(path) = std::env::var_os("BANS_FIXTURE") {
-        fs::write(path, &all[at..]).expect("write");
-    }
+fn stored_bans_of_format_1_still_load() {
+    let frozen = include_bytes!("../fixtures/bans-v1");
+    let site = Site::new(Version::V2);
+    let mut pinned = site.world.trust().pinned().expect("a head");
+    pinned.history.extend(frozen);
+    let trust = Trust::resume(Anchor::of(&site.world.charter), &pinned).expect("it resumes");
+    assert!(frozen.starts_with(b"quorate-bans/v1\n"));
+    assert_eq!(trust.pinned(), Some(pinned));
 }
