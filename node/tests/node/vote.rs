@@ -1,5 +1,7 @@
 //! Votes of the real watchman: from its own evidence only.
 
+mod offences;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,8 +16,8 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::vote::Verdict;
 use quorate_node::adapters::{
-    Action, Adapter, Adapters, Description, Execution, Observation, Order, PrepareRefused,
-    Prepared, Verdict as Effects,
+    Action, Adapter, Adapters, Description, EvidenceCheck, Execution, Observation, Order,
+    PrepareRefused, Prepared, Verdict as Effects,
 };
 use quorate_node::clock::Clock;
 use quorate_node::config::Automation;
@@ -64,6 +66,15 @@ fn watchman_with(
     automation: Automation,
     adapter: Option<Arc<dyn Adapter>>,
 ) -> Watch {
+    watchman_verifying(world, automation, adapter, None)
+}
+
+fn watchman_verifying(
+    world: &World,
+    automation: Automation,
+    adapter: Option<Arc<dyn Adapter>>,
+    evidence: Option<Arc<EvidenceCheck>>,
+) -> Watch {
     let directory = tempfile::tempdir().expect("directory");
     let stand_in = StandIn::default();
     let (journal, _thread) =
@@ -84,7 +95,9 @@ fn watchman_with(
         signer: Arc::new(note_signer("agent", "n1")),
         guard: Guard::beside(&directory.path().join("vote.pem")),
         journal: journal.clone(),
-        adapters: Adapters::none().with(adapter.unwrap_or_else(|| Arc::new(target))),
+        adapters: Adapters::none()
+            .with(adapter.unwrap_or_else(|| Arc::new(target)))
+            .with_evidence(evidence),
         quorum: Arc::new(stand_in.clone()),
         view: shown,
         standstill,

@@ -1,5 +1,6 @@
 //! Bans through the CLI, on a real firewall and on real Litecoin nodes.
 
+mod evidence;
 mod nftables;
 mod setban;
 

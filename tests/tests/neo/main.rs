@@ -1,3 +1,4 @@
 //! Unattended decisions on four real neo-go validators, with what `quorate init --adapter neo` writes.
 
+mod ban;
 mod view_change;

@@ -1,5 +1,6 @@
 //! Recoveries that need no operator. Each scenario is one module and one entry of [`SCENARIOS`].
 
+mod ban;
 mod hung_restart;
 mod view_change;
 
@@ -12,7 +13,8 @@ use serde::Serialize;
 use super::Options;
 
 /// Every unattended scenario.
-pub(super) const SCENARIOS: &[Scenario] = &[hung_restart::SCENARIO, view_change::SCENARIO];
+pub(super) const SCENARIOS: &[Scenario] =
+    &[ban::SCENARIO, hung_restart::SCENARIO, view_change::SCENARIO];
 
 /// A fault, and the time that Quorate takes to repair it with default settings.
 pub(super) struct Scenario {

@@ -2,6 +2,7 @@
 //! behave, traps included. Each stand-in says so in its first line.
 
 mod address_ban;
+pub(crate) mod evidence;
 mod flag_adapter;
 mod forgery;
 mod guide;

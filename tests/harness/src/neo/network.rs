@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
@@ -55,7 +56,6 @@ impl Network {
                 None => ("127.0.0.1".to_owned(), port + 2 * u16::from(at)),
             };
             Validator {
-                secret_key: wallet.secret_key,
                 public_key: wallet.public_key,
                 rpc: format!("{host}:{port}"),
                 p2p: format!("{host}:{}", port + 1),
@@ -190,6 +190,21 @@ impl Network {
     /// Turns consensus off in a validator's file, so that no signal or restart brings it back.
     pub fn disable_consensus(&self, at: usize) {
         self.validators[at].configure(&self.protocol, false);
+    }
+
+    /// Returns a line with a Commit of view 0 that a validator's key signs for a random block.
+    ///
+    /// # Panics
+    /// neo-go or OpenSSL fails.
+    #[must_use]
+    pub fn sign_commit(&self, at: usize, height: u64) -> String {
+        let mut command = Command::new("bash");
+        command.args(["-c", include_str!("../../../../docs/neo-commit.sh"), "neo-commit.sh"]);
+        command.arg(&self.validators[at].wallet);
+        command.args([self.magic.to_string(), at.to_string(), height.to_string()]);
+        let output = command.output().expect("bash runs");
+        assert!(output.status.success(), "neo-commit.sh: {output:?}");
+        String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
     /// Kills a validator.

@@ -14,7 +14,6 @@ const RPC_TIMEOUT: Duration = Duration::from_secs(3);
 /// A wallet file with one fresh key.
 pub(super) struct Wallet {
     pub(super) path: PathBuf,
-    pub(super) secret_key: [u8; 32],
     pub(super) public_key: String,
 }
 
@@ -36,11 +35,7 @@ impl Wallet {
         };
         wallet(&["create"]);
         let listed = wallet(&["dump-keys"]);
-        let exported = wallet(&["export", "--decrypt", &listed[0]]);
-        // Wallet import format: a version byte, the key, a flag and a checksum.
-        let wif = bs58::decode(&exported[0]).into_vec().expect("a key in base 58");
-        let secret_key = wif[1..33].try_into().expect("32 bytes");
-        Self { path, secret_key, public_key: listed.last().expect("a public key").clone() }
+        Self { path, public_key: listed.last().expect("a public key").clone() }
     }
 }
 
@@ -49,8 +44,6 @@ impl Wallet {
 pub struct Validator {
     /// Its member name, `n1` to `n4`.
     pub name: String,
-    /// Its secp256r1 secret key, big-endian.
-    pub secret_key: [u8; 32],
     /// Its compressed public key, in hexadecimal.
     pub public_key: String,
     /// Its IP address.
