@@ -1,4 +1,4 @@
-//! `Machine::apply`: the only place that branches over commands.
+//! The state machine's entry points. Only `Machine::apply` dispatches commands.
 
 use quorate_attest::agent_statement::Observe;
 use quorate_attest::id::{ClusterId, Digest, ProposalId};
@@ -17,24 +17,23 @@ use crate::state::inputs::{Grounds, NoGrounds};
 use crate::state::snapshot::{self, SnapshotError};
 use crate::step::Step;
 
-/// The decision machine: one state, changed by [`Machine::apply`] alone.
+/// The replicated state machine. Only [`Machine::apply`] changes it.
 ///
-/// Same entries, same bytes, on every replica: `apply` reads no clock and no randomness, verifies
-/// no signature and performs no IO.
+/// `apply` reads no clock or randomness, verifies no signature and performs no I/O, so the same
+/// entries give the same bytes on every replica.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Machine {
     state: State,
 }
 
 impl Machine {
-    /// A machine that has applied nothing. Its first command is [`Body::Found`].
+    /// Creates an empty state machine. Its first command must be [`Body::Found`].
     #[must_use]
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// A machine that goes on from what leaves determine, as after `recover`: nothing is open, and
-    /// every claim has to be made anew.
+    /// Creates a state machine from a ledger, with no open proposals and no claims.
     #[must_use]
     pub fn resume(ledger: Ledger) -> Self {
         let mut state = State { time: ledger.history().time(), ..State::default() };
@@ -46,12 +45,11 @@ impl Machine {
 
     /// Applies one entry of the Raft log.
     ///
-    /// Only an amendment sets time back. Otherwise the entry counts at its stamp or at the highest stamp before it. What has
-    /// become due by then ends first, then the command is answered, then approvals that nothing
-    /// holds back any more become decisions.
+    /// The entry's time is the highest timestamp so far; only an amendment sets time back. Expired
+    /// proposals end first, then the command runs, then unblocked approvals become decisions.
     ///
     /// # Panics
-    /// Where assertions are on, if an invariant of the state is broken: a defect of this crate.
+    /// With debug assertions, if a bug breaks an invariant of the state.
     pub fn apply(&mut self, at: LogId, command: Command) -> Applied {
         let applied = self.run(at, command);
         debug_assert_eq!(self.state.validate(), Ok(()), "after {at}");
@@ -88,13 +86,11 @@ impl Machine {
         Applied { outcome, effects: step.effects }
     }
 
-    /// What `apply` would answer at `now`, by the same code on a copy: `validate_only`. The copy shares
-    /// everything that the command does not change.
+    /// Runs `apply` at `now` on a copy-on-write copy, as for `validate_only`.
     ///
-    /// For a proposal or a vote the answer's [`Standing`] says who may vote, how many are missing,
-    /// what would hold the decision back, and what is left of the budget. Ask
-    /// [`Applied::is_worth_an_entry`] before proposing the command to Raft: refused and repeated
-    /// commands that change nothing need no entry.
+    /// For a proposal or a vote, the result's [`Standing`] lists the voters, the missing votes, the
+    /// blockers and the remaining budget. Check [`Applied::is_worth_an_entry`] before proposing the
+    /// command: one that changes nothing needs no Raft entry.
     #[must_use]
     pub fn consider(&self, now: LogTime, body: &Body) -> Applied {
         let version = self.state.versions.in_force();
@@ -105,21 +101,22 @@ impl Machine {
     /// Checks whether `body` may enter the Raft log under the version of the rules in force.
     ///
     /// # Errors
-    /// It is past the limits of version 1, or declares a member dead that is not observed.
+    /// It exceeds the limits of version 1, or declares a member dead that is not observed.
     pub fn admit(&self, now: LogTime, body: &Body) -> Result<(), Rejection> {
         crate::evaluate::admission::check(&self.state, now, body)
     }
 
-    /// Whether `body` is a vote that [`consider`](Self::consider), at the machine's own log time, is sure to
-    /// find worth an entry. It changes no copy, and knows only the usual case: an approval by keys that
-    /// have said nothing yet. `false` says nothing.
+    /// Returns `true` if `body` is a vote that certainly needs an entry at the current log time.
+    ///
+    /// A fast path for [`consider`](Self::consider) that makes no copy and recognizes only first
+    /// approvals. `false` is inconclusive.
     #[must_use]
     pub fn is_new_vote(&self, body: &Body) -> bool {
         matches!(body, Body::Vote(vote) if evaluate::is_new_approval(&self.state, vote))
     }
 
-    /// The answer to a request that needs no entry: the first answer, if it is remembered, or the
-    /// refusal of an id that served something else. `None`: the command has to be considered.
+    /// Returns the cached answer to a repeated request, or a rejection if its id was used for
+    /// another. `None` means that the request is new.
     #[must_use]
     pub fn answered(&self, request: &Request) -> Option<Result<Outcome, Rejection>> {
         match self.state.requests.answer(request) {
@@ -128,32 +125,32 @@ impl Machine {
         }
     }
 
-    /// Where an open proposal stands at `now`.
+    /// Returns the status of an open proposal at `now`.
     #[must_use]
     pub fn standing(&self, now: LogTime, proposal: &ProposalId) -> Option<Standing> {
         let open = self.state.open.get(proposal)?;
         evaluate::standing(&self.state, open, now.max(self.state.time))
     }
 
-    /// What the decision `number` of `cluster` rested on, while it runs.
+    /// Returns the inputs of decision `number` of `cluster`, while it runs.
     #[must_use]
     pub fn grounds(&self, cluster: &ClusterId, number: DecisionNumber) -> Option<&Grounds> {
         self.state.decided_on(cluster).filter(|grounds| grounds.number() == number)
     }
 
-    /// What contradicts the decision `number`, which holds the slot of `cluster`: a coordinator
-    /// refuses to cosign it then.
+    /// Returns the rejection that contradicts decision `number`, which holds the slot of `cluster`.
+    /// A coordinator does not cosign a contradicted decision.
     ///
-    /// `held` are the observations this coordinator took itself, each verified; the leader may have
-    /// withheld them. The signatures under the [`Grounds`] are verified here, and facts that the
-    /// agents did not sign count for nothing: the leader may have made them up. Of each agent the
-    /// newest counts, by `observed`. All is judged by the time of the decision. `now` only bounds
-    /// how far ahead an observation may lie.
+    /// `held` are verified observations that this coordinator received directly; the leader may
+    /// have withheld them. Observations in the [`Grounds`] count only if their signatures verify,
+    /// since the leader may have forged them. Each agent's newest by `observed` counts. Rules are
+    /// evaluated at the time of the decision; `now` only bounds how far ahead an observation may be
+    /// dated.
     ///
-    /// `None` also for a continuation: the decision it goes on with is judged for itself.
+    /// Returns `None` for a continuation, whose original decision is checked instead.
     ///
     /// # Errors
-    /// The decision does not run any more, or a snapshot did not say what it rested on.
+    /// The decision no longer runs, or a snapshot lacked its inputs.
     pub fn contradiction(
         &self,
         now: LogTime,
@@ -164,8 +161,8 @@ impl Machine {
         evaluate::contradiction(&self.state, now, (cluster, number), held)
     }
 
-    /// When the leader should append a [`Body::Tick`]: the next time at which something is due.
-    /// `None` while only other events can change anything, so that an idle quorum appends nothing.
+    /// Returns when the leader should append the next [`Body::Tick`], or `None` if nothing depends
+    /// on time. An idle cluster therefore appends nothing.
     #[must_use]
     pub fn next_deadline(&self) -> Option<LogTime> {
         deadline::next(&self.state)
@@ -185,33 +182,33 @@ impl Machine {
         cancel::is_unclaimed(&self.state, cluster)
     }
 
-    /// The state as bytes, format byte first.
+    /// Encodes the state, starting with a format byte.
     #[must_use]
     pub fn snapshot(&self) -> Vec<u8> {
         snapshot::write(&self.state)
     }
 
-    /// The machine of a snapshot.
+    /// Restores a state machine from a snapshot.
     ///
     /// # Errors
-    /// Bytes that are no snapshot of this format, or of a state whose invariants do not hold.
+    /// The bytes are not a snapshot of a known format, or break an invariant of the state.
     pub fn restore(bytes: &[u8]) -> Result<Self, SnapshotError> {
         Ok(Self { state: snapshot::read(bytes)? })
     }
 
-    /// The state.
+    /// Returns the state.
     #[must_use]
     pub fn state(&self) -> &State {
         &self.state
     }
 
-    /// SHA-256 of the whole state: equal on all replicas that applied the same entries.
+    /// Returns the SHA-256 of the state, equal on all replicas that applied the same entries.
     #[must_use]
     pub fn state_hash(&self) -> Digest {
         crate::encoding::digest(&self.state)
     }
 
-    /// SHA-256 of what the leaves determine: equal to that of a replay of the log.
+    /// Returns the SHA-256 of the ledger, equal to that of a replay of the log.
     #[must_use]
     pub fn ledger_hash(&self) -> Option<Digest> {
         self.state.ledger.as_ref().map(Ledger::hash)

@@ -1,13 +1,12 @@
-//! What agents saw: signed facts, the latest of each agent.
+//! Observations: the latest signed facts of each agent.
 //!
-//! A fact is a belief with a time, never a truth. The words are `fact member <id> <state>` with the
-//! states `up`, `down` (the process is known to be gone) and `unreachable` (no answer: it may be
-//! alive behind a cut), and free ones that single rules read, such as `fact view <n>`.
-//! *Unreachable is not dead* (*floor*): only an own agent's `down` says that a member is gone.
+//! `fact member <id> <state>` has the states `up`, `down` (the process is known to be gone) and
+//! `unreachable` (no answer; it may be alive behind a partition). Only the member's own agent can
+//! report `down` (*floor*). Single rules read other facts, such as `fact view <n>`.
 //!
-//! `fact stopped <id> <digest>` is an own agent's word that it stopped its member and keeps it
-//! stopped, under the hold of that digest; `fact fenced <id> <digest>` that a fencing device answered
-//! so. They stand for as long as the agent's newest observation says them.
+//! `fact stopped <id> <digest>` means that the member's own agent keeps it stopped under the hold
+//! with that digest. `fact fenced <id> <digest>` is the answer of a fencing device. Both hold while
+//! the agent's newest observation contains them.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +21,7 @@ use quorate_attest::signed::Signed;
 use crate::message::outcome::Novelty;
 use crate::message::rejection::Rejection;
 
-/// What an agent says of a member.
+/// A member's state as one agent reports it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Seen {
     /// It answered and works.
@@ -43,7 +42,7 @@ impl Seen {
         }
     }
 
-    /// The word of the fact.
+    /// Returns the state as written in a fact.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -54,21 +53,21 @@ impl Seen {
     }
 }
 
-/// What is believed of a member, from all fresh facts.
+/// A member's health, derived from all fresh facts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Health {
     /// Its own agent says `up`; or more than half of all the others do.
     Healthy,
     /// Its own agent says `down`.
     Down,
-    /// Nobody saw it alive, and somebody got no answer.
+    /// No agent saw it alive, and at least one got no answer.
     Unreachable,
     /// No fresh fact, or too few that agree.
     Unknown,
 }
 
 impl Health {
-    /// The word shown in refusals.
+    /// Returns the name shown in refusals.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -84,16 +83,16 @@ impl Health {
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Observations {
     latest: Shared<BTreeMap<KeyName, Signed<Observe>>>,
-    /// When a member was last seen alive, or when watching it began.
+    /// The last time each member was seen alive, or else the start of its monitoring.
     alive: Shared<BTreeMap<(ClusterId, MemberId), LogTime>>,
-    /// Until when some agent said that a member is up, by the log's time alone.
+    /// The log time until which some agent reported each member as up.
     up_until: Shared<BTreeMap<(ClusterId, MemberId), LogTime>>,
-    /// When a cluster was last seen in a storm.
+    /// The last time each cluster was in a storm.
     stormy: Shared<BTreeMap<ClusterId, LogTime>>,
 }
 
 impl Observations {
-    /// Takes an observation of an agent that the charter names for its cluster.
+    /// Records an observation by one of the cluster's agents.
     pub(crate) fn take(
         &mut self,
         signed: Signed<Observe>,
@@ -116,9 +115,9 @@ impl Observations {
             }
         }
         let ahead = now.saturating_add(skew);
-        // Agents number by the certified time in milliseconds where that is above their counter. A
-        // number that nobody signed can stand no further ahead than a moment, and then the agent's
-        // next one is above it again: no liar locks an agent out for longer than it leads.
+        // Agents use the certified time in milliseconds as their sequence if it exceeds their
+        // counter. Bounding the sequence by the time lets an agent overtake a forged one at once,
+        // so a Byzantine leader cannot lock it out beyond its term.
         if observe.sequence.get() > ahead.get() {
             return Err(Rejection::Malformed {
                 field: "sequence".to_owned(),
@@ -136,10 +135,10 @@ impl Observations {
         if age > window {
             return Err(Rejection::StaleEvidence { age, window });
         }
-        // A report may come late, after an election say: whom it saw alive then need not be alive now.
+        // A report may arrive late, as after an election, so it proves life only at its own time.
         let seen_at = signed_at(&observe).max(observe.observed.saturating_add(skew)).min(now);
         self.note_signs_of_life(&observe, seen_at);
-        // But silence counts from when that was heard, by no agent's clock (*floor*).
+        // Silence, however, counts from the arrival, independent of agents' clocks (*floor*).
         for (member, _) in members(&observe).filter(|(_, seen)| *seen == Seen::Up) {
             self.was_up(&observe.cluster, member, now);
         }
@@ -150,7 +149,7 @@ impl Observations {
         Ok(Novelty::New)
     }
 
-    /// Watching a roster begins: silence counts from here for who was never seen.
+    /// Starts counting silence for members that were never seen.
     pub(crate) fn watch(&mut self, charter: &Charter, now: LogTime) {
         for line in &charter.member {
             self.alive.entry((line.cluster.clone(), line.member.clone())).or_insert(now);
@@ -167,7 +166,7 @@ impl Observations {
         self.stormy.keep(|cluster, _| charter.cluster(cluster).is_some());
     }
 
-    /// Whom it says to be up was alive at `when`.
+    /// Records the members reported as up as alive at `when`.
     pub(crate) fn note_signs_of_life(&mut self, observe: &Observe, when: LogTime) {
         for (member, _) in members(observe).filter(|(_, seen)| *seen == Seen::Up) {
             if let Some(last) = self.alive.get_mut(&(observe.cluster.clone(), member)) {
@@ -176,8 +175,8 @@ impl Observations {
         }
     }
 
-    /// An agent speaks only of changes while nothing is asked: its last `up` stands, however old,
-    /// until it says otherwise, or is not heard any more itself.
+    /// Ends the `up` reports that `next` no longer makes. Idle agents report only changes, so an
+    /// `up` holds until the agent withdraws it or falls silent.
     fn note_lost(&mut self, before: &Observe, next: Option<&Observe>, now: LogTime) {
         for (member, said) in members(before) {
             let says = next.and_then(|next| seen(next, &member));
@@ -195,7 +194,7 @@ impl Observations {
         }
     }
 
-    /// The agent's counter begins anew: an operator enrolled its new journal.
+    /// Resets the agent's sequence after an operator enrolled its new journal.
     pub(crate) fn forget(&mut self, agent: &KeyName, now: LogTime) {
         if let Some(before) = self.latest.remove(agent) {
             self.note_lost(&before.statement, None, now);
@@ -217,44 +216,45 @@ impl Observations {
         self.stormy.insert(cluster.clone(), now);
     }
 
-    /// When `cluster` was last seen in a storm.
+    /// Returns when `cluster` was last in a storm.
     #[must_use]
     pub fn last_storm(&self, cluster: &ClusterId) -> Option<LogTime> {
         self.stormy.get(cluster).copied()
     }
 
-    /// Since when its silence counts: nobody has reported it alive since, and no report that it is
-    /// has been taken back since. A cut that is seconds old after an hour without any report is
-    /// silence of seconds (*floor*, *dead-stays-dead*).
+    /// Returns the start of the member's silence: the last report of it alive, or the last
+    /// withdrawal of one. A partition that follows an idle hour thus counts from its own start
+    /// (*floor*, *dead-stays-dead*).
     #[must_use]
     pub fn counts_silent_since(&self, cluster: &ClusterId, member: &MemberId) -> Option<LogTime> {
         let up_until = self.up_until.get(&(cluster.clone(), member.clone())).copied();
         self.silent_since(cluster, member).max(up_until)
     }
 
-    /// Since when nobody has seen the member alive.
+    /// Returns when the member was last seen alive.
     #[must_use]
     pub fn silent_since(&self, cluster: &ClusterId, member: &MemberId) -> Option<LogTime> {
         self.alive.get(&(cluster.clone(), member.clone())).copied()
     }
 
-    /// The newest observation of an agent, fresh or not.
+    /// Returns the newest observation of an agent, fresh or not.
     #[must_use]
     pub fn latest(&self, agent: &KeyName) -> Option<&Observe> {
         self.latest.get(agent).map(|signed| &signed.statement)
     }
 
-    /// The newest observation of every agent, as it was signed. `apply` verified none of them.
+    /// Returns the newest observation of every agent, as it was signed. `apply` verified none of
+    /// them.
     pub fn signed(&self) -> impl Iterator<Item = &Signed<Observe>> {
         self.latest.values()
     }
 
-    /// Drops what agents are said to have signed and did not.
+    /// Drops observations that are not `genuine`.
     pub(crate) fn keep(&mut self, genuine: impl Fn(&Signed<Observe>) -> bool) {
         self.latest.keep(|_, signed| genuine(signed));
     }
 
-    /// What is known of one cluster.
+    /// Returns a copy restricted to one cluster.
     #[must_use]
     pub(crate) fn of(&self, cluster: &ClusterId) -> Self {
         let mut known = self.clone();
@@ -265,7 +265,7 @@ impl Observations {
         known
     }
 
-    /// The newest observations about a cluster that are not older than `window`.
+    /// Returns the newest observations about a cluster that are not older than `window`.
     pub fn fresh<'a>(
         &'a self,
         cluster: &'a ClusterId,
@@ -278,7 +278,7 @@ impl Observations {
             .filter(move |seen| seen.cluster == *cluster && now.since(seen.observed) <= window)
     }
 
-    /// Replaces one agent's observation: what would be believed if `fresher` were known.
+    /// Returns a copy in which `fresher` replaces its agent's observation.
     #[must_use]
     pub(crate) fn with(&self, fresher: &Observe) -> Self {
         let (mut believed, when) = (self.clone(), signed_at(fresher));
@@ -288,7 +288,7 @@ impl Observations {
             Some(before) => {
                 believed.note_lost(&before.statement, Some(fresher), when);
             }
-            // What it said before is unknown, or was made up: nobody vouches for older silence.
+            // Its earlier report is unknown or forged, so older silence is unproven.
             None => {
                 for (member, _) in members(fresher).filter(|(_, seen)| *seen != Seen::Up) {
                     believed.was_up(&fresher.cluster, member, when);
@@ -299,15 +299,15 @@ impl Observations {
     }
 }
 
-/// When its agent signed it, at the earliest: by its own clock, or by its number where that is later. An
-/// agent numbers from the newest certified time it knows, so a slow clock hides no sign of life
+/// Returns the earliest time at which the agent can have signed: its clock, or its sequence if
+/// later. The sequence follows the certified time, so a slow clock hides no sign of life
 /// (*dead-stays-dead*).
 pub(crate) fn signed_at(observe: &Observe) -> LogTime {
     let certified = LogTime::new(observe.sequence.get()).unwrap_or(LogTime::MIN);
     observe.observed.max(certified)
 }
 
-/// The members an observation speaks of.
+/// Returns the members that an observation reports on.
 fn members(observe: &Observe) -> impl Iterator<Item = (MemberId, Seen)> {
     observe.fact.iter().filter_map(member_fact)
 }
@@ -320,7 +320,7 @@ fn member_fact(fact: &Fact) -> Option<(MemberId, Seen)> {
     Some((member, Seen::read(fact.extra.as_ref()?.as_str())?))
 }
 
-/// What one observation says of one member.
+/// Returns a member's state in one observation.
 #[must_use]
 pub fn seen(observe: &Observe, member: &MemberId) -> Option<Seen> {
     about(observe, "member", member).find_map(|fact| Seen::read(fact.extra.as_ref()?.as_str()))
@@ -344,8 +344,8 @@ fn about<'a>(
     facts.iter().filter(move |fact| order(fact).is_eq())
 }
 
-/// Under which hold an observation of the member's own agent says that it keeps it stopped. One that
-/// says in the same breath that the member runs does not.
+/// Returns the hold under which the member's own agent keeps it stopped, unless the same
+/// observation reports it as running.
 #[must_use]
 pub(crate) fn stopped(observe: &Observe, member: &MemberId) -> Option<Digest> {
     if seen(observe, member) == Some(Seen::Up) {
@@ -354,7 +354,7 @@ pub(crate) fn stopped(observe: &Observe, member: &MemberId) -> Option<Digest> {
     digests(observe, "stopped", member).next()
 }
 
-/// The fencing devices' answers that an observation brings of a member.
+/// Returns the fencing devices' answers for a member.
 pub(crate) fn fenced<'a>(
     observe: &'a Observe,
     member: &'a MemberId,
@@ -375,19 +375,19 @@ fn digests<'a>(
     about(observe, key, member).filter_map(|fact| fact.extra.as_ref()?.as_str().parse().ok())
 }
 
-/// Who could say something of a member: the agent beside it, and how many others.
+/// The agents that can report on a member.
 #[derive(Debug, Clone, Copy)]
 pub struct Observers<'a> {
-    /// The agent beside the member, if it has one.
+    /// The member's own agent, if it has one.
     pub own: Option<&'a KeyName>,
     /// The other agents of the cluster that are expected to report.
     pub others: usize,
 }
 
-/// What is believed of a member, given the fresh observations.
+/// Derives a member's health from the fresh observations.
 ///
-/// The share is taken of the agents that *should* report, not of those that did: the one voice that
-/// is left in a cut is no majority.
+/// A majority is counted among the agents that *should* report, so the last agent on one side of a
+/// partition is not one.
 #[must_use]
 pub fn health<'a>(
     fresh: impl Iterator<Item = &'a Observe>,

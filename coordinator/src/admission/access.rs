@@ -1,8 +1,8 @@
-//! Who calls, and what they may: identity → role → method. Deny by default.
+//! Access control: maps a caller's identity to a role, and the role to methods. Denies by default.
 //!
-//! A certificate only *admits*; authority is the signed text. A test walks the descriptor set and
-//! fails for a method without a row. Whether the charter still lists the caller is checked next, by
-//! `service::authority` and `raft::roster`.
+//! A certificate only admits a caller; authority comes from signed statements. A test fails for any
+//! method without a row here. `replica::authority` and `replica::raft::roster` then check that the
+//! charter still lists the caller.
 
 use quorate_attest::id::NetworkName;
 use quorate_proto::{
@@ -17,7 +17,7 @@ use rustls::pki_types::CertificateDer;
 
 use crate::admission::Lane;
 
-/// Who a connection belongs to.
+/// The caller on a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Caller {
     /// No certificate was shown.
@@ -26,13 +26,13 @@ pub enum Caller {
     Known(Identity),
     /// The certificate is signed by our authority but names no identity of ours.
     Refused {
-        /// Why not: no URI name, two of them, a foreign form.
+        /// The cause: no URI name, several, or a foreign form.
         why: String,
     },
 }
 
 impl Caller {
-    /// The caller of a TLS session with this chain, which rustls has verified.
+    /// Identifies the caller from a certificate chain that rustls has verified.
     pub fn of(chain: Option<&[CertificateDer<'_>]>) -> Self {
         match chain.and_then(<[_]>::first) {
             None => Self::Anonymous,
@@ -43,12 +43,12 @@ impl Caller {
         }
     }
 
-    /// Whether the certificate is a coordinator's, of whatever network.
+    /// Returns whether the certificate is a coordinator's, of whatever network.
     pub fn is_coordinator(&self) -> bool {
         matches!(self, Self::Known(identity) if identity.role() == Coordinator)
     }
 
-    /// The Raft node id of a coordinator of `network`.
+    /// Returns the Raft node id of a coordinator of `network`.
     pub fn coordinator(&self, network: &NetworkName) -> Option<u64> {
         match self {
             Self::Known(identity) if identity.network() == network => identity.node_id(),
@@ -57,7 +57,7 @@ impl Caller {
     }
 }
 
-/// What a path admits.
+/// The callers that a path admits.
 #[derive(Debug, Clone, Copy)]
 pub enum Admits {
     /// Everybody, without a certificate.
@@ -66,14 +66,14 @@ pub enum Admits {
     Roles(&'static [Role]),
 }
 
-/// Everybody with a certificate of the deployment but the webhook's.
+/// Every role except the webhook's.
 const READERS: &[Role] = &[Coordinator, Agent, Operator, Reader];
 const OPERATORS: &[Role] = &[Operator];
 const AGENTS: &[Role] = &[Agent];
 const PROPOSERS: &[Role] = &[Agent, Operator];
 const COORDINATORS: &[Role] = &[Coordinator];
 
-/// Every path of the two ports, who may use it and whose places it takes, alphabetical by service.
+/// Every path of the two ports with its roles and its lane, alphabetical by service.
 #[rustfmt::skip]
 pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/grpc.health.v1.Health/Check", Admits::Anyone, Lane::Free),
@@ -146,19 +146,19 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/tlog/tile/", Admits::Roles(READERS), Lane::Questions),
 ];
 
-/// The row of a path. A row that ends in `/` covers everything below it.
+/// Returns the row of a path. A row that ends in `/` covers everything below it.
 fn row(path: &str) -> Option<&'static (&'static str, Admits, Lane)> {
     PATHS
         .iter()
         .find(|(known, _, _)| *known == path || (known.ends_with('/') && path.starts_with(known)))
 }
 
-/// The path as a label: one of the table's, so that callers cannot make label values.
+/// Returns the table's path for use as a metric label, so that callers cannot create label values.
 pub fn known_path(path: &str) -> Option<&'static str> {
     row(path).map(|(known, _, _)| *known)
 }
 
-/// Whose places a call of this path takes.
+/// Returns the lane whose permits a call of this path takes.
 pub fn lane(path: &str) -> Lane {
     row(path).map_or(Lane::Free, |(_, _, lane)| *lane)
 }
@@ -171,14 +171,14 @@ pub(crate) fn is_read(path: &str) -> bool {
     })
 }
 
-/// What [`admit`] lets in.
+/// A caller that [`admit`] accepted.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Admitted {
-    /// Nobody in particular: the path admits everybody.
+    /// Any caller: the path is public.
     Anonymous,
     /// This identity.
     Identity(Identity),
-    /// No such path: the router answers, and has nothing behind it.
+    /// The path is unknown and left to the router.
     Unrouted,
 }
 

@@ -1,8 +1,8 @@
-//! Before Raft: who may come in, how often, and how much is verified at once.
+//! Admission control: authorization, rate limits and concurrency limits before Raft.
 //!
-//! One tower layer stands before every path of a port: role, then the caller's own limiter, then a place
-//! (`places`). All of it looks at the headers alone, so a refusal costs next to nothing. These limits
-//! are a convenience of one process; budgets that matter are decided in the log.
+//! One tower layer checks every call's role, then its caller's rate limit, then takes a permit. It
+//! reads only headers, so a rejection is cheap. These limits protect one process; budgets are
+//! enforced in the log.
 
 pub mod access;
 pub(crate) mod permits;
@@ -52,7 +52,7 @@ use self::{
 
 type Limiter = RateLimiter<Identity, HashMapStateStore<Identity>, DefaultClock>;
 
-/// The layer before every path of a port. Cheap to clone.
+/// The tower layer that admits calls to a port. Cheap to clone.
 #[derive(Clone)]
 pub struct Door {
     inner: Arc<Inner>,
@@ -70,7 +70,7 @@ struct Inner {
 }
 
 impl Door {
-    /// A door of `network` with the configured limits, to so many `places`.
+    /// Creates the layer for `network`.
     pub fn new(network: NetworkName, limits: &LimitsConfig, places: Places) -> Self {
         let at_least_one = |count| NonZeroU32::new(count).unwrap_or(NonZeroU32::MIN);
         let quota = Quota::per_second(at_least_one(limits.caller_per_second))
@@ -102,8 +102,7 @@ impl Door {
         Ok((admitted, self.inner.places.enter(access::lane(path))?))
     }
 
-    /// One caller's own allowance, kept per identity: there are as many as the authority has named.
-    /// Coordinators have none: Raft bounds itself.
+    /// Applies the per-identity rate limit. Coordinators are exempt, because Raft limits itself.
     fn limit(&self, identity: &Identity) -> Result<(), Box<Problem>> {
         if identity.role() == Role::Coordinator {
             return Ok(());
@@ -112,7 +111,7 @@ impl Door {
         let wait = not_until.wait_time_from(DefaultClock::default().now());
         counter!("quorate_calls_limited_total", "reason" => "CALLER_LIMITED").increment(1);
         let limit = self.inner.per_second;
-        let what = format!("{identity} asks more often than {limit} times a second");
+        let what = format!("{identity} exceeds the limit of {limit} calls a second");
         Err(Box::new(
             Problem::new(ErrorCode::CallerLimited, what)
                 .with("limit", limit)
@@ -129,14 +128,14 @@ impl<S> Layer<S> for Door {
     }
 }
 
-/// A service behind a door.
+/// A service behind admission control.
 #[derive(Clone)]
 pub struct Admitting<S> {
     door: Door,
     inner: S,
 }
 
-/// What an admitted caller's call answers.
+/// The response future of a call.
 type Answer<E> = Pin<Box<dyn Future<Output = Result<Response<Body>, E>> + Send>>;
 
 impl<S> Service<Request<Body>> for Admitting<S>
@@ -182,7 +181,7 @@ where
     }
 }
 
-/// A refusal in the language of the caller: a gRPC status, or JSON with the mapped HTTP code.
+/// Renders a refusal as a gRPC status, or as JSON with the mapped HTTP code.
 pub(crate) fn refusal(problem: Problem, is_grpc: bool) -> Response<Body> {
     if is_grpc {
         return Status::from(problem).into_http();
@@ -190,24 +189,24 @@ pub(crate) fn refusal(problem: Problem, is_grpc: bool) -> Response<Body> {
     problem_response(&problem)
 }
 
-/// Signatures are verified before the Raft log, few at a time: a flood of forged votes costs its share
-/// and no more. A single signature is verified by its call, and costs less than that did.
+/// A bounded pool for signature verification, which limits the cost of a flood of forged votes.
+/// Single signatures are cheap enough to verify inline.
 #[derive(Debug, Clone)]
 pub struct Verifiers {
     /// One permit for each check that waits or runs.
     admitted: Arc<Semaphore>,
-    /// One for each that runs: every thread keeps memory of its own.
+    /// One permit for each running check, because every thread has its own memory.
     running: Arc<Semaphore>,
 }
 
-/// So many checks may wait.
+/// The most checks that may wait.
 pub(crate) const VERIFICATIONS_WAITING_MAX: usize = 512;
 
-/// So many run for each processor: with one alone, it would rest whenever the next is handed over.
+/// Concurrent checks per CPU. With only one, the CPU would idle between checks.
 const RUNNING_PER_PROCESSOR: usize = 4;
 
 impl Verifiers {
-    /// For the processors of this machine.
+    /// Creates a pool sized for this host.
     pub fn new() -> Self {
         let processors = std::thread::available_parallelism().map_or(2, |count| count.get().max(2));
         let running = processors * RUNNING_PER_PROCESSOR;
@@ -224,7 +223,7 @@ impl Verifiers {
     ) -> Result<T, Status> {
         let Ok(admitted) = self.admitted.clone().try_acquire_owned() else {
             counter!("quorate_calls_limited_total", "reason" => "OVERLOADED").increment(1);
-            let what = "more signatures wait to be verified than this coordinator admits";
+            let what = "too many signatures are waiting for verification";
             return Err(Problem::new(ErrorCode::Overloaded, what)
                 .with("limit", VERIFICATIONS_WAITING_MAX)
                 .retry_after(Duration::from_millis(50))
@@ -253,7 +252,7 @@ pub struct Watches {
     max: u32,
 }
 
-/// One open watch; closing it is dropping this.
+/// An open watch, counted until it is dropped.
 #[derive(Debug)]
 pub struct Watching {
     watches: Watches,
@@ -261,7 +260,7 @@ pub struct Watching {
 }
 
 impl Watches {
-    /// At most `max` for each caller.
+    /// Allows `max` watches per caller.
     pub fn new(max: u32) -> Self {
         Self { open: watch::Sender::new(BTreeMap::new()), total: Arc::default(), max }
     }
@@ -307,16 +306,16 @@ impl Drop for Watching {
     }
 }
 
-/// What every request of a connection knows about it.
+/// The connection's details, attached to each of its requests.
 #[derive(Debug, Clone)]
 pub struct Connection {
     /// The other end.
     pub remote: SocketAddr,
-    /// Who it is.
+    /// The caller.
     pub caller: Caller,
 }
 
-/// A refusal as JSON, with the HTTP code that its gRPC code maps to.
+/// Renders a refusal as JSON, with the HTTP code that its gRPC code maps to.
 fn problem_response(problem: &Problem) -> Response<Body> {
     let code = StatusCode::from_u16(problem.code().grpc().http_status())
         .unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

@@ -1,9 +1,9 @@
-//! Places: how many calls of each lane are under way at once. Who finds none hears so at once.
+//! Concurrency limits per lane. A call without a permit is rejected at once, before any signature
+//! is verified or anything is logged.
 //!
-//! What agents hand in keeps decisions going, so it gets in while there is any place at all; what people
-//! sign, only while it is answered soon; questions have places of their own. Raft has none of these
-//! lanes: it has its own port and connections. A call that is refused here has cost its headers: no
-//! signature was verified for it, and nothing of it is in any log.
+//! Agents' calls keep decisions moving, so they may use any write permit. Signed statements are
+//! limited by write latency, and reads have their own permits. Raft traffic uses a separate port
+//! and no permits.
 
 use std::{sync::Arc, time::Duration};
 
@@ -16,19 +16,19 @@ use super::{
     write_limit::{Pace, SOON},
 };
 
-/// Questions under way at once, over all callers.
+/// The most concurrent reads, over all callers.
 pub(crate) const QUESTIONS_MAX: u32 = 256;
 
-/// Which places a call takes.
+/// The class of permits that a call takes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lane {
-    /// None: it costs nothing, or is counted elsewhere, as watches are.
+    /// No permit: the call is cheap or, like a watch, counted elsewhere.
     Free,
-    /// What agents hand in while they guard and act.
+    /// Agents' observations, claims and reports.
     Agents,
-    /// What people sign and propose, and votes.
+    /// Proposals, votes and other signed statements.
     Texts,
-    /// What changes nothing.
+    /// Reads.
     Questions,
 }
 
@@ -37,12 +37,12 @@ struct Taken {
     writes: u32,
     questions: u32,
     pace: Pace,
-    /// Of those who found no place for what they signed.
+    /// Retry delays for rejected statements.
     turns: Turns,
 }
 
 impl Taken {
-    /// The count that a call of `lane` is in.
+    /// Returns the count that a call of `lane` is in.
     fn of(&mut self, lane: Lane) -> &mut u32 {
         match lane {
             Lane::Agents | Lane::Texts => &mut self.writes,
@@ -50,7 +50,7 @@ impl Taken {
         }
     }
 
-    /// After how long to ask again.
+    /// Returns the retry delay for a rejected call.
     fn again(&mut self, lane: Lane) -> Duration {
         match lane {
             Lane::Texts => self.turns.next(Instant::now(), self.pace.each()),
@@ -61,14 +61,14 @@ impl Taken {
     }
 }
 
-/// All places of one coordinator. Cheap to clone.
+/// The concurrency permits of one coordinator. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Places {
     taken: Arc<watch::Sender<Taken>>,
     writes_max: u32,
 }
 
-/// A place. Dropping it leaves it.
+/// A permit, released on drop.
 #[derive(Debug)]
 pub(crate) struct Place {
     places: Places,
@@ -77,17 +77,17 @@ pub(crate) struct Place {
 }
 
 impl Places {
-    /// At most `writes_max` writes at once. A quarter of them is the agents' own, however quick the disk is.
+    /// Allows `writes_max` concurrent writes, of which a quarter are reserved for agents.
     pub fn new(writes_max: u32) -> Self {
         let pace = Pace::new(writes_max - writes_max / 4);
         let taken = Taken { writes: 0, questions: 0, pace, turns: Turns::default() };
         Self { taken: Arc::new(watch::Sender::new(taken)), writes_max }
     }
 
-    /// Takes a place in `lane`.
+    /// Takes a permit in `lane`.
     ///
     /// # Errors
-    /// `OVERLOADED`, with the time after which one may be free.
+    /// `OVERLOADED`, with a retry delay.
     pub(crate) fn enter(&self, lane: Lane) -> Result<Place, Box<Problem>> {
         let mut refused = None;
         self.taken.send_if_modified(|taken| {
@@ -113,7 +113,7 @@ impl Places {
 }
 
 impl Place {
-    /// Leaves it with an answer. A quick refusal says nothing about how long writes take.
+    /// Releases the permit. Only successful calls count towards the write latency.
     pub(crate) fn leave(self, is_good: bool) {
         let took = self.begun.elapsed();
         if self.lane == Lane::Texts && (is_good || took > SOON) {

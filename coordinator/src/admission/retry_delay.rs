@@ -1,26 +1,24 @@
-//! Turns: whoever finds no place hears when there will be one for it.
+//! Assigns staggered retry delays to rejected requests, so that clients do not all retry at once.
 //!
-//! Were everybody told the same time, all would come back together, and saying no to most of them again
-//! would take the time that the work needs. So each is told another one. Whoever is served comes again
-//! too, and takes most of the places that become free: turns are given for one in [`ONE_IN`] of them, so
-//! that hardly anybody comes in vain, however many they are.
+//! Rejecting a burst of retries would take CPU time from real work. Clients that were served also
+//! return and take most free permits, so retries are scheduled for only one in [`ONE_IN`].
 
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Nobody is asked to come back sooner or later than this.
+/// The bounds of a retry delay.
 pub(super) const AGAIN: std::ops::RangeInclusive<Duration> =
     Duration::from_millis(50)..=Duration::from_secs(10);
 
-/// Of so many places that become free, one is for somebody who was refused. With ten times the
-/// callers that can be served, one in four left 86 to 99 % of the most work done, one in eight 92 to 100 %.
+/// One in this many free permits is planned for a retry. At tenfold overload, one in four kept 86
+/// to 99 % of peak throughput, and one in eight 92 to 100 %.
 const ONE_IN: u32 = 8;
 
-/// Whoever is refused after such a pause is the first one again: those before it came back, or never will.
+/// After this long without a rejection, the schedule starts again.
 const QUIET: Duration = Duration::from_secs(1);
 
-/// The last turn that was given.
+/// The last scheduled retry.
 #[derive(Debug, Default)]
 pub(super) struct Turns {
     last: Option<Turn>,
@@ -33,7 +31,7 @@ struct Turn {
 }
 
 impl Turns {
-    /// How long after `now` the next turn is, if a place becomes free every `each`.
+    /// Returns the next retry delay, given that a permit becomes free every `each`.
     pub(super) fn next(&mut self, now: Instant, each: Duration) -> Duration {
         let (soonest, latest) = (now + *AGAIN.start(), now + *AGAIN.end());
         let last = self.last.filter(|last| now.duration_since(last.given) < QUIET);

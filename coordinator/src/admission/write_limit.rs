@@ -1,64 +1,61 @@
-//! How many writes may be under way at once: as many as are answered soon.
+//! An adaptive limit on concurrent writes.
 //!
-//! Beyond some number a quorum does no more in a second, and every further write only makes all of them
-//! wait. Nobody can say beforehand which number that is: it depends on disks, processors and what else
-//! they do. So it is found: while answers come soon one more is let in, and when they take too long
-//! fewer are. Whoever is not let in hears so at once and asks again, instead of waiting for an answer
-//! that comes too late.
+//! Beyond some concurrency, more writes only add latency, and that point depends on disks, CPUs and
+//! load. The limit therefore rises while answers are fast and falls when they are slow. Excess
+//! writes are rejected at once instead of timing out.
 
 use std::time::Duration;
 
-/// An answer that takes no longer comes soon.
+/// The target latency.
 pub(crate) const SOON: Duration = Duration::from_millis(200);
-/// So many always get in: one fsync serves them all, and a disk that is slow by itself gets no faster
-/// from fewer.
+/// The minimum limit. One fsync serves this many writes, so fewer would not help a slow disk.
 pub(crate) const LEAST: u32 = 32;
 
-/// Finds the number. Pure: it is told how long answers took.
+/// The limit's controller. It reads no clock: the caller reports latencies.
 #[derive(Debug, Clone)]
 pub(super) struct Pace {
     limit: u32,
     most: u32,
-    /// What is known since the last change.
+    /// The answers since the last adjustment.
     answers: u32,
     took: Duration,
     was_full: bool,
-    /// How long an answer took before that change.
+    /// The mean latency before that adjustment.
     before: Duration,
 }
 
 impl Pace {
-    /// At most `most` at once.
+    /// Creates a limit that never exceeds `most`.
     pub(super) fn new(most: u32) -> Self {
         let limit = most.min(2 * LEAST);
         let took = Duration::ZERO;
         Self { limit, most, answers: 0, took, was_full: false, before: SOON }
     }
 
-    /// How many may be under way now.
+    /// Returns the current limit.
     pub(super) fn limit(&self) -> u32 {
         self.limit
     }
 
-    /// Whether one more may begin while `under_way` are.
+    /// Returns whether one more may begin while `under_way` are.
     pub(super) fn admits(&mut self, under_way: u32) -> bool {
         let admitted = under_way < self.limit;
         self.was_full |= !admitted;
         admitted
     }
 
-    /// How long an answer takes at present.
+    /// Returns the current mean latency.
     pub(super) fn mean(&self) -> Duration {
         self.took.checked_div(self.answers).unwrap_or(self.before)
     }
 
-    /// How long after one another places become free while all are taken (Little's law).
+    /// Returns the interval at which permits become free under full load (Little's law).
     pub(super) fn each(&self) -> Duration {
         self.mean() / self.limit.max(1)
     }
 
-    /// A write was answered. After as many answers as may be under way the last change has had its
-    /// effect, and the next one can be judged by it.
+    /// Records a write's latency. Adjusts the limit after that many answers, by when the last
+    /// adjustment has taken effect.
     pub(super) fn answered(&mut self, took: Duration) {
         self.answers += 1;
         self.took = self.took.saturating_add(took);
@@ -69,7 +66,7 @@ impl Pace {
         if mean > SOON {
             self.limit = (self.limit - self.limit / 4).max(LEAST.min(self.most));
         } else if self.was_full && mean < SOON / 4 * 3 {
-            // Only a limit that was felt is worth raising; at once, if twice the wait would still be short.
+            // Raise only a limit that was reached, and double it if the latency leaves room.
             let more = if mean < SOON / 4 { self.limit } else { self.limit / 8 + 1 };
             self.limit = (self.limit + more).min(self.most);
         }

@@ -1,4 +1,4 @@
-//! What is read before anything is opened, and why a coordinator does not start.
+//! The files read at start, and the errors that prevent a start.
 
 use std::{io, path::PathBuf, sync::Arc};
 
@@ -18,7 +18,7 @@ use quorate_store::{Fault, OpenError};
 
 use crate::{replica::raft::rollback::RolledBack, runtime::config::Config, signer};
 
-/// Why a coordinator does not start, or ended before it was ready.
+/// The reason why a coordinator did not start or become ready.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
     /// The charter file cannot be read.
@@ -26,24 +26,24 @@ pub enum StartError {
     CharterFile {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: io::Error,
     },
     /// The charter file holds no charter leaf.
-    #[error("{path} is no charter leaf: {source}", path = path.display())]
+    #[error("{path} is not a charter leaf: {source}", path = path.display())]
     CharterLeaf {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: Box<LeafError>,
     },
     /// The charter file holds another leaf.
-    #[error("{path} holds a leaf that is no charter", path = path.display())]
+    #[error("{path} holds a leaf that is not a charter", path = path.display())]
     NoCharter {
         /// The file.
         path: PathBuf,
     },
-    /// The cosigning key's file is missing, readable by others, or no key.
+    /// The cosigning key's file is missing, readable by others, or invalid.
     #[error(transparent)]
     KeyFile(#[from] KeyFileError),
     /// The cosigning key is refused.
@@ -52,12 +52,12 @@ pub enum StartError {
     /// The TLS files cannot be used.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// The TLS certificate is somebody else's.
+    /// The TLS certificate names another identity.
     #[error("the TLS certificate names {have}, this coordinator is {want}")]
     Identity {
-        /// What it names.
+        /// The certificate's identity.
         have: String,
-        /// Who we are by the configuration and the charter.
+        /// The identity required by the configuration and the charter.
         want: String,
     },
     /// The charter does not list this coordinator with this key.
@@ -93,9 +93,9 @@ pub enum StartError {
     /// A file or socket operation failed.
     #[error("{what}: {source}")]
     Io {
-        /// What was tried.
+        /// The operation.
         what: String,
-        /// The system's answer.
+        /// The cause.
         source: io::Error,
     },
     /// Raft cannot be set up.
@@ -116,7 +116,7 @@ pub enum StartError {
 }
 
 impl StartError {
-    /// Another process runs this coordinator: it holds the store.
+    /// Returns whether another process has this coordinator's store open.
     pub fn is_in_use(&self) -> bool {
         matches!(self, Self::Store(OpenError::Locked { .. }))
     }
@@ -128,7 +128,7 @@ impl StartError {
     }
 }
 
-/// What is read before anything is opened.
+/// The charter, keys and certificates, read before the store is opened.
 pub(super) struct Files {
     pub(super) charter: Signed<Charter>,
     pub(super) tls: TlsMaterial,

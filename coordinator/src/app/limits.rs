@@ -1,4 +1,4 @@
-//! `docs/reference/limits.md`: what a coordinator bounds, made from the constants that bound it.
+//! Generates `docs/reference/limits.md` from the constants in the code.
 
 use std::{fmt::Write as _, time::Duration};
 
@@ -88,7 +88,7 @@ fn connections() -> Section {
         row("after that", time(serve::AGE_GRACE), "closed"),
         row("connections at the coordinators' port", peers.connections, "closed at once"),
         row("of them from one address", peers.per_address, "closed at once"),
-        row("stay of who is no coordinator there", time(stay), "closed"),
+        row("connection of a non-coordinator there", time(stay), "closed"),
     ];
     Section { title: "Connections", rows }
 }
@@ -138,9 +138,9 @@ fn calls() -> Section {
         row("streams of one connection", serve::STREAMS_MAX, "refused, `REFUSED_STREAM`"),
         row("streams of one coordinator", serve::PEER_STREAMS_MAX, "refused, `REFUSED_STREAM`"),
         row("header list", bytes(headers), "HTTP 431"),
-        row("answer to a call that is no stream", time(serve::CALL_TIMEOUT), "`CANCELLED`"),
+        row("answer to a unary call", time(serve::CALL_TIMEOUT), "`CANCELLED`"),
         row(
-            "a caller's calls at once, `limits.caller_burst`",
+            "a caller's burst, `limits.caller_burst`",
             config.caller_burst,
             "`CALLER_LIMITED`, with a time",
         ),
@@ -160,8 +160,8 @@ fn calls() -> Section {
 
 fn messages() -> Section {
     let rows = vec![
-        row("votes, acts and questions", bytes(grpc::SMALL_BYTES_MAX), "`OUT_OF_RANGE`"),
-        row("what agents hand in", bytes(grpc::AGENT_BYTES_MAX), "`OUT_OF_RANGE`"),
+        row("votes, acts and reads", bytes(grpc::SMALL_BYTES_MAX), "`OUT_OF_RANGE`"),
+        row("agents' requests", bytes(grpc::AGENT_BYTES_MAX), "`OUT_OF_RANGE`"),
         row("every other request", bytes(grpc::REQUEST_BYTES_MAX), "`OUT_OF_RANGE`"),
         row("an answer", bytes(grpc::ANSWER_BYTES_MAX), "see [answers](#answers)"),
         row(
@@ -180,7 +180,7 @@ fn messages() -> Section {
             bytes(quorate_proto::evidence::EVIDENCE_BYTES_MAX),
             "`MALFORMED`",
         ),
-        row("a signed text", bytes(crate::replica::verify::NOTE_BYTES_MAX), "`MALFORMED`"),
+        row("a signed statement", bytes(crate::replica::verify::NOTE_BYTES_MAX), "`MALFORMED`"),
         row("a signed charter", bytes(grpc::charters::NOTE_BYTES_MAX), "`MALFORMED`"),
         row("a command of the Raft log", bytes(codec::COMMAND_BYTES_MAX), "`MALFORMED`"),
         row("a message between coordinators", bytes(codec::MESSAGE_BYTES_MAX), "`OUT_OF_RANGE`"),
@@ -282,18 +282,18 @@ fn work() -> Section {
             "`OVERLOADED`, with a time",
         ),
         row(
-            "of them what people sign",
+            "of them signed statements",
             format!("as many as are answered in {}, at least {LEAST}", time(SOON)),
             "`OVERLOADED`, with a time",
         ),
-        row("questions under way", QUESTIONS_MAX, "`OVERLOADED`, with a time"),
+        row("concurrent reads", QUESTIONS_MAX, "`OVERLOADED`, with a time"),
         row(
-            "texts of several signatures that wait to be verified",
+            "statements with several signatures waiting for verification",
             VERIFICATIONS_WAITING_MAX,
             "`OVERLOADED`, with a time",
         ),
         row("a write, all hops together", time(WRITE_TIMEOUT), "`OUTCOME_UNKNOWN`"),
-        row("a current read", time(READ_TIMEOUT), "`NO_QUORUM`"),
+        row("a linearizable read", time(READ_TIMEOUT), "`NO_QUORUM`"),
         row("open proposals of a cluster", OPEN_PER_CLUSTER, "`OVERLOADED`, by the log"),
         row("open proposals of a proposer", OPEN_PER_PROPOSER, "`CALLER_LIMITED`, by the log"),
         row("dry runs at once", crate::tasks::presence::DRY_RUNS_MAX, "the oldest starts again"),

@@ -1,9 +1,10 @@
-//! The wiring of one coordinator, on one screen: what starts, in which order, and how it stops.
+//! Starts and stops a coordinator.
 //!
-//! Start: files → store → Raft built, not running → services → *was my disk rolled back?* → Raft
-//! runs → recovered → ready. Stop: not ready → leadership handed over → connections drained → Raft
-//! → files. The services run before Raft does because a quorum that starts all at once answers
-//! itself the question about rolled-back disks.
+//! Start: read files, open the store, build Raft, start the services, check for a disk rollback,
+//! run Raft, recover, become ready. The services start before Raft so that coordinators that all
+//! start at once can answer each other's rollback check.
+//!
+//! Stop: become unready, transfer leadership, drain connections, stop Raft, close the files.
 
 mod check;
 mod files;
@@ -57,15 +58,16 @@ use crate::{
 pub struct Coordinator;
 
 impl Coordinator {
-    /// Starts one and returns once it takes part in Raft; [`Running::ready`] says when it serves.
+    /// Starts a coordinator and returns once it takes part in Raft. [`Running::ready`] waits until
+    /// it serves.
     ///
     /// # Errors
-    /// What stands against it; see [`StartError`].
+    /// See [`StartError`].
     pub fn start(config: Config) -> BoxFuture<'static, Result<Running, StartError>> {
         Self::start_on(config, Ground::machine())
     }
 
-    /// Starts one on another ground: for simulations and tests.
+    /// Starts a coordinator in another environment, for simulations and tests.
     ///
     /// # Errors
     /// As [`Coordinator::start`].
@@ -151,7 +153,7 @@ async fn assemble(config: Config, ground: Ground, files: Files) -> Result<Assemb
     Ok(Assembled { config, files, replica, signer, served, raft_gate, stop, tasks })
 }
 
-/// What the listeners are made from.
+/// The inputs of the listeners.
 struct Serving<'a> {
     config: &'a Config,
     ground: &'a Ground,
@@ -217,7 +219,7 @@ pub(crate) fn io_error(what: String, source: io::Error) -> StartError {
 }
 
 impl Assembled {
-    /// From the question about rolled-back disks to a running Raft.
+    /// Checks for a disk rollback, then runs Raft.
     async fn begin(self) -> Result<Running, StartError> {
         let Replica { handle, own, sign_once, .. } = &self.replica;
         let asked = rollback::ask_newest(handle, sign_once.key(), *own).await;
@@ -250,7 +252,7 @@ impl Assembled {
         })
     }
 
-    /// The coordinator with the smallest id of the first charter starts the quorum, once.
+    /// Returns the coordinator with the smallest id of the first charter starts the quorum, once.
     async fn initialize(&self, raft: &Raft) -> Result<(), StartError> {
         let charter = &self.files.charter.statement;
         let roster = membership::roster(charter);
@@ -289,8 +291,8 @@ impl Assembled {
     }
 }
 
-/// The newest charter this disk knows: of its own leaves, or the file's if that is newer. The machine
-/// has the one of its snapshot, so that only the leaves behind it are read, however long the log is.
+/// Returns the newer of the log's and the file's charter. Only the leaves after the snapshot are
+/// read.
 async fn newest_charter(handle: &Handle, file: &Charter) -> Result<Charter, StartError> {
     let failed = |error: &dyn std::fmt::Display| StartError::Raft(error.to_string());
     let covered = handle.machine(|machine| {
@@ -306,7 +308,7 @@ async fn newest_charter(handle: &Handle, file: &Charter) -> Result<Charter, Star
     Ok(newer.unwrap_or_else(|| file.clone()))
 }
 
-/// Tells the services which charter is in force.
+/// Keeps the services' charter up to date.
 async fn follow_charter(handle: Handle, stop: CancellationToken) {
     let mut sizes = handle.leaves().watch();
     loop {
@@ -318,7 +320,7 @@ async fn follow_charter(handle: Handle, stop: CancellationToken) {
     }
 }
 
-/// Ready once this replica has what it had before it was stopped.
+/// Reports readiness once this replica has recovered its state.
 async fn become_ready(handle: Handle, readiness: Readiness, stop: CancellationToken) {
     tokio::select! {
         () = stop.cancelled() => {}

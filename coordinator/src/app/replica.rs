@@ -1,4 +1,4 @@
-//! The replica: its disk measured, its files opened, and Raft built over them but not running.
+//! Measures the disk, opens the store and builds Raft without running it.
 
 use std::io;
 
@@ -28,10 +28,10 @@ use crate::{
 /// Fsyncs measured at start.
 const FSYNC_ROUNDS: usize = 40;
 
-/// What Raft and the services stand on.
+/// An opened replica that is not running yet.
 pub(super) struct Replica {
     pub(super) handle: Handle,
-    /// What this disk says of itself, to compare with what peers remember.
+    /// This disk's record, for the rollback check.
     pub(super) own: OwnRecord,
     pub(super) is_pristine: bool,
     pub(super) sign_once: SignOnce,
@@ -104,7 +104,7 @@ fn check_writable(config: &Config) -> Result<(), StartError> {
     })
 }
 
-/// A disk that is slower than elections is refused at once: it would only fail later, under load.
+/// Refuses a disk that is too slow for the election timeout, which would fail later under load.
 async fn measure(config: &Config) -> Result<(), StartError> {
     let directory = config.data_dir.clone();
     let measured = {
@@ -116,8 +116,8 @@ async fn measure(config: &Config) -> Result<(), StartError> {
         .map_err(io::Error::other)
         .and_then(|times| times)
         .map_err(|source| io_error(format!("{}", directory.display()), source))?;
-    // The slowest of a few may be a hiccup of a busy machine: that is a warning, the half is not.
-    // A heartbeat may wait behind two fsyncs, and has half of the timeout.
+    // A slow outlier only warns; a slow median refuses. A heartbeat may wait behind two fsyncs, and
+    // has half of the timeout.
     let (median, slow) = (times.percentile(50) * 4, times.percentile(99) * 4);
     let have_ms = config.raft.election_min_ms;
     if median.as_millis() > u128::from(have_ms) {

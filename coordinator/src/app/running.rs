@@ -1,4 +1,4 @@
-//! A coordinator that takes part, and how it stops.
+//! A running coordinator and its shutdown.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -15,10 +15,10 @@ use crate::{
 
 /// Connections of clients get this long to end their requests.
 const DRAIN: Duration = Duration::from_secs(5);
-/// Connections of peers: nothing of theirs can be answered any more.
+/// The drain time for peers, whose requests can no longer be answered.
 const DRAIN_PEERS: Duration = Duration::from_millis(500);
 
-/// Where a coordinator listens.
+/// The addresses on which a coordinator listens.
 #[derive(Debug, Clone, Copy)]
 pub struct Addresses {
     /// Clients, agents, browsers.
@@ -29,7 +29,7 @@ pub struct Addresses {
     pub reader: Option<SocketAddr>,
 }
 
-/// A coordinator that takes part.
+/// A running coordinator.
 pub struct Running {
     pub(super) handle: Handle,
     pub(super) signer: SignerHandle,
@@ -45,17 +45,17 @@ pub struct Running {
 }
 
 impl Running {
-    /// What its services use.
+    /// Returns the replica's handle.
     pub fn handle(&self) -> &Handle {
         &self.handle
     }
 
-    /// Its signer.
+    /// Returns the signer's handle.
     pub fn signer(&self) -> &SignerHandle {
         &self.signer
     }
 
-    /// Where it listens.
+    /// Returns the listening addresses.
     pub fn addresses(&self) -> Addresses {
         self.addresses
     }
@@ -70,8 +70,8 @@ impl Running {
         self.fault.watch().wait().await
     }
 
-    /// Stops in order: not ready, leadership handed over, clients drained, Raft, peers, files.
-    /// Peers come after Raft: their connections carry its streams, which end with it.
+    /// Shuts down: becomes unready, transfers leadership, drains clients, stops Raft, drains peers
+    /// and closes the files. Peers come after Raft, because their connections carry its streams.
     pub async fn shutdown(mut self) {
         self.readiness.ready.send_replace(false);
         shutdown::hand_over(&self.handle).await;
@@ -86,8 +86,8 @@ impl Running {
         self.close().await;
     }
 
-    /// Stops at once, as far as a living process can: nothing is handed over or drained. For tests
-    /// of crashes; files are closed so that another instance may open them.
+    /// Stops at once, without transfer or drain, to test crashes. The files are closed so that
+    /// another instance can open them.
     pub async fn abort(mut self) {
         self.readiness.ready.send_replace(false);
         self.clients.drain.cancel();
@@ -100,7 +100,7 @@ impl Running {
 
     async fn end_raft(&self) {
         if self.handle.raft().shutdown().await.is_err() {
-            tracing::warn!("Raft ended by itself");
+            tracing::warn!("Raft stopped unexpectedly");
         }
     }
 

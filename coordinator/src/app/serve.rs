@@ -65,7 +65,7 @@ fn aging_server() -> Server {
     Server::builder().max_connection_age(AGE)
 }
 
-/// What is served, and how.
+/// The listeners to start.
 pub(crate) struct Plan<'a> {
     pub(crate) config: &'a Config,
     pub(crate) ground: &'a Ground,
@@ -79,7 +79,7 @@ pub(crate) struct Plan<'a> {
     pub(crate) peers: Listening,
 }
 
-/// The tasks of some listeners, and what ends them.
+/// A group of listener tasks and their stop signal.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Listening {
     pub(crate) tasks: TaskTracker,
@@ -87,7 +87,7 @@ pub(crate) struct Listening {
 }
 
 impl Listening {
-    /// Takes no more connections, and waits until the open ones have ended, but not for ever.
+    /// Stops accepting, and waits a limited time for open connections to end.
     pub(crate) async fn end(&self, patience: Duration) {
         self.drain.cancel();
         self.tasks.close();
@@ -208,7 +208,7 @@ impl Plan<'_> {
             .add_service(reachability);
         Ok(Server::builder()
             .max_concurrent_streams(PEER_STREAMS_MAX)
-            // Who dials finds a dead peer itself; this end only tidies up.
+            // The dialing side detects dead peers itself; this only cleans up.
             .http2_keepalive_interval(Some(PING_EVERY))
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .http2_max_header_list_size(HEADERS_BYTES_MAX)
@@ -219,10 +219,10 @@ impl Plan<'_> {
     }
 }
 
-/// Timing outside, so that refusals are counted; then this coordinator's name; then the door.
+/// Outermost first: timing, so that refusals are counted; this coordinator's name; admission.
 type Layers = Stack<Door, Stack<LocalRefusals, Stack<Timed, tower::layer::util::Identity>>>;
 
-/// The caller on the plain-text listener of a demo.
+/// Returns the caller on the plain-text listener of a demo.
 fn plain_reader(context: &Context) -> Result<Caller, StartError> {
     let network = context.handle.network().clone();
     let identity = Identity::new(network, Role::Reader, "demo")

@@ -1,4 +1,4 @@
-//! Stop in order: not ready, hand leadership over, drain, close, join the writers.
+//! The transfer of leadership at shutdown.
 
 use std::time::Duration;
 
@@ -6,11 +6,11 @@ use tokio::time::{sleep, timeout};
 
 use crate::replica::handle::Handle;
 
-/// Handing over may take so long; then the quorum elects by itself.
+/// The timeout of a transfer, after which the others hold an election.
 const HAND_OVER: Duration = Duration::from_secs(3);
 
-/// Hands leadership to the most current follower, and waits until somebody else leads. A follower
-/// has nothing to hand over.
+/// Transfers leadership to the most current follower and waits for a new leader. Does nothing on a
+/// follower.
 pub(crate) async fn hand_over(handle: &Handle) {
     if !handle.leads() {
         return;
@@ -26,6 +26,6 @@ pub(crate) async fn hand_over(handle: &Handle) {
         }
     });
     if another.await.is_err() {
-        tracing::warn!(to, "nobody took leadership over in time");
+        tracing::warn!(to, "the leadership transfer timed out");
     }
 }

@@ -45,7 +45,7 @@ pub(crate) fn check_operator(
         return Ok(());
     }
     let caller = caller.map_or("nobody", KeyName::as_str);
-    let what = format!("{caller} is no operator of charter epoch {}", in_force.charter.epoch);
+    let what = format!("{caller} is not an operator of charter epoch {}", in_force.charter.epoch);
     let problem = Problem::new(ErrorCode::RoleNotAllowed, what);
     Err(Box::new(problem.with("role", caller).with("admits", "operators")))
 }

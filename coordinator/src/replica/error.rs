@@ -1,6 +1,7 @@
-//! Every refusal of the machine to its stable reason: one exhaustive table, no `_ =>`.
+//! Maps rejections to gRPC statuses with stable reason codes.
 //!
-//! A new variant in `quorate-core` does not compile until it has a row here.
+//! The matches are exhaustive, so a new variant in `quorate-core` does not compile without a row
+//! here.
 
 use std::time::Duration;
 
@@ -16,15 +17,15 @@ use tonic::Status;
 
 use crate::replica::handle::{Handle, ProposeError, ReadError};
 
-/// A log time as it travels.
+/// Converts a log time to protobuf.
 fn timestamp(time: LogTime) -> Timestamp {
     time.into()
 }
 
-/// The reason of a rejection, alone: what `waiting_for` and metrics say.
+/// Returns a rejection's reason code, as used in `waiting_for` and metrics.
 pub(crate) fn code(rejection: &Rejection) -> ErrorCode {
     match rejection {
-        // A quorum whose log has not begun cannot decide anything yet.
+        // Nothing can be decided before the first charter.
         Rejection::NotFounded | Rejection::VersionNotInForce { .. } => NoQuorum,
         Rejection::AlreadyFounded => ExpectationFailed,
         Rejection::WrongOrigin { .. } => WrongOrigin,
@@ -59,7 +60,7 @@ pub(crate) fn code(rejection: &Rejection) -> ErrorCode {
     }
 }
 
-/// A rejection as it travels. `now` is the time from which `RetryInfo` counts.
+/// Converts a rejection. `RetryInfo` counts from `now`.
 pub(crate) fn problem(rejection: &Rejection, now: LogTime) -> Problem {
     let problem = facts(rejection, Problem::new(code(rejection), rejection.to_string()));
     let problem = match rejection.remedy() {
@@ -83,7 +84,7 @@ macro_rules! with {
     };
 }
 
-/// The metadata of the reason's row, from the facts in the rejection.
+/// Returns the metadata of the reason's row, from the facts in the rejection.
 #[rustfmt::skip]
 fn facts(rejection: &Rejection, problem: Problem) -> Problem {
     use Rejection as R;
@@ -162,7 +163,7 @@ fn rule_facts(refused: &RuleRefused, problem: Problem) -> Problem {
         .with("facts", facts.join(" "))
 }
 
-/// A write that the machine did not answer, as it travels.
+/// Converts the error of a write.
 pub(crate) fn propose_status(error: ProposeError, handle: &Handle) -> Status {
     let what = error.to_string();
     match error {
@@ -181,7 +182,7 @@ pub(crate) fn propose_status(error: ProposeError, handle: &Handle) -> Status {
     }
 }
 
-/// A read that cannot be shown to be current, as it travels.
+/// Converts the error of a linearizable read.
 pub(crate) fn read_status(error: &ReadError) -> Status {
     match error {
         ReadError::NoQuorum => no_quorum(error.to_string()).into(),
@@ -189,8 +190,8 @@ pub(crate) fn read_status(error: &ReadError) -> Status {
     }
 }
 
-/// What this replica knows may be old while it is cut off, as a leader too, or since a charter that it has not
-/// seen has removed it. Then a refusal that newer knowledge would end is another coordinator's to say.
+/// Turns a refusal that newer state might lift into `NO_QUORUM` while this replica may be behind,
+/// because it is cut off or was removed. The client then tries another coordinator.
 pub(crate) fn unless_behind(handle: &Handle, refused: Problem) -> Problem {
     let may_pass = matches!(refused.code(), EpochMismatch | UnknownValidator | UnknownDecision);
     if !may_pass || !handle.may_be_behind() {
@@ -218,7 +219,7 @@ fn faulted(fault: &str) -> Status {
     Problem::new(ReplicaFaulted, what).with("fault", fault).into()
 }
 
-/// A field that is not what it should be.
+/// Returns `MALFORMED` for an invalid field.
 pub(crate) fn malformed(field: &str, why: impl std::fmt::Display) -> Status {
     Problem::new(ErrorCode::Malformed, format!("`{field}`: {why}")).with("field", field).into()
 }

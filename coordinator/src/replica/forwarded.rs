@@ -1,8 +1,8 @@
-//! What another coordinator forwards is verified exactly like what comes in at our own door.
+//! Verifies commands that another coordinator forwards, exactly like a client's.
 //!
-//! A peer vouches only for its caller's identity (mutual TLS ended there). Everything else is in
-//! the signed texts, so a lying follower gets nothing into the log that a client could not: but for a
-//! re-issue, which no text asks for, and which can only let a certified action go on.
+//! A peer vouches only for its caller's identity, since mutual TLS ended there. Everything else is
+//! signed, so a Byzantine follower can add nothing that a client could not. The exception is a
+//! re-issue, which is unsigned and can only continue a certified action.
 
 use quorate_attest::{
     history::Refusers, id::KeyName, key::VerifierKey, note::SignatureLine, refusal::Refusal,
@@ -18,7 +18,7 @@ use crate::{admission::Verifiers, replica::handle::Handle};
 /// Verifies a command that coordinator `peer` forwards for `caller`.
 ///
 /// # Errors
-/// What the door would have refused, or a command that only a leader proposes, for itself.
+/// The command fails a client's checks, or is one that only the leader proposes.
 pub(crate) async fn verify(
     handle: &Handle,
     verifiers: &Verifiers,
@@ -49,8 +49,7 @@ pub(crate) async fn verify(
         Body::Act(act) => Body::Act(verify::verified_text(handle, verifiers, act).await?),
         Body::Pause(pause) => Body::Pause(verify::verified_text(handle, verifiers, pause).await?),
         Body::Observe(observe) => {
-            // A coordinator that led until just now forwards observations it holds in nobody's
-            // name.
+            // A former leader forwards the observations it holds without a caller.
             if caller.is_some() {
                 of_caller(caller, &observe.statement.agent)?;
             }
@@ -103,17 +102,17 @@ fn of_caller(caller: Option<&KeyName>, signer: &KeyName) -> Result<(), Status> {
         return Ok(());
     }
     let caller = caller.map_or("nobody", KeyName::as_str);
-    let what = format!("the text is of {signer}, the caller is {caller}");
+    let what = format!("the statement is signed by {signer}, but the caller is {caller}");
     Err(Problem::new(ErrorCode::NotYours, what).with("owner", signer).into())
 }
 
-/// Whose refusals count: those of one decision are all of its epoch, the machine refuses others.
+/// Returns the coordinators whose refusals count. One decision's refusals all have its epoch.
 async fn refusers(handle: &Handle, refusals: &[Signed<Refusal>]) -> Result<Refusers, Status> {
     let in_force = verify::in_force(handle)?.charter.epoch;
     let have = refusals.first().map_or(in_force, |refusal| refusal.statement.epoch);
     let known = handle.machine(move |machine| machine.state().ledger()?.history().refusers(have));
     let mismatch = || {
-        let what = format!("the refusals are of epoch {have}, in force is {in_force}");
+        let what = format!("the refusals are for epoch {have}, but epoch {in_force} is in force");
         let problem = Problem::new(ErrorCode::EpochMismatch, what);
         problem.with("have", have).with("want", in_force).into()
     };

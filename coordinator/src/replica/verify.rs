@@ -1,4 +1,4 @@
-//! Signatures are verified here, once, before a text enters the Raft log.
+//! Verifies signed statements before they enter the Raft log.
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -33,7 +33,7 @@ use crate::{admission::Verifiers, replica::handle::Handle};
 /// a large cluster and a note with all its votes come close.
 pub(crate) const NOTE_BYTES_MAX: usize = 60 * 1024;
 
-/// The charter in force with its keys sorted out, made once per epoch.
+/// The charter in force with its key ring, built once per epoch.
 #[derive(Debug)]
 pub struct InForce {
     /// The charter.
@@ -54,13 +54,13 @@ impl InForce {
     }
 }
 
-/// Where and when a text belongs.
+/// A statement that is bound to a log and an epoch.
 pub(crate) trait Bound: Statement + Send + 'static {
-    /// The log it names.
+    /// Returns the log it names.
     fn origin(&self) -> &Origin;
-    /// The epoch it must be of; `None` where the machine judges it.
+    /// Returns the required epoch, or `None` if the state machine checks it.
     fn epoch(&self) -> Option<Epoch>;
-    /// The agent that speaks in it, and the cluster that it speaks for.
+    /// Returns the agent and cluster that the statement names.
     fn speaker(&self) -> Option<(&KeyName, &ClusterId)> {
         None
     }
@@ -113,7 +113,7 @@ pub(crate) fn may_submit_override(caller: &Identity, note: &[u8]) -> Result<(), 
     Err(problem.with("method", "quorate.v1.Automation/SubmitOverride").into())
 }
 
-/// Parses a note, checks where it belongs, then its signatures: every line must be good and of a
+/// Parses a note and checks its log, epoch and signatures. Every signature must be valid and by a
 /// known key.
 pub(crate) async fn verified<S: Bound>(
     handle: &Handle,
@@ -128,13 +128,13 @@ pub(crate) async fn verified<S: Bound>(
     verified_text(handle, verifiers, signed).await
 }
 
-/// The charter in force, without which nothing can be verified.
+/// Returns the charter in force, without which nothing can be verified.
 pub(crate) fn in_force(handle: &Handle) -> Result<Arc<InForce>, Status> {
     let none = || Problem::new(ErrorCode::NoQuorum, "the log has no charter yet").into();
     handle.in_force().ok_or_else(none)
 }
 
-/// Verifies a parsed statement: where it belongs, its signatures, and the agent that it names.
+/// Verifies a parsed statement's log, epoch, signatures and agent.
 pub(crate) async fn verified_text<S: Bound>(
     handle: &Handle,
     verifiers: &Verifiers,
@@ -147,14 +147,14 @@ pub(crate) async fn verified_text<S: Bound>(
         let answer = check(&signed, &in_force).and_then(|()| check_speaker(&signed, &in_force));
         (signed, answer)
     };
-    // One signature takes less than its call did, and than the way to another thread and back.
+    // Verifying one signature is cheaper than moving to another thread.
     let (signed, answer) = if is_single { checked() } else { verifiers.run(checked).await? };
     let word = if answer.is_ok() { "good" } else { "refused" };
     counter!("quorate_votes_verified_total", "answer" => word).increment(1);
     answer.map(|()| signed).map_err(|refused| unless_behind(handle, *refused).into())
 }
 
-/// A veto, verified.
+/// Verifies a veto.
 pub(crate) async fn verified_veto(
     handle: &Handle,
     verifiers: &Verifiers,
@@ -171,7 +171,7 @@ fn belongs<S: Bound>(statement: &S, charter: &Charter) -> Result<(), Box<Problem
     match statement.epoch() {
         Some(have) if have != charter.epoch => {
             let want = charter.epoch;
-            let what = format!("the text is of epoch {have}, epoch {want} is in force");
+            let what = format!("the statement is for epoch {have}, but epoch {want} is in force");
             let problem = Problem::new(ErrorCode::EpochMismatch, what);
             Err(Box::new(problem.with("have", have).with("want", want)))
         }
@@ -195,7 +195,7 @@ pub(crate) fn proposal_reason(handle: &Handle, proposal: &Proposal) -> Result<()
     belongs(proposal, charter).map_err(|no| unless_behind(handle, *no).into())
 }
 
-/// A text of another log; a drill's or demo's is told apart.
+/// Returns the error for a statement of another log, distinguishing drills and demos.
 pub(crate) fn wrong_origin(have: &Origin, want: &Origin) -> Problem {
     let is_drill = |origin: &Origin| {
         origin.network.as_str().split('/').any(|part| part == "drill" || part == "demo")
@@ -205,12 +205,12 @@ pub(crate) fn wrong_origin(have: &Origin, want: &Origin) -> Problem {
     } else {
         ErrorCode::DrillMismatch
     };
-    let what = format!("the text is for the log {have}, this is {want}");
+    let what = format!("the statement is for the log {have}, but this is {want}");
     Problem::new(code, what).with("have", have).with("want", want)
 }
 
-/// Every line of an amendment must be good: by an operator of the charter before, or of the new
-/// one.
+/// Checks that every signature on an amendment is valid and by an operator of the old or new
+/// charter.
 pub(crate) async fn operators_signed(
     verifiers: &Verifiers,
     signed: Signed<Charter>,
@@ -232,7 +232,7 @@ pub(crate) async fn operators_signed(
         match bad {
             None => Ok(signed),
             Some((code, line)) => {
-                let what = format!("the line of {}+{} does not count", line.name, line.key_id);
+                let what = format!("the signature of {}+{} does not count", line.name, line.key_id);
                 Err(Box::new(
                     Problem::new(code, what)
                         .with("key_id", line.key_id)
@@ -246,7 +246,7 @@ pub(crate) async fn operators_signed(
 }
 
 fn check<S: Statement>(signed: &Signed<S>, in_force: &InForce) -> Result<(), Box<Problem>> {
-    // A line that is there twice says nothing more, and would be stored and told twice.
+    // A duplicate signature would be stored and sent twice.
     let mut keys = BTreeSet::new();
     let twice = signed.lines.iter().find(|line| !keys.insert((&line.name, line.key_id)));
     if let Some(line) = twice {
@@ -267,7 +267,7 @@ fn check_speaker<S: Bound>(signed: &Signed<S>, in_force: &InForce) -> Result<(),
     let other = signed.lines.iter().find(|line| line.name != agent.as_str());
     let what = match other {
         Some(line) => format!("the statement names {agent}, and {} signed it", line.name),
-        None if in_force.charter.operator(agent).is_some() => format!("{agent} is no agent"),
+        None if in_force.charter.operator(agent).is_some() => format!("{agent} is not an agent"),
         None => return authority::check_name(&in_force.charter, agent, Some(cluster)),
     };
     Err(Box::new(Problem::new(ErrorCode::NotYours, what).with("owner", agent)))
@@ -275,7 +275,7 @@ fn check_speaker<S: Bound>(signed: &Signed<S>, in_force: &InForce) -> Result<(),
 
 fn unknown_validator(line: &SignatureLine, in_force: &InForce) -> Problem {
     let epoch = in_force.charter.epoch;
-    let what = format!("{}+{} is no key of the charter of epoch {epoch}", line.name, line.key_id);
+    let what = format!("{}+{} is not a key of the charter of epoch {epoch}", line.name, line.key_id);
     Problem::new(ErrorCode::UnknownValidator, what)
         .with("key_id", line.key_id)
         .with("name", &line.name)
@@ -312,7 +312,7 @@ fn refused(error: &NoteError, in_force: &InForce) -> Problem {
     }
 }
 
-/// Bytes that are no note of the wanted text.
+/// Converts the error of parsing a note.
 pub(crate) fn not_a_note(error: &SignedError) -> Status {
     let code = match error {
         SignedError::Note(_) => ErrorCode::Malformed,
@@ -329,8 +329,8 @@ pub(crate) fn not_a_note(error: &SignedError) -> Status {
     .into()
 }
 
-/// The name of a key that proves nothing, if that is why a charter's line is refused: the key is the
-/// last word of its line.
+/// Returns the name of a weak key, if that is why a charter line was refused. The key is the line's
+/// last word.
 fn weak_key(value: &str) -> Option<&str> {
     let key = value.rsplit(' ').next()?;
     match key.parse::<VerifierKey>() {
@@ -344,7 +344,8 @@ fn weak_key(value: &str) -> Option<&str> {
     }
 }
 
-/// A value that makes no sense is malformed; the right thing in another form is not canonical.
+/// Classifies a parse error: an invalid value is malformed, and a valid one in another form is not
+/// canonical.
 pub(crate) fn text_code(error: &TextError) -> ErrorCode {
     match error {
         TextError::Charter(CharterError::SameKey { .. }) => ErrorCode::DuplicateKey,

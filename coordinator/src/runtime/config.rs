@@ -17,13 +17,13 @@ use serde::Deserialize;
 /// The smallest store quota: one full Raft window, one snapshot and the ballast fit in it.
 const STORE_QUOTA_BYTES_MIN: u64 = 64 * 1024 * 1024;
 
-/// Why a configuration is refused. Each variant names the key and the value that has to change.
+/// An invalid configuration. Each variant names the key and the value to change.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
     /// There is no such file.
     #[error("configuration {path}: there is no such file")]
     Missing {
-        /// Where it should be.
+        /// The path.
         path: PathBuf,
     },
     /// The file is unreadable, not TOML, or has an unknown key or a value of another type.
@@ -31,7 +31,7 @@ pub enum ConfigError {
     Read {
         /// The file that was read.
         path: PathBuf,
-        /// What `config` says: key, value and origin.
+        /// The parser's error, with key, value and origin.
         source: Box<config::ConfigError>,
     },
     /// An address is not `host:port`.
@@ -102,18 +102,19 @@ pub struct TlsFiles {
     pub ca: PathBuf,
 }
 
-/// Raft's timeouts, in milliseconds. A failover takes a sample between the least and the greatest
-/// election timeout. The way to a peer and back, with two fsyncs there, has to take less than half of
-/// the least. What an idle quorum costs falls with the heartbeat. The defaults fail over in about half
-/// a second, and keep an idle coordinator under one percent of a core.
+/// Raft's timeouts, in milliseconds.
+///
+/// A failover takes a random time between the two election timeouts. A round trip to a peer plus
+/// two fsyncs must take less than half of the minimum. The defaults fail over in about half a
+/// second and keep an idle coordinator under 1 % of a core; slower heartbeats cost less.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RaftConfig {
-    /// Between two heartbeats of the leader.
+    /// The heartbeat interval.
     pub heartbeat_ms: u64,
-    /// The least election timeout; also the leader's lease, and the deadline of a vote.
+    /// The minimum election timeout; also the leader's lease and the deadline of a vote.
     pub election_min_ms: u64,
-    /// The greatest election timeout.
+    /// The maximum election timeout.
     pub election_max_ms: u64,
     /// A snapshot is taken each time this many entries were applied.
     pub snapshot_entries: u64,
@@ -144,13 +145,13 @@ impl Default for StoreConfig {
     }
 }
 
-/// What each caller may ask of this process, before anything enters the Raft log.
+/// Per-caller and per-process limits, applied before the Raft log.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct LimitsConfig {
-    /// Calls a caller may make at once after a pause.
+    /// The burst of calls allowed per caller.
     pub caller_burst: u32,
-    /// Calls per second a caller may make for ever.
+    /// The sustained calls per second allowed per caller.
     pub caller_per_second: u32,
     /// Watches one caller may hold open.
     pub caller_watches: u32,
@@ -158,7 +159,7 @@ pub struct LimitsConfig {
     pub queued_writes: u32,
     /// Connections that may be open at once.
     pub connections: usize,
-    /// Of them, from one address.
+    /// The most connections from one address.
     pub connections_per_address: usize,
 }
 
@@ -176,7 +177,7 @@ impl Default for LimitsConfig {
     }
 }
 
-/// The file as it is written; [`Config`] is what is left after checking it.
+/// The file's unvalidated content.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct File {
@@ -327,23 +328,23 @@ impl Config {
 }
 
 impl RaftConfig {
-    /// Time between two heartbeats.
+    /// Returns the heartbeat interval.
     pub fn heartbeat(&self) -> Duration {
         Duration::from_millis(self.heartbeat_ms)
     }
 
-    /// The least election timeout.
+    /// Returns the minimum election timeout.
     pub fn election_min(&self) -> Duration {
         Duration::from_millis(self.election_min_ms)
     }
 
-    /// How long a silent peer is waited for before it is given up: two elections, and no less than a
-    /// disk that works may stall.
+    /// Returns the timeout for a silent peer: two elections, and at least as long as a healthy disk
+    /// may stall.
     pub fn patience(&self) -> Duration {
         (self.election_max() * 2).max(Duration::from_secs(2))
     }
 
-    /// The greatest election timeout.
+    /// Returns the maximum election timeout.
     pub fn election_max(&self) -> Duration {
         Duration::from_millis(self.election_max_ms)
     }

@@ -1,7 +1,5 @@
-//! What a coordinator stands on: its clock, its disk, its network.
-//!
-//! The machine's own everywhere but in a simulation, which brings all three. What runs on them is the
-//! same code in both.
+//! A coordinator's runtime environment: clock, disk and network. A simulation replaces all three
+//! and runs the same code.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 
@@ -18,17 +16,17 @@ use crate::runtime::{clock::Clock, config::Config};
 /// Clock, disk and network of one coordinator.
 #[derive(Clone)]
 pub struct Ground {
-    /// What the leader stamps, and what the door and the cosigner compare with.
+    /// The clock for timestamps, the skew check and cosignatures.
     pub clock: Clock,
-    /// Where the three files of the store are.
+    /// The location of the store.
     pub storage: Storage,
-    /// How other coordinators are reached.
+    /// Opens outgoing connections.
     pub dial: Dial,
-    /// How others reach this one.
+    /// Opens listeners.
     pub listen: Listen,
 }
 
-/// Where the three files of the store are.
+/// The location of the store.
 #[derive(Debug, Clone)]
 pub enum Storage {
     /// In the data directory, each with a thread that writes it.
@@ -46,20 +44,20 @@ pub enum Storage {
 pub type Listen =
     Arc<dyn Fn(SocketAddr) -> BoxFuture<'static, io::Result<Box<dyn Listener>>> + Send + Sync>;
 
-/// Takes connections.
+/// A source of incoming connections.
 pub trait Listener: Send + Sync {
-    /// The next one, and where it comes from.
+    /// Accepts the next connection and returns it with its remote address.
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Io>, SocketAddr)>>;
 
-    /// Where it listens.
+    /// Returns the listening address.
     ///
     /// # Errors
-    /// The system's answer.
+    /// The operating system's error.
     fn address(&self) -> io::Result<SocketAddr>;
 }
 
 impl Ground {
-    /// This machine's.
+    /// Returns the host's real environment.
     pub fn machine() -> Self {
         let listen = |address| -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {
             Box::pin(async move { Ok(Box::new(bind(address)?) as Box<dyn Listener>) })
@@ -72,7 +70,7 @@ impl Ground {
         }
     }
 
-    /// The same with another clock.
+    /// Replaces the clock.
     #[must_use]
     pub fn with_clock(self, clock: Clock) -> Self {
         Self { clock, ..self }
@@ -94,7 +92,7 @@ fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 impl Storage {
-    /// The disk, and how it is written.
+    /// Returns the disk, and how it is written.
     pub(crate) fn of(&self, config: &Config) -> (Disk, WriterMode) {
         match self {
             Self::Directory => (Disk::Directory(config.data_dir.clone()), WriterMode::Thread),

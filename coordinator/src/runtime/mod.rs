@@ -17,7 +17,7 @@ impl Readiness {
         Self { ready: watch::Sender::new(false) }
     }
 
-    /// Whether it serves now.
+    /// Returns whether it serves now.
     pub fn is_ready(&self) -> bool {
         *self.ready.borrow()
     }

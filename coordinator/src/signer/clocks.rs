@@ -1,8 +1,7 @@
-//! Whether anybody would believe the date of a signature.
+//! Tracks peers' clocks, to sign only dates that enough of them accept.
 //!
-//! No verifier accepts a date ahead of its own clock, and a coordinator goes back to an earlier date only
-//! after a wait (`dates`). So it signs only dates that enough others would accept. The answer to each offer
-//! carries the peer's clock.
+//! No verifier accepts a date ahead of its own clock, and a coordinator returns to an earlier date
+//! only after a wait (`dates`). The answer to each offer carries the peer's clock.
 
 use std::collections::BTreeMap;
 
@@ -10,22 +9,22 @@ use tokio::time::Instant;
 
 use crate::runtime::clock::SKEW_MS_MAX;
 
-/// What the others' clocks said.
+/// The latest clock reading of each peer.
 #[derive(Debug, Default)]
 pub(super) struct PeerClocks(BTreeMap<u64, Said>);
 
-/// A clock that was read after `asked`.
+/// A peer's clock, read some time after the request.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Said {
-    /// Milliseconds since 1970; 0 where the peer does not say.
+    /// Milliseconds since 1970, or 0 if the peer sends none.
     pub(super) clock_ms: u64,
-    /// When it was asked.
+    /// The time of the request.
     pub(super) asked: Instant,
 }
 
 impl Said {
-    /// Whether that peer takes `own_ms` for a time that can be. Its clock went on since it was read: by no
-    /// more than has passed since it was asked.
+    /// Returns whether the peer would accept `own_ms`. Its clock has advanced by at most the time
+    /// since the request.
     fn believes(&self, own_ms: u64, now: Instant) -> bool {
         self.clock_ms == 0 || own_ms <= self.at(now).saturating_add(SKEW_MS_MAX)
     }
@@ -38,7 +37,7 @@ impl Said {
 }
 
 impl PeerClocks {
-    /// A peer has answered.
+    /// Records a peer's answer.
     pub(super) fn hear(&mut self, peer: u64, said: Said) {
         self.0.insert(peer, said);
     }
@@ -51,7 +50,7 @@ impl PeerClocks {
         wall.len() > held.len()
     }
 
-    /// How many of `peers` have answered and would believe what is dated `own_ms`.
+    /// Counts the `peers` that have answered and would accept the date `own_ms`.
     pub(super) fn believers(
         &self,
         peers: impl Iterator<Item = u64>,

@@ -1,21 +1,21 @@
-//! Which size to cosign next: one pure function.
+//! Chooses the size to cosign next.
 //!
-//! Coordinators converge because everybody follows the largest head that somebody else signed, and
-//! nobody ever signs a smaller one. Only when nothing is pending does somebody begin: the leader at
-//! once, anybody else if a single leaf is new, or after a while.
+//! Coordinators converge because each follows the largest head that another signed, and none signs
+//! a smaller one. A new size is started only when none is pending: by the leader at once, and by
+//! others if just one leaf is new, or after a timeout.
 
 use std::time::Duration;
 
-/// Leaves that stay uncertified for so long make any coordinator begin, and a pending head that
-/// stays so is not waited for any longer.
+/// After leaves stay uncertified this long, any coordinator starts a new size and ignores pending
+/// ones.
 pub(super) const PATIENCE: Duration = Duration::from_millis(300);
 
-/// What the choice depends on.
+/// The inputs of the choice.
 #[derive(Debug, Clone)]
 pub(super) struct Situation {
     /// The size this coordinator signed last.
     pub(super) signed: u64,
-    /// The largest size it may sign: applied, judged, nothing refused in it.
+    /// The largest size it may sign: applied, verified, and without a refused decision.
     pub(super) signable: u64,
     /// The size of the newest certified head.
     pub(super) certified: u64,
@@ -23,21 +23,21 @@ pub(super) struct Situation {
     pub(super) wanted: Vec<u64>,
     /// Whether this coordinator leads.
     pub(super) leads: bool,
-    /// How long the certified head has trailed the judged leaves.
+    /// The time for which the certified head has trailed the verified leaves.
     pub(super) uncertified: Duration,
     /// Whether the last signature has become old: the newest head is refreshed.
     pub(super) stale: bool,
 }
 
-/// The size to sign now, if any.
+/// Returns the size to sign now, if any.
 pub(super) fn next_size(now: &Situation) -> Option<u64> {
-    // Exactly at a size somebody signed: it is the largest of them that everybody will reach.
+    // Sign exactly a size that another signed; all will reach the largest.
     let wanted = now.wanted.iter().rev().find(|size| **size <= now.signable && **size > now.signed);
     if let Some(size) = wanted {
         return Some(*size);
     }
-    // The others were quicker. It is signed all the same: by its own newest head a coordinator is told
-    // that its disk was restored (*sign-once*).
+    // The others were quicker. Sign anyway: a coordinator's newest head is how a rollback of its
+    // disk is detected (*sign-once*).
     if now.certified > now.signed && now.certified <= now.signable {
         return Some(now.certified);
     }

@@ -1,9 +1,9 @@
-//! Cosignatures straight between coordinators, not through the leader.
+//! Exchanges cosignatures directly between coordinators, bypassing the leader.
 //!
-//! One sender task per peer holds the newest outbox and repeats it until the peer has taken it;
-//! older ones are overwritten, so nothing queues for a peer that is away. The answer brings the
-//! peer's own newest head back, so for heads one working direction is enough. A peer's clock is believed
-//! from an answer alone, since only there is known how old it can be: who reaches nobody cosigns nothing.
+//! One task per peer resends the newest outbox until it is delivered, so nothing queues for a peer
+//! that is down. The answer carries the peer's newest head, so one working direction is enough for
+//! heads. A peer's clock is taken only from answers, whose age is bounded, so a coordinator that
+//! reaches no peer cosigns nothing.
 
 use std::time::Duration;
 
@@ -33,10 +33,10 @@ use crate::{
 
 /// A peer has to answer within this time.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// Waits between attempts at a peer that does not answer: from, doubling, to.
+/// The bounds of the exponential back-off for a silent peer.
 const BACKOFF_MIN: Duration = Duration::from_millis(100);
 const BACKOFF_MAX: Duration = Duration::from_secs(2);
-/// Also without news the outbox is offered this often: it heals what both sides missed.
+/// The interval at which an unchanged outbox is resent, to repair losses.
 const REPEAT: Duration = Duration::from_secs(5);
 /// Items of one kind given and taken in one offer.
 const ITEMS_MAX: usize = 64;
@@ -45,7 +45,7 @@ const ITEMS_BYTES_MAX: usize = 256 * 1024;
 /// The largest message a peer may send here: two kinds of items, a head and an envelope.
 pub(crate) const MESSAGE_BYTES_MAX: usize = 1024 * 1024;
 
-/// What a peer is to know.
+/// The data offered to a peer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Outbox {
     /// Our newest head with our own line.
@@ -56,7 +56,7 @@ pub struct Outbox {
     pub vetoes: Vec<Vec<u8>>,
 }
 
-/// As many of the first items as one offer holds: the caller puts what matters first.
+/// Takes as many leading items as fit in one offer. The caller orders them by importance.
 pub(super) fn bounded(items: impl Iterator<Item = Vec<u8>>) -> Vec<Vec<u8>> {
     let mut left = ITEMS_BYTES_MAX;
     let fits = |item: &Vec<u8>| match left.checked_sub(item.len()) {
@@ -90,7 +90,7 @@ pub async fn offer_to(
                 if let Ok(head) = CosignedHead::parse(&answer.head) {
                     signer.offer_head(head).await;
                 }
-                // Who cosigns has news all the time, and needs nothing.
+                // A peer that is cosigning sends updates anyway.
                 if !is_new && trails(&signer) {
                     catch_up(peer, &peers, &signer).await;
                 }
@@ -128,18 +128,18 @@ async fn offer(peer: u64, peers: &Peers, news: Outbox) -> Result<OfferResponse, 
     };
     timeout(ANSWER_WITHIN, client.offer(request))
         .await
-        .map_err(|_| Status::deadline_exceeded("the peer is silent"))?
+        .map_err(|_| Status::deadline_exceeded("the peer did not answer in time"))?
         .map(Response::into_inner)
 }
 
-/// Whether leaves were judged here that nobody is known to have certified.
+/// Returns whether verified leaves are not known to be certified.
 fn trails(signer: &SignerHandle) -> bool {
     let certified = signer.certified().borrow().as_ref().map_or(0, |certified| certified.size);
     signer.state().borrow().judged > certified
 }
 
-/// Takes over what `peer` has certified. Whoever became a coordinator since may need it: refusals are
-/// forgotten once a head is certified over them, and without them no void is believed.
+/// Fetches the head that `peer` has certified. A new coordinator may need it: refusals are dropped
+/// once a head is certified over them, and a void cannot be verified without them.
 async fn catch_up(peer: u64, peers: &Peers, signer: &SignerHandle) {
     let Ok(mut client) = peers.exchange(peer) else { return };
     let newest = FetchRequest { envelope: Some(peers.desk().envelope(peer)), size: 0 };
@@ -195,7 +195,7 @@ impl exchange_server::Exchange for ExchangeServer {
             if let Ok(veto) = verified_veto(&self.handle, &self.verifiers, note).await {
                 self.signer.hold_veto(veto).await;
             }
-            // Forged ones wait for nothing, and must not keep this thread from a heartbeat.
+            // Rejecting forged vetoes never awaits, and must not delay heartbeats.
             tokio::task::yield_now().await;
         }
         let applied_size = self.handle.leaves().size().get();

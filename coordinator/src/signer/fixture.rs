@@ -133,12 +133,12 @@ pub(super) fn founding(charter: Charter) -> Leaf {
     Leaf::Charter(Signed::new(charter, lines))
 }
 
-/// The log of that charter alone.
+/// Returns the log of that charter alone.
 pub(super) fn history() -> History {
     History::found(&founding(charter()), Signatures::Verify).unwrap().0
 }
 
-/// The log after an amendment of it.
+/// Returns the log after an amendment of it.
 pub(super) fn amended(change: impl FnOnce(&mut Charter)) -> History {
     let mut history = history();
     let mut next = charter();
@@ -169,7 +169,7 @@ pub(super) fn decision(proposal: &Proposal, number: u64) -> Decision {
     }
 }
 
-/// The void of a decision that was refused.
+/// Returns the void of a decision that was refused.
 pub(super) fn void(decision: &Decision) -> Void {
     Void {
         origin: origin(),

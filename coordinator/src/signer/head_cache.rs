@@ -1,9 +1,8 @@
-//! Heads of this log, kept beside the store: the newest certified one, and each coordinator's
-//! largest.
+//! A file cache of the newest certified head and of each coordinator's largest head.
 //!
-//! They are not this coordinator's own promises (those are in the sign-once store), so losing them
-//! harms nothing: peers have them too. They let a restarted quorum tell one of its members that its
-//! disk was rolled back, and serve certificates before the first new signature.
+//! Losing it is harmless: peers have the same heads, and this coordinator's own signatures are in
+//! the sign-once store. After a full restart it lets coordinators detect a peer's rolled-back disk,
+//! and serve certificates before the first new signature.
 
 use std::{
     collections::BTreeMap,
@@ -30,14 +29,14 @@ pub(super) struct Shelf {
 }
 
 impl Shelf {
-    /// The shelf of a data directory; made if it is not there.
+    /// Opens the cache in a data directory, creating it if needed.
     pub(super) fn open(data_dir: &Path) -> io::Result<Self> {
         let folder = data_dir.join(HEADS_FOLDER);
         fs::create_dir_all(&folder)?;
         Ok(Self { folder, written: BTreeMap::new() })
     }
 
-    /// Every head on the shelf. Files that are no heads are ignored: they are only hints.
+    /// Loads all heads, ignoring invalid files.
     pub(super) fn load(&self) -> io::Result<Vec<CosignedHead>> {
         let mut heads = Vec::new();
         for entry in fs::read_dir(&self.folder)? {
@@ -49,14 +48,14 @@ impl Shelf {
             match CosignedHead::parse(&file::read(&path, HEAD_BYTES_MAX)?) {
                 Ok(head) => heads.push(head),
                 Err(refused) => {
-                    tracing::warn!(path = %path.display(), %refused, "a kept head is ignored")
+                    tracing::warn!(path = %path.display(), %refused, "ignoring an invalid cached head")
                 }
             }
         }
         Ok(heads)
     }
 
-    /// Keeps proof of a lie for a person. The first one under a name stays.
+    /// Saves evidence of misbehaviour for operators. The first file under a name is kept.
     pub(super) fn evidence(&self, name: &str, bytes: &[u8]) -> io::Result<()> {
         let path = self.folder.join(format!("{name}.evidence"));
         if path.exists() { Ok(()) } else { fs::write(path, bytes) }

@@ -1,7 +1,8 @@
-//! Vetoes and observations this coordinator holds itself: what a leader cannot withhold.
+//! Vetoes and observations that this coordinator received directly. They are checked before
+//! cosigning, in case the leader withheld them.
 //!
-//! Operators and agents send them to every coordinator. They were verified at the door; here they
-//! are kept, bounded, for the check before a cosignature.
+//! Operators and agents send them to every coordinator. They are verified on arrival and kept in
+//! bounded memory.
 
 use std::{
     collections::{BTreeMap, btree_map::Entry},
@@ -20,27 +21,27 @@ use quorate_attest::{
 };
 use quorate_core::{Seen, seen};
 
-/// Vetoes kept of one operator; its oldest go first. It may come before the proposal, which a
-/// leader could hold back until it is decided, so the number is all that bounds them.
+/// The most vetoes kept per operator; the oldest is dropped first. A veto may arrive before its
+/// proposal, which a leader could withhold, so only their number is bounded.
 const OF_OPERATOR_MAX: usize = 256;
 /// Vetoes kept of one agent: those of its own proposals, of which 8 may be open.
 const OF_AGENT_MAX: usize = 16;
 
-/// What is held.
+/// The held vetoes and observations.
 #[derive(Debug, Default)]
 pub struct Held {
     /// One line of one signer each, with the order in which they came.
     vetoes: BTreeMap<(ProposalId, KeyName), (u64, Signed<Veto>)>,
     came: u64,
     observations: BTreeMap<KeyName, Arc<Signed<Observe>>>,
-    /// The newest word of each agent that a member is up. A later one that says otherwise takes no
-    /// sign of life back: silence counts from it (*floor*). One observation is shared by all its members.
+    /// Each agent's newest report of each member as up. A later report does not erase that sign of
+    /// life (*floor*). One observation is shared by all its members.
     alive: BTreeMap<KeyName, BTreeMap<MemberId, Arc<Signed<Observe>>>>,
 }
 
 impl Held {
-    /// Keeps the verified lines of a veto, each for itself: one that does not count must not stand
-    /// before one that does. Answers whether anything is new.
+    /// Stores each verified signature of a veto separately, so that one that does not count cannot
+    /// hide one that does. Returns whether any is new.
     pub fn veto(&mut self, veto: &Signed<Veto>, charter: &Charter) -> bool {
         let mut is_new = false;
         for line in &veto.lines {
@@ -78,7 +79,7 @@ impl Held {
     }
 
     /// Keeps an agent's newest observation, and its newest sign of life of each member of the
-    /// charter; answers whether it is newer than what was held.
+    /// charter; returns whether it is newer than what was held.
     pub fn observe(&mut self, observe: Signed<Observe>, charter: &Charter) -> bool {
         let agent = observe.statement.agent.clone();
         let observe = Arc::new(observe);
@@ -119,12 +120,11 @@ impl Held {
         }
     }
 
-    /// Whether a held veto ends this decision: one that counts, or its proposer's own, who withdraws.
-    /// Whoever could veto it when it was made still can: the charter of its own epoch says.
+    /// Returns whether a held veto or withdrawal counts against this decision, by the charter of
+    /// its epoch.
     ///
-    /// None stands against an abandon, not even a withdrawal: it takes no slot, so no void could
-    /// resolve its refusal, and nothing would be certified any more. Until it is decided the machine
-    /// takes the withdrawal.
+    /// None counts against an abandon: it takes no slot, so no void could resolve a refusal, and
+    /// certification would stop. The state machine accepts its withdrawal until it is decided.
     pub fn vetoes_against(&self, history: &History, decision: &Decision) -> bool {
         let proposal = &decision.proposal;
         let (charter, id) = (charter_of(history, decision), proposal.id());
@@ -136,14 +136,15 @@ impl Held {
                 .any(|(_, signer)| effect_of_veto(charter, proposal, signer).is_some())
     }
 
-    /// Every veto held, the newest first.
+    /// Returns every held veto, newest first.
     pub fn vetoes(&self) -> impl Iterator<Item = &Signed<Veto>> {
         let mut vetoes: Vec<_> = self.vetoes.values().collect();
         vetoes.sort_unstable_by_key(|(came, _)| std::cmp::Reverse(*came));
         vetoes.into_iter().map(|(_, veto)| veto)
     }
 
-    /// The newest observation of every agent, and before it those of which it hides a sign of life.
+    /// Returns each agent's newest observation, preceded by older ones with signs of life that it
+    /// lacks.
     pub fn observations(&self) -> impl Iterator<Item = &Signed<Observe>> {
         self.observations.iter().flat_map(|(agent, newest)| {
             let older = self.alive.get(agent).into_iter().flat_map(BTreeMap::values);
@@ -156,8 +157,8 @@ impl Held {
     }
 }
 
-/// The charter a decision was made under. If that is forgotten nobody may start the decision any
-/// more, and the one in force has to do.
+/// Returns the charter of a decision's epoch. If that is gone, the decision can no longer start,
+/// and the current one is used.
 pub(super) fn charter_of<'a>(history: &'a History, decision: &Decision) -> &'a Charter {
     history.charter_of_epoch(decision.epoch).unwrap_or(history.charter())
 }

@@ -1,24 +1,21 @@
-//! What keeps a leader from dating a decision back (*budget*, *authority*: facts and windows are
-//! judged by a decision's own time).
+//! Detects a leader that backdates decisions (*budget*, *authority*: facts and windows are
+//! evaluated at a decision's own time).
 //!
-//! The leader stamps log time. A time ahead of our own clock is refused as it comes; a time behind
-//! it may be honest, because whoever was away is shown old entries late. So a leader is held to its
-//! own words. Its message is *calm* when it ends exactly at its commit index: it has nothing on its
-//! way to us. Were it honest, whatever it appends later is stamped later. We write down our own
-//! time, wait until that index is applied and whatever was in a buffer has come, look how many
-//! leaves there are, judge all of them, and only then keep the mark: *at this time this leader had
-//! this many leaves*. A decision behind the mark that is dated more than the bound before it
-//! contradicts its own leader.
+//! An old timestamp alone proves nothing, because entries arrive late after a partition. But once a
+//! message ends exactly at the leader's commit index, a correct leader stamps all later entries
+//! later. On such a message we note our own time, wait until its index is applied and buffers have
+//! drained, verify all leaves, and record a mark: *at this time this leader had this many leaves*.
+//! A later decision dated more than the bound before the mark is refused.
 //!
 //! Invariants:
 //!
-//! * A mark holds against entries of the same term only. Another leader's may have been appended
-//!   while a deposed one went on calling us, and are shown to us after the cut.
-//! * A mark's size is read after its index was applied, so what was caught up with lies below it.
-//! * A mark replaces another only after every decision below it was held against that one.
+//! * A mark applies only to entries of its term. Another leader may have appended entries while a
+//!   deposed one still sent heartbeats.
+//! * A mark's size is read after its index was applied, so entries from catching up lie below it.
+//! * A mark replaces another only after every decision below it was checked against the old one.
 //!
-//! Continuations are stamped anew like every command, so they are held to it as well. An abandon is
-//! not refused for its time: see [`Liveness::refuses_time_of`].
+//! Continuations get new timestamps and are checked too. Abandons are exempt: see
+//! [`Liveness::refuses_time_of`].
 
 use std::time::Duration;
 
@@ -30,13 +27,11 @@ use tokio::time::Instant;
 
 use crate::replica::raft::skew_check::Calm;
 
-/// A decision dated further from our own clock than this is refused: ahead of it now, or behind it
-/// when the leader was calm. An honest clock differs by 2 s at most; the rest is for entries that
-/// wait in a queue or for a majority, and for a machine under load.
+/// A decision is refused if it is dated this far ahead of our clock, or this far before a mark.
+/// Correct clocks differ by at most 2 s; the rest allows for queueing, replication and load.
 const CLOCK_REFUSED: Span = Span::from_millis(10_000);
 
-/// What was sent before a calm message may still be on its way through our own buffers, if this
-/// process was not scheduled for a while: it has to be applied before the leaves are counted.
+/// The time for earlier messages to leave our buffers and be applied before leaves are counted.
 const SETTLE: Duration = Duration::from_secs(2);
 
 /// At `at`, by our own clock, the leader of `term` had `size` leaves.
@@ -47,7 +42,7 @@ struct Mark {
     size: u64,
 }
 
-/// What the present leader has shown.
+/// The marks of the current leader.
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
     pending: Option<Calm>,
@@ -55,8 +50,8 @@ pub(super) struct Liveness {
 }
 
 impl Liveness {
-    /// Takes the newest calm message. One that is waited for stays until it was counted, or a log
-    /// that always moves would never be marked; but none is waited for in vain.
+    /// Takes the newest idle message. A pending one is kept until it is counted, or a busy log
+    /// would never be marked, unless it can no longer become due.
     pub(super) fn hear(&mut self, newest: Option<Calm>) {
         let Some(newest) = newest else { return };
         let keeps = |known: &Calm| known.term == newest.term && known.index <= newest.index;
@@ -65,30 +60,29 @@ impl Liveness {
         }
     }
 
-    /// The calm message that can be counted, if everything up to `applied` is. To be asked before
-    /// the leaves are looked at.
+    /// Returns the idle message that can be counted once `applied` is reached. Call it before
+    /// reading the leaves.
     pub(super) fn due(&self, applied: u64, now: Instant) -> Option<Calm> {
         let has_settled = |calm: &Calm| now.saturating_duration_since(calm.heard) >= SETTLE;
         self.pending.filter(|calm| calm.index <= applied && has_settled(calm))
     }
 
-    /// Keeps the mark of a calm message that was due, once all of `size` leaves have been judged.
+    /// Records the mark of a due message, once all `size` leaves are verified.
     pub(super) fn mark(&mut self, calm: Calm, size: u64) {
         self.mark = Some(Mark { term: calm.term, at: calm.at, size });
         self.pending = None;
     }
 
-    /// When the leader was last found calm.
+    /// Returns the time of the newest mark.
     pub(super) fn marked(&self) -> Option<LogTime> {
         self.mark.map(|mark| mark.at)
     }
 
-    /// Whether a decision at `leaf` is to be refused for its time; `term` as below.
+    /// Returns whether the decision at `leaf` must be refused for its time; `term` as below.
     ///
-    /// Never an abandon: it takes no slot, so no void could resolve its refusal, and nothing would
-    /// be certified any more. Dated back it is still what two operators signed, of the decision that
-    /// holds the slot, and the older its time the longer it has to wait for that one's expiry. Dated
-    /// ahead it is not cosigned until our own clock is there, which needs no refusal.
+    /// An abandon never is: it takes no slot, so no void could resolve a refusal, and certification
+    /// would stop. Backdating it gains nothing, because two operators signed it and it must still
+    /// follow the abandoned decision's expiry. One dated ahead simply waits for our clock.
     pub(super) fn refuses_time_of(
         &self,
         decision: &Decision,
@@ -101,9 +95,9 @@ impl Liveness {
             && (time.since(now) > CLOCK_REFUSED || self.is_dated_back(leaf, term, time, now))
     }
 
-    /// Whether a decision at `leaf` is dated back to `time`. `term` is of an entry at or behind the
-    /// one that made the leaf; terms never fall, so the leaf is of the mark's leader if both agree.
-    /// A clock of ours that was set back since says no more than it says now.
+    /// Returns whether the decision at `leaf` is backdated to `time`. `term` is that of an entry at
+    /// or after the leaf's; terms never decrease, so if it equals the mark's, the leader is the
+    /// same. The mark's time is capped by our current clock.
     fn is_dated_back(&self, leaf: u64, term: u64, time: LogTime, now: LogTime) -> bool {
         self.mark.is_some_and(|mark| {
             mark.term == term && leaf >= mark.size && mark.at.min(now).since(time) > CLOCK_REFUSED

@@ -1,12 +1,11 @@
-//! The signer: what this coordinator cosigns, and when.
+//! The signer, which decides what this coordinator cosigns, and when.
 //!
-//! One task owns everything; others send it messages. A head is cosigned only after this replica's
-//! own state machine applied it and every new leaf was judged again here (`verify`), and only
-//! through the sign-once store, which makes it durable before it is released. Reading order:
-//! `verify` (the second judge, with `pinned`, `suspect` and `lie`), `held` (vetoes and facts a leader cannot
-//! withhold), `liveness` (a leader that dates back), `book` (whose line under which head, with `certified`, `taken`,
-//! `policies`, `whole` and `foreign`), `clocks` (a date that nobody believes is not signed), `dates` (after a clock step), `cosign` (which size next, and
-//! what stands against it), `exchange` (straight to the other coordinators).
+//! One task owns all state. It cosigns a head only after this replica applied it and `verify`
+//! re-verified every new leaf, and only through the sign-once store.
+//!
+//! `held` keeps vetoes and facts that a leader could withhold, and `liveness` detects backdating.
+//! `tracker` collects cosignatures, `cosign` picks the next size, `clocks` and `dates` pick the
+//! date, and `exchange` talks to the other coordinators.
 
 mod cancels;
 mod clocks;
@@ -55,17 +54,17 @@ pub use self::{
 /// Messages that wait for the signer. Senders wait; nothing is lost.
 const QUEUE_MAX: usize = 256;
 
-/// What the signer is told and asked.
+/// A request to the signer's task.
 enum Message {
     /// A note with cosignature lines, from a peer.
     Head(CosignedHead),
-    /// What a peer's clock says.
+    /// A peer's clock reading.
     Clock(u64, Said),
     /// Signed refusals, from a peer.
     Refusals(Vec<Signed<Refusal>>),
-    /// A veto, verified at the door.
+    /// A verified veto.
     Veto(Signed<Veto>),
-    /// An observation, verified at the door.
+    /// A verified observation.
     Observe(Signed<Observe>),
     /// A claim on this proposal that is about to be confirmed to an agent.
     Claim(ClusterId, ProposalId, oneshot::Sender<()>),
@@ -73,11 +72,11 @@ enum Message {
     HeadAt(u64, oneshot::Sender<Option<CosignedHead>>),
     /// The largest head that a coordinator has cosigned.
     NewestOf(u64, oneshot::Sender<Option<CosignedHead>>),
-    /// What is held, for the leader to propose.
+    /// Requests the held statements, for the leader to propose.
     Held(oneshot::Sender<HeldCopy>),
 }
 
-/// A copy of what is held.
+/// A copy of the held vetoes and observations.
 #[derive(Debug, Clone, Default)]
 pub struct HeldCopy {
     /// Vetoes.
@@ -86,24 +85,25 @@ pub struct HeldCopy {
     pub observations: Vec<Signed<Observe>>,
 }
 
-/// Where the signer stands, for status, metrics and alarms.
+/// The signer's progress, for status, metrics and alarms.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct SignerState {
-    /// Leaves judged.
+    /// The number of verified leaves.
     pub judged: u64,
     /// The size this coordinator signed last.
     pub signed: u64,
-    /// Why it stopped signing for good, if it did.
+    /// The reason why it stopped signing for good, if it did.
     pub stopped: Option<String>,
     /// Sizes of the largest heads known, by coordinator id.
     pub cosigned: std::collections::BTreeMap<u64, u64>,
-    /// When the leader was last found calm: it cannot date a decision back behind that.
+    /// The last time the leader had no uncommitted entries. It cannot backdate a decision beyond
+    /// that.
     pub calm: Option<LogTime>,
-    /// Refusals known, by everybody.
+    /// All known refusals.
     pub refusals: Arc<[Signed<Refusal>]>,
 }
 
-/// Speaks to the signer. Cheap to clone.
+/// A handle to the signer. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct SignerHandle {
     inbox: mpsc::Sender<Message>,
@@ -113,12 +113,12 @@ pub struct SignerHandle {
 }
 
 impl SignerHandle {
-    /// The newest certified head; changes when it grows or is refreshed.
+    /// Returns the newest certified head; changes when it grows or is refreshed.
     pub fn certified(&self) -> watch::Receiver<Option<Arc<Certified>>> {
         self.certified.clone()
     }
 
-    /// Where the signer stands.
+    /// Returns a watch of the signer's progress.
     pub fn state(&self) -> watch::Receiver<SignerState> {
         self.state.clone()
     }
@@ -143,37 +143,38 @@ impl SignerHandle {
         self.ask(|answer| Message::Claim(cluster, proposal, answer)).await;
     }
 
-    /// Hands over a note with cosignature lines; each line is verified.
+    /// Submits a cosigned head, whose signatures are then verified.
     pub async fn offer_head(&self, head: CosignedHead) {
         self.send(Message::Head(head)).await;
     }
 
-    /// Hands over what a peer's clock said after it was asked; 0 if it does not say.
+    /// Submits a peer's clock, read after the instant `asked`; 0 if the peer sends none.
     pub async fn hear_clock(&self, peer: u64, clock_ms: u64, asked: Instant) {
         self.send(Message::Clock(peer, Said { clock_ms, asked })).await;
     }
 
-    /// Hands over refusals; each is verified.
+    /// Submits refusals, which are then verified.
     pub async fn offer_refusals(&self, refusals: Vec<Signed<Refusal>>) {
         self.send(Message::Refusals(refusals)).await;
     }
 
-    /// Every line known for a size; 0 is the newest certified head.
+    /// Returns the head of a size with all known signatures. Size 0 means the newest certified
+    /// head.
     pub async fn head_at(&self, size: u64) -> Option<CosignedHead> {
         self.ask(|answer| Message::HeadAt(size, answer)).await.flatten()
     }
 
-    /// The largest head that coordinator `id` has cosigned.
+    /// Returns the largest head that coordinator `id` has cosigned.
     pub async fn newest_of(&self, id: u64) -> Option<CosignedHead> {
         self.ask(|answer| Message::NewestOf(id, answer)).await.flatten()
     }
 
-    /// What is held, for the leader to propose.
+    /// Returns the held statements, for the leader to propose.
     pub async fn held(&self) -> HeldCopy {
         self.ask(Message::Held).await.unwrap_or_default()
     }
 
-    /// Refusals known. Whoever asks does not wait for what is being judged or signed.
+    /// Returns the known refusals, without waiting for the signer's task.
     pub fn refusals(&self) -> Arc<[Signed<Refusal>]> {
         Arc::clone(&self.state.borrow().refusals)
     }

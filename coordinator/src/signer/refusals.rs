@@ -1,14 +1,11 @@
-//! Refusals of decisions: whose are known, and whether they bear a void.
+//! The known refusals of decisions, which justify a void.
 //!
 //! Invariants:
 //!
-//! * a refusal is kept only after its signature was verified, one of each coordinator for each
-//!   leaf;
-//! * this coordinator's own are never crowded out, whatever peers send;
-//! * of leaves that were judged here, only refusals of a decision that really stands there are
-//!   kept,
-//!   and of leaves ahead of that a bounded number of each peer: memory is bounded by what is
-//!   uncertified.
+//! * only verified refusals are kept, one per coordinator and leaf;
+//! * peers' refusals never evict this coordinator's own;
+//! * for verified leaves, only refusals that match the decision there are kept, and for later
+//!   leaves a bounded number per peer, so memory is bounded by what is uncertified.
 
 use std::collections::BTreeMap;
 
@@ -16,11 +13,10 @@ use quorate_attest::{id::KeyName, refusal::Refusal, signed::Signed};
 
 use super::verify::Suspect;
 
-/// Refusals of leaves that were not judged here yet, kept for each peer. It repeats its refusals,
-/// so the others come again.
+/// The most refusals kept per peer for leaves that are not verified yet. Peers resend the rest.
 const AHEAD_MAX: usize = 16;
 
-/// What is known, by leaf and by who signed.
+/// The refusals by leaf and signer.
 #[derive(Debug)]
 pub(super) struct Refusals {
     own: KeyName,
@@ -38,7 +34,7 @@ impl Refusals {
         self.by_leaf.entry(leaf).or_default().insert(self.own.clone(), refusal);
     }
 
-    /// Keeps a verified refusal of a peer, if it is of the decision that stands there.
+    /// Keeps a peer's verified refusal, if it matches the decision at its leaf.
     pub(super) fn keep<'s>(
         &mut self,
         signer: KeyName,
@@ -58,7 +54,7 @@ impl Refusals {
         }
     }
 
-    /// Leaves below `judged` are known now: forgets what peers refused that does not stand there.
+    /// Drops peers' refusals that do not match the leaves below `judged`.
     pub(super) fn sift<'s>(&mut self, judged: u64, suspect: impl Fn(u64) -> Option<&'s Suspect>) {
         let own = &self.own;
         self.by_leaf.retain(|leaf, by| {
@@ -72,12 +68,12 @@ impl Refusals {
         });
     }
 
-    /// k coordinators certified what lies below `size`: no void can name it any more.
+    /// Drops refusals below the certified `size`, which no void can name any more.
     pub(super) fn forget_below(&mut self, size: u64) {
         self.by_leaf = self.by_leaf.split_off(&size);
     }
 
-    /// Whether this coordinator refused the decision at `leaf`.
+    /// Returns whether this coordinator refused the decision at `leaf`.
     pub(super) fn has_own(&self, leaf: u64) -> bool {
         self.by_leaf.get(&leaf).is_some_and(|by| by.contains_key(&self.own))
     }
@@ -88,13 +84,13 @@ impl Refusals {
         by.filter(|refusal| is_of(&refusal.statement, suspect)).cloned().collect()
     }
 
-    /// Whether a coordinator refused this decision.
+    /// Returns whether a coordinator refused this decision.
     pub(super) fn has(&self, suspect: &Suspect, by: &KeyName) -> bool {
         let refusal = self.by_leaf.get(&suspect.index).and_then(|known| known.get(by));
         refusal.is_some_and(|refusal| is_of(&refusal.statement, suspect))
     }
 
-    /// All that are known: own ones first, the lowest leaf first, because it is resolved first.
+    /// Returns all refusals: our own first, then by ascending leaf, the order of their resolution.
     pub(super) fn all(&self) -> impl Iterator<Item = &Signed<Refusal>> {
         let own = self.by_leaf.values().filter_map(|by| by.get(&self.own));
         let others = self.by_leaf.values().flatten().filter(|(name, _)| **name != self.own);

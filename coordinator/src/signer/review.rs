@@ -1,4 +1,4 @@
-//! Judging new leaves, and refusing what something held here stands against.
+//! Verifies new leaves, and refuses decisions that a held veto or observation contradicts.
 
 use std::time::Duration;
 
@@ -24,11 +24,11 @@ use crate::replica::handle::Asked;
 
 /// The leader proposes the same refusals again only after this time.
 const PROPOSE_AGAIN: Duration = Duration::from_secs(2);
-/// Whoever has judged a long log hears within this time that others have certified it.
+/// The time to wait, after verifying a long log, for the news that others have certified it.
 const CERTIFIED_WITHIN: Duration = Duration::from_secs(10);
 
 impl Task {
-    /// Judges the next leaves off the runtime's threads.
+    /// Verifies the next leaves on a blocking thread.
     pub(super) async fn judge(&mut self, view: LeavesView) -> (Option<LeavesView>, bool) {
         let Some(mut verifier) = self.verifier.take() else { return (Some(view), false) };
         if verifier.size() == view.size().get() || self.stopped.is_some() {
@@ -40,7 +40,7 @@ impl Task {
             (verifier, view, result)
         });
         let Ok((mut verifier, view, result)) = judged.await else {
-            self.stop("the second judge panicked".to_owned());
+            self.stop("the leaf verifier panicked".to_owned());
             return (None, false);
         };
         for (index, charter) in verifier.take_charters() {
@@ -67,8 +67,8 @@ impl Task {
         }
     }
 
-    /// The machine came from a snapshot: its ledger has to be what the leaves make of it. The
-    /// machine is read before the leaves are looked at, so they reach at least as far.
+    /// Has a restored state machine's ledger compared with the leaves. The state is read before the
+    /// leaves, so they reach at least as far.
     pub(super) async fn expect_ledger(&mut self) {
         let restored = *self.restored.borrow();
         if restored == self.compared {
@@ -85,8 +85,7 @@ impl Task {
             self.differs(&differs).await;
         }
         self.compared = restored;
-        // Where somebody may lie, a machine that another one sent says neither what its decisions rested on nor since
-        // when approvals are known.
+        // If f ≥ 1, a peer's snapshot is not trusted for decisions' inputs or approval times.
         if restored > self.installed && self.charter.faults > 0 {
             self.hearsay = said.map_or(0, |(size, _)| size);
             self.windows = Windows::default();
@@ -107,27 +106,27 @@ impl Task {
             Ok(policy) => self.book.policy_from(if index == 0 { 0 } else { index + 1 }, policy),
             Err(error) => return self.stop(format!("the charter at leaf {index}: {error}")),
         }
-        // Where the log is judged again, the newest one stays in force.
+        // When the log is verified again, the newest charter stays in force.
         if charter.epoch >= self.charter.epoch {
             self.charter = charter;
         }
     }
 
-    /// Whether every decision that was forgotten unexamined is certified. If others do not certify it without this
-    /// coordinator, the log is judged again, and none is forgotten.
+    /// Returns whether every decision that was dropped unexamined is certified. If others do not
+    /// certify it, the log is verified again without dropping any.
     pub(super) fn has_examined(&mut self, more: bool) -> bool {
         let Some(verifier) = &self.verifier else { return false };
         if self.book.certified_size() >= verifier.forgotten() {
             self.unexamined_since = None;
             return true;
         }
-        // Whoever hears of too few others does not know what they have certified.
+        // With too few peers in reach, we cannot know what they certified.
         if more || self.stopped.is_some() || !self.is_believed() {
             self.unexamined_since = None;
             return false;
         }
         if self.unexamined_since.get_or_insert_with(Instant::now).elapsed() > CERTIFIED_WITHIN {
-            tracing::warn!("nobody has certified a long log: all of it is judged again");
+            tracing::warn!("a long log is not certified by others; verifying all of it again");
             self.verifier.iter_mut().for_each(|verifier| verifier.begin_again(self.signed));
             // Its ledger has to be compared with the machine's again, too.
             self.compared = 0;
@@ -136,15 +135,15 @@ impl Task {
         false
     }
 
-    /// Refuses every decision that something held here stands against; answers whether each was
-    /// considered, and what had to be refused was.
+    /// Refuses every decision that a held statement contradicts. Returns whether all were checked
+    /// and all needed refusals signed.
     pub(super) async fn refuse_suspects(&mut self) -> bool {
         let from = self.signed.max(self.book.certified_size());
         let Some(verifier) = &self.verifier else { return false };
         let suspects: Vec<Suspect> = verifier
             .suspects_from(from)
             .filter(|suspect| suspect.abandoned.is_none())
-            // A void that too few vouch for hides no veto.
+            // A void with too few refusals hides no veto.
             .filter(|suspect| suspect.voided.is_none() || !self.enough_refuse(verifier, suspect))
             .filter(|suspect| !self.has_refused(suspect.index))
             .cloned()
@@ -168,26 +167,26 @@ impl Task {
         self.refused.has_own(leaf)
     }
 
-    /// What stands against a decision. If that cannot be told, it is not signed alone: it has ended since, and the
-    /// next view of the log shows how, or others vouch for it.
+    /// Returns the cause for refusing a decision. If that cannot be determined, the decision is not
+    /// signed alone until the log shows how it ended, or others vouch for it.
     async fn cause_against(&self, suspect: &Suspect) -> Result<Option<Cause>, NoGrounds> {
         let decision = &suspect.decision;
         let now = self.handle.clock().now();
-        // The machine has applied at least what the judged view holds.
+        // The state machine has applied at least the verified leaves.
         let term = self.handle.machine(|machine| machine.state().applied().term);
         let term = term.map_err(|_| NoGrounds)?;
         if self.liveness.refuses_time_of(decision, suspect.index, term, now) {
             return Ok(Some(Cause::Clock));
         }
-        // What goes on was decided before: a veto comes too late for it, and would only stand
-        // before the rollback that a harmful effect needs.
+        // A veto is too late for a continuation, and would only block the rollback of a harmful
+        // effect.
         let history = self.verifier.as_ref().and_then(Verifier::history).ok_or(NoGrounds)?;
         if decision.continues.is_none() && self.held.vetoes_against(history, decision) {
             return Ok(Some(Cause::Vetoed));
         }
         if suspect.voided.is_some() {
-            // Too few vouch for the void, and the machine has forgotten the decision: whoever has not signed it
-            // makes the void a true one.
+            // The void has too few refusals and the decision's state is gone, so our refusal makes
+            // the void valid.
             return Ok(Some(Cause::Contradicted));
         }
         if !decision.proposal.kind.takes_slot() {
@@ -218,8 +217,8 @@ impl Task {
         }
     }
 
-    /// Whether more than f others signed a head in which the decision stands alone: one of them is honest, and could
-    /// tell.
+    /// Returns whether more than f others, so at least one correct coordinator, signed a head with
+    /// the decision unresolved.
     fn is_vouched_for(&self, suspect: &Suspect) -> bool {
         let Ok(view) = self.handle.leaves().view() else { return false };
         let sizes = suspect.index + 1..=self.judged();
@@ -227,11 +226,11 @@ impl Task {
         signers as u64 > u64::from(self.charter.faults)
     }
 
-    /// Signs a refusal; answers whether that is done, or came too late for good.
+    /// Signs a refusal. Returns whether it is signed, or can never be.
     async fn refuse(&mut self, suspect: &Suspect, cause: Cause) -> bool {
         let Some(leaf) = suspect.leaf() else { return false };
         let refusal = Refusal {
-            // Of the decision: a charter that came since changes nothing of what is refused.
+            // Use the decision's origin and epoch, regardless of later charters.
             origin: suspect.decision.origin.clone(),
             epoch: suspect.decision.epoch,
             cluster: suspect.decision.cluster.clone(),
@@ -247,7 +246,7 @@ impl Task {
                     cluster = %suspect.decision.cluster,
                     decision = %suspect.decision.token(),
                     cause = %signed.statement.cause,
-                    "this coordinator does not cosign a decision"
+                    "this coordinator refuses to cosign a decision"
                 );
                 self.open_refusals.insert(leaf);
                 self.refused.keep_own(signed);
@@ -262,7 +261,7 @@ impl Task {
         }
     }
 
-    /// The leader proposes refusals once enough coordinators have signed one for a leaf.
+    /// Returns the leader proposes refusals once enough coordinators have signed one for a leaf.
     pub(super) fn propose_refusals(&mut self) {
         if !self.handle.leads() {
             return;
@@ -293,8 +292,8 @@ impl Task {
         self.proposed.retain(|leaf, _| verifier.suspect(*leaf).is_some());
     }
 
-    /// Whether so many refuse a decision that it can never be certified alone, under the charter it
-    /// was made in or the one in force.
+    /// Returns whether so many refuse a decision that it can never be certified alone, under the
+    /// charter it was made in or the one in force.
     pub(super) fn enough_refuse(&self, verifier: &Verifier, suspect: &Suspect) -> bool {
         refusers(verifier, suspect).is_some_and(|refusers| self.enough_of(&refusers, suspect))
     }
@@ -304,12 +303,12 @@ impl Task {
     }
 }
 
-/// Whose refusals of a decision count.
+/// Returns the coordinators whose refusals of a decision count.
 fn refusers(verifier: &Verifier, suspect: &Suspect) -> Option<Refusers> {
     verifier.history()?.refusers(suspect.decision.epoch)
 }
 
-/// Without those of coordinators that neither charter has: the machine takes all or none.
+/// Drops refusals by coordinators of neither charter, which would get the whole command rejected.
 fn countable(refusers: &Refusers, mut refusals: Vec<Signed<Refusal>>) -> Vec<Signed<Refusal>> {
     refusals.retain(|refusal| refusal.lines.iter().all(|line| refusers.of_line(line).is_some()));
     refusals

@@ -1,4 +1,4 @@
-//! What the signer tells the others, shows to those who watch, and keeps across a restart.
+//! Publishes the signer's state to peers and watchers, and caches heads across restarts.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -17,7 +17,7 @@ use super::{
 const KEEP_EVERY: Duration = Duration::from_millis(500);
 
 impl Task {
-    /// What every peer is to know: our newest head, all refusals, vetoes held.
+    /// Updates the outbox with our newest head, all refusals and the held vetoes.
     pub(super) fn send_out(&self) {
         let head = self.book.newest_of(&self.own).map(|head| head.to_bytes());
         let refusals = bounded(self.known_refusals().iter().map(Signed::to_bytes));
@@ -25,19 +25,19 @@ impl Task {
         self.outbox.send_replace(Outbox { head, refusals, vetoes });
     }
 
-    /// Keeps bytes that prove a lie, for a person.
+    /// Saves evidence of misbehaviour for operators.
     pub(super) fn evidence(&self, name: &str, bytes: &[u8]) {
         if let Err(error) = self.shelf.evidence(name, bytes) {
-            tracing::error!(%error, name, "evidence could not be kept");
+            tracing::error!(%error, name, "cannot save evidence");
         }
     }
 
-    /// What was kept before a restart.
+    /// Loads the heads saved before a restart.
     pub(super) fn recall(&mut self, signed: Option<SignedHead>) {
         match self.shelf.load() {
             // Roots are compared when our tree is that large: nothing is certified before.
             Ok(heads) => heads.iter().for_each(|head| self.take(head, None)),
-            Err(error) => tracing::warn!(%error, "kept heads cannot be read"),
+            Err(error) => tracing::warn!(%error, "cannot read the cached heads"),
         }
         let Some(signed) = signed else { return };
         if let Ok(checkpoint) = Checkpoint::parse(&signed.text) {
@@ -47,7 +47,7 @@ impl Task {
         self.send_out();
     }
 
-    /// Where the signer stands, for whoever watches.
+    /// Publishes the signer's progress.
     pub(super) fn publish(&self) {
         let ids = self.charter.coordinator.iter().filter_map(|key| {
             Some((self.charter.node_id(key.name())?, self.book.newest_size_of(key.name())))
@@ -75,7 +75,7 @@ impl Task {
         });
     }
 
-    /// Writes what changed on the shelf, not too often.
+    /// Writes changed heads to the cache, at a limited rate.
     pub(super) async fn keep(&mut self, now: KeepNow) {
         if matches!(now, KeepNow::IfDue) && self.kept.elapsed() < KEEP_EVERY {
             return;
@@ -92,18 +92,18 @@ impl Task {
             }
         }
         if let Err(error) = self.shelf.keep(heads).await {
-            tracing::warn!(%error, "known heads could not be kept");
+            tracing::warn!(%error, "cannot write the cached heads");
         }
     }
 }
 
-/// Whether the shelf is written now, or only if it was not for a while.
+/// Whether to write the cache regardless of the rate limit.
 pub(super) enum KeepNow {
     Always,
     IfDue,
 }
 
-/// Counts as Prometheus wants them; exact up to 2^53.
+/// Converts a count for Prometheus; exact up to 2^53.
 #[expect(clippy::cast_precision_loss, reason = "metrics are floating point")]
 fn precise(count: u64) -> f64 {
     count as f64

@@ -1,4 +1,4 @@
-//! Cosigning the next head, and certifying what enough others cosigned too.
+//! Cosigns the next head, and certifies heads with enough cosignatures.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -47,7 +47,7 @@ impl Task {
         };
     }
 
-    /// What k coordinators certified stands: a log that says otherwise is not to be signed.
+    /// Stops signing if our log contradicts a head that k coordinators certified.
     fn check_against_certified(&mut self, view: &LeavesView) {
         if self.stopped.is_some() {
             return;
@@ -57,13 +57,14 @@ impl Task {
             self.evidence(&format!("head-{size}-certified"), &foreign.to_bytes());
             let root = foreign.checkpoint.root;
             self.stop(format!(
-                "enough coordinators cosigned the root {root} at size {size}, it is not ours"
+                "enough coordinators cosigned the root {root} at size {size}, which differs \
+                     from ours"
             ));
             return;
         }
         let certified = self.book.certified_size();
         let voids = self.verifier.iter().flat_map(Verifier::voids);
-        // Somebody may have started what was certified alone: no refusal takes it back.
+        // An agent may have started a certified decision, so no refusal can void it.
         let taken_back =
             voids.into_iter().find(|(void, decision)| *decision < certified && certified <= *void);
         if let Some((void, decision)) = taken_back {
@@ -76,7 +77,7 @@ impl Task {
         }
     }
 
-    /// Vetoes of proposals that ended say nothing any more, once what they ended in is certified.
+    /// Drops the vetoes of proposals whose end is certified.
     fn forget_vetoes(&mut self) {
         let Some((verifier, history)) =
             self.verifier.as_ref().and_then(|verifier| Some((verifier, verifier.history()?)))
@@ -90,7 +91,7 @@ impl Task {
         });
     }
 
-    /// The latest cosignature time that is believed: now and the skew.
+    /// Returns the latest acceptable cosignature time: now plus the skew.
     pub(super) fn latest(&self) -> CosignTime {
         self.handle.clock().now().saturating_add(Span::from_millis(SKEW_MS_MAX)).to_cosign_time()
     }
@@ -99,7 +100,8 @@ impl Task {
         self.verifier.as_ref().map_or(0, Verifier::size)
     }
 
-    /// The largest size that may be signed: nothing refused in it, no time ahead of our clock.
+    /// Returns the largest size that may be signed: nothing refused in it, no time ahead of our
+    /// clock.
     fn signable(&self) -> u64 {
         let judged = self.judged();
         let Some(verifier) = &self.verifier else { return 0 };
@@ -117,8 +119,9 @@ impl Task {
                     || is_new && self.windows.is_open(history, &suspect.decision, now))
         };
         let decisions = verifier.suspects_from(0).filter(is_barred).map(|suspect| suspect.index);
-        // The machine counts the names under refusals; whoever cosigns counts signatures. With a void that may be
-        // made up the machine has forgotten what spoke against the decision, so that is not signed either.
+        // The state machine counts the names on refusals, but a cosigner counts signatures. After a
+        // possibly forged void the state no longer shows what contradicted the decision, so that is
+        // not signed either.
         let is_refused = |decision: u64| {
             let suspect = verifier.suspect(decision);
             suspect.is_some_and(|suspect| self.enough_refuse(verifier, suspect))
@@ -147,26 +150,26 @@ impl Task {
             stale: age >= stale_after.max(1) || self.may_sign_earlier(now),
         };
         let Some(size) = next_size(&situation) else { return };
-        // A certificate then means k durable copies: nothing is signed that this disk has not got.
+        // Sign only what is on this disk, so that a certificate means k durable copies.
         if !self.handle.is_flushed() || !self.is_believed() {
             return;
         }
         self.sign(size, now, view).await;
     }
 
-    /// Whether enough others would believe a signature dated now.
+    /// Returns whether enough peers would accept a signature dated now.
     pub(super) fn is_believed(&self) -> bool {
         let believers = self.believers(self.handle.clock().now_ms());
         let needed = usize::try_from(self.charter.threshold).unwrap_or(usize::MAX);
         if believers + 1 >= needed {
             return true;
         }
-        tracing::debug!(believers, needed, "nobody would believe this clock: nothing is cosigned");
+        tracing::debug!(believers, needed, "too few peers would accept this clock; nothing is cosigned");
         false
     }
 
-    /// Sizes others signed over our own roots. Not one at which a decision stands alone that was
-    /// refused here: it is never signed, so nobody waits for it.
+    /// Returns the sizes that others signed over our roots, except those with an unresolved
+    /// decision that we refused.
     fn wanted(&self, view: &LeavesView, signable: u64) -> Vec<u64> {
         let above = self.signed.max(self.book.certified_size());
         let wanted = self.book.wanted_above(above, &self.own);
@@ -178,7 +181,7 @@ impl Task {
             .filter(|(size, _)| !refused.iter().any(|suspect| suspect.is_bare_in(*size)))
             .filter(|(size, roots)| match own_root(view, *size) {
                 Some(own) if *size <= signable => roots.contains(&own),
-                // Not applied here yet: it is pending, and will be judged when it is.
+                // Not applied here yet, so it stays pending.
                 Some(_) | None => true,
             })
             .map(|(size, _)| size)
@@ -223,7 +226,7 @@ impl Task {
             Err(SignRefused::Fork { size, signed, requested }) => {
                 counter!("quorate_log_divergence_total").increment(1);
                 self.stop(format!(
-                    "two roots at size {size}: {signed} is signed, {requested} is asked"
+                    "two roots at size {size}: {signed} is signed, {requested} is requested"
                 ));
             }
             // Wait: for the clock, for the tree to be as large as it was, for a void.

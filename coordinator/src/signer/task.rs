@@ -1,4 +1,4 @@
-//! The signer's task: judge new leaves, refuse or cosign, tell the others, certify.
+//! The signer's task: verifies new leaves, refuses or cosigns, notifies peers and certifies.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -42,14 +42,14 @@ use super::{
 };
 use crate::replica::{handle::Handle, raft::skew_check::Calm};
 
-/// While something is uncertified, a look this often.
+/// The polling interval while leaves are uncertified.
 const LOOK_SOON: Duration = Duration::from_millis(50);
-/// Otherwise.
+/// The polling interval otherwise.
 const LOOK_LATER: Duration = Duration::from_secs(1);
-/// Nothing is signed that this disk has not got, and the others may commit it a moment sooner.
+/// The wait for this disk to flush an entry that the others committed first.
 const FLUSH_WAIT: Duration = Duration::from_millis(5);
 
-/// What the signer is made of.
+/// The inputs of the signer.
 pub struct Parts {
     /// The coordinator.
     pub handle: Handle,
@@ -65,7 +65,7 @@ pub struct Parts {
     pub outbox: watch::Sender<Outbox>,
     /// Whether peers have confirmed that this disk is current: before that nothing is signed.
     pub permitted: watch::Receiver<bool>,
-    /// The newest calm message of the leader.
+    /// The leader's newest message without uncommitted entries.
     pub calm: watch::Receiver<Option<Calm>>,
 }
 
@@ -127,7 +127,7 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
         if refused.settled.is_none() {
             task.open_refusals.insert(refused.leaf());
         }
-        // Settled ones too: others may still need them to believe the void.
+        // Settled ones too: peers may need them to verify the void.
         task.refused.keep_own(Signed::new(refused.refusal, vec![refused.line]));
     }
     task.recall(signed);
@@ -135,21 +135,21 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
     Ok(handle)
 }
 
-/// Why the signer cannot start.
+/// The reason why the signer cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// The folder of kept heads.
-    #[error("the folder of kept heads cannot be used: {0}")]
+    /// The folder of cached heads is unusable.
+    #[error("cannot use the folder of cached heads: {0}")]
     Shelf(#[from] std::io::Error),
-    /// The charter's keys judge no heads.
-    #[error("the charter's coordinators judge no heads: {0}")]
+    /// The charter's coordinator keys form no valid policy for heads.
+    #[error("the charter's coordinator keys cannot verify heads: {0}")]
     Policy(#[from] quorate_attest::head::HeadPolicyError),
     /// The sign-once store.
     #[error(transparent)]
     SignOnce(#[from] SignRefused),
 }
 
-/// The part of a charter that judges heads.
+/// Returns the charter's policy for verifying heads.
 pub(crate) fn head_policy(
     charter: &Charter,
 ) -> Result<HeadPolicy, quorate_attest::head::HeadPolicyError> {
@@ -167,7 +167,7 @@ pub(super) struct Task {
     pub(super) own: KeyName,
     pub(super) charter: Charter,
     pub(super) book: Book,
-    /// In the blocking pool while it judges.
+    /// `None` while it runs on a blocking thread.
     pub(super) verifier: Option<Verifier>,
     pub(super) held: Held,
     pub(super) claims: ConfirmedClaims,
@@ -181,7 +181,8 @@ pub(super) struct Task {
     pub(super) compared: u64,
     /// How many came from this disk, or were seen to come from another coordinator since.
     pub(super) installed: u64,
-    /// Leaves in the newest one of another coordinator: what it said of decisions among them is hearsay.
+    /// The number of leaves in the newest snapshot from a peer. Its state of those decisions is
+    /// unverified.
     pub(super) hearsay: u64,
     pub(super) shelf: Shelf,
     pub(super) certified: watch::Sender<Option<Arc<Certified>>>,
@@ -191,13 +192,14 @@ pub(super) struct Task {
     /// The moment of the newest cosignature, or of the start of this process.
     pub(super) signed_at: Instant,
     pub(super) uncertified_since: Option<Instant>,
-    /// Since when all is judged, and decisions that were forgotten are not known to be certified.
+    /// The time since which all leaves are verified, but dropped decisions are not known to be
+    /// certified.
     pub(super) unexamined_since: Option<Instant>,
     pub(super) refused: Refusals,
     pub(super) proposed: BTreeMap<u64, (usize, Instant)>,
     /// Leaves this coordinator refused, and had not cosigned when it was started.
     pub(super) open_refusals: BTreeSet<LeafIndex>,
-    /// Leaves with decisions of which the last round could not tell whether anything stands against them.
+    /// Leaves with decisions that the last round could not check.
     pub(super) unjudged: BTreeSet<u64>,
     pub(super) windows: Windows,
     pub(super) stopped: Option<String>,
@@ -236,7 +238,7 @@ impl Task {
         self.keep(KeepNow::Always).await;
     }
 
-    /// One round; answers whether more leaves wait to be judged.
+    /// Runs one round. Returns whether more leaves wait for verification.
     async fn step(&mut self) -> bool {
         self.review_step();
         self.liveness.hear(*self.calm.borrow());
@@ -249,9 +251,9 @@ impl Task {
         self.certify(&view);
         let has_examined = self.has_examined(more);
         self.watch_windows().await;
-        // A restored disk replays its log before peers were asked: it must not sign what it finds
-        // there, or forget that it signed more before (sign-once). And a machine from a snapshot is
-        // only what its sender says, until the next round has compared it.
+        // A restored disk replays its log before the rollback check, and must sign nothing until
+        // then (*sign-once*). A state from a snapshot is unverified until the next round has
+        // compared it.
         let is_own = *self.restored.borrow() == self.compared;
         let may_sign = has_examined && !more && is_own && *self.permitted.borrow();
         if self.stopped.is_none() && may_sign {
@@ -317,7 +319,7 @@ impl Task {
         }
     }
 
-    /// Takes the lines of a note; contradictions are kept and told.
+    /// Adds a head's signatures, and reports contradictions.
     pub(super) fn take(&mut self, head: &CosignedHead, root: Option<Hash>) {
         for taken in self.book.take(head, root) {
             match taken {
@@ -327,8 +329,8 @@ impl Task {
         }
     }
 
-    /// Somebody signed a root that contradicts ours, or two roots at one size. One liar must not
-    /// stop us: its line does not count, and the evidence is kept.
+    /// Records that a peer signed a root that contradicts ours, or two roots at one size. One
+    /// Byzantine peer must not stop us, so its signature is only discarded and kept as evidence.
     fn divergent(&mut self, divergence: &Divergence) {
         counter!("quorate_log_divergence_total").increment(1);
         let Divergence { key, size, expected, found, note } = divergence;

@@ -1,9 +1,7 @@
-//! Whose cosignature under which head: what is known, and what it certifies.
+//! Tracks cosignatures and certifies heads. Uses no clock and no disk. Invariants:
 //!
-//! Pure: no clock, no disk. Invariants:
-//!
-//! * a line is kept only after it was verified under the charter's key;
-//! * memory is bounded per key, however many heads a lying coordinator signs;
+//! * a signature is kept only after it was verified under the charter's key;
+//! * memory is bounded per key, however many heads a Byzantine coordinator signs;
 //! * a head is certified only if this coordinator's own tree has its root at its size.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +19,7 @@ use quorate_attest::{
 /// Heads remembered for each key: the newest ones.
 const HEADS_PER_KEY: usize = 32;
 
-/// The book of one coordinator.
+/// The cosignatures that one coordinator knows.
 #[derive(Debug)]
 pub struct Book {
     policies: Policies,
@@ -34,31 +32,31 @@ pub struct Book {
 }
 
 impl Book {
-    /// An empty book under the charter a coordinator is started with.
+    /// Creates an empty tracker for the charter with which the coordinator starts.
     pub fn new(policy: HeadPolicy) -> Self {
         let (lines, foreign, whole) = Default::default();
         let (policies, latest) = (Policies::new(policy), CosignTime::MAX);
         Self { policies, lines, foreign, whole, certified: None, latest }
     }
 
-    /// From heads of `size` leaves on, another charter counts, up to the next one that is known.
+    /// Applies `policy` to heads from `size` on, up to the next known charter.
     pub fn policy_from(&mut self, size: u64, policy: HeadPolicy) {
         self.policies.insert(size, policy);
         // Enough by the charter before it may be too few.
         self.whole = Whole::default();
     }
 
-    /// The newest certified head.
+    /// Returns the newest certified head.
     pub fn certified(&self) -> Option<&Arc<Certified>> {
         self.certified.as_ref()
     }
 
-    /// Leaves in the newest certified head.
+    /// Returns the size of the newest certified head.
     pub fn certified_size(&self) -> u64 {
         self.certified.as_ref().map_or(0, |certified| certified.size)
     }
 
-    /// The largest head of `key` that is known.
+    /// Returns the largest head of `key` that is known.
     pub fn newest_of(&self, key: &KeyName) -> Option<CosignedHead> {
         let line = self.lines.get(key)?.values().next_back()?;
         Some(CosignedHead {
@@ -67,25 +65,25 @@ impl Book {
         })
     }
 
-    /// The size of that head.
+    /// Returns the size of that head.
     pub fn newest_size_of(&self, key: &KeyName) -> u64 {
         let newest = self.lines.get(key).and_then(|lines| lines.keys().next_back());
         newest.copied().unwrap_or(0)
     }
 
-    /// The keys of which a head is known.
+    /// Returns the keys of which a head is known.
     pub fn keys(&self) -> impl Iterator<Item = &KeyName> {
         self.lines.keys()
     }
 
-    /// All lines known for a size, as one note; `None` if there is none.
+    /// Returns the head of a size with all known signatures, if there are any.
     pub fn head_at(&self, size: u64) -> Option<CosignedHead> {
         let known: Vec<&VerifiedLine> =
             self.lines.values().filter_map(|lines| lines.get(&size)).collect();
         VerifiedLine::assemble(&known, self.policies.at(size))
     }
 
-    /// Sizes above `above` that somebody else than `own` has cosigned, with the roots signed there.
+    /// Returns the sizes above `above` that others than `own` cosigned, with their roots.
     pub fn wanted_above(&self, above: u64, own: &KeyName) -> BTreeMap<u64, Vec<Hash>> {
         let mut wanted: BTreeMap<u64, Vec<Hash>> = BTreeMap::new();
         let others = self.lines.iter().filter(|(key, _)| *key != own);
@@ -95,7 +93,7 @@ impl Book {
         wanted
     }
 
-    /// How many others than `own` signed a head of one of these sizes over our own tree.
+    /// Counts the others than `own` that signed one of these sizes over our tree.
     pub fn signers_of(
         &self,
         sizes: RangeInclusive<u64>,
@@ -108,8 +106,8 @@ impl Book {
         others.filter(|(_, lines)| lines.range(sizes.clone()).any(is_ours)).count()
     }
 
-    /// Takes every line of a note that came from anywhere. `own_root` is our tree's root at its
-    /// size, if our tree is that large.
+    /// Verifies and adds the signatures of an untrusted head. `own_root` is our root at its size,
+    /// if our tree is that large.
     pub fn take(&mut self, head: &CosignedHead, own_root: Option<Hash>) -> Vec<Taken> {
         self.whole.offer(head, self.policies.at(head.checkpoint.size.get()));
         head.lines.iter().map(|line| self.take_line(head, line, own_root)).collect()
@@ -167,12 +165,13 @@ impl Book {
         Taken::New
     }
 
-    /// A head that k coordinators signed and our own tree contradicts: then ours is the odd one.
+    /// Returns a head that k coordinators signed and that contradicts our tree, which has then
+    /// diverged.
     pub fn foreign(&self) -> Option<CosignedHead> {
         self.foreign.enough(|size| self.policies.at(size))
     }
 
-    /// Lines that came before our own tree was as large: it contradicts them now.
+    /// Returns earlier signatures that contradict our tree, now that it has reached their size.
     fn compare(&mut self, own_root: &impl Fn(u64) -> Option<Hash>) {
         let from = self.certified_size();
         let above = |(key, lines): (&KeyName, &BTreeMap<u64, VerifiedLine>)| {
@@ -242,7 +241,7 @@ impl Book {
         Some(Certified { head, verified, size, threshold: policy.threshold() })
     }
 
-    /// The head, if enough coordinators of its charter signed it.
+    /// Returns the head, if enough coordinators of its charter signed it.
     fn verify(&self, head: CosignedHead, latest: CosignTime) -> Option<Certified> {
         let size = head.checkpoint.size.get();
         let policy = self.policies.at(size);
@@ -261,9 +260,9 @@ impl Book {
 pub struct Certified {
     /// The note: checkpoint and lines.
     pub head: CosignedHead,
-    /// Who signed it, and when.
+    /// The signers and their times.
     pub verified: VerifiedHead,
-    /// Leaves in it.
+    /// The number of leaves.
     pub size: u64,
     /// Cosignatures it needs: k.
     pub threshold: usize,
@@ -272,9 +271,9 @@ pub struct Certified {
 /// Two roots under one key at one size, or a root our own tree contradicts.
 #[derive(Debug, Clone)]
 pub struct Divergence {
-    /// Who signed.
+    /// The signer.
     pub key: KeyName,
-    /// At which size.
+    /// The size.
     pub size: u64,
     /// The root signed first, or our own.
     pub expected: Hash,
@@ -284,12 +283,12 @@ pub struct Divergence {
     pub note: Vec<u8>,
 }
 
-/// What came of a line.
+/// The result of adding a signature.
 #[derive(Debug)]
 pub enum Taken {
-    /// It says something new.
+    /// It is new.
     New,
-    /// It is known, older than what is known, or of nobody in the charter.
+    /// It is known, outdated, or not by a coordinator of the charter.
     Nothing,
     /// It contradicts another one: kept as evidence, never counted.
     Divergent(Box<Divergence>),
@@ -298,7 +297,7 @@ pub enum Taken {
 /// The head policies of all charters that are known.
 #[derive(Debug)]
 struct Policies {
-    /// Of the charter that this coordinator was started with: it counts where the log has named none.
+    /// The policy of the configured charter, used where the log names none.
     pinned: HeadPolicy,
     /// By the tree size from which on each counts.
     logged: BTreeMap<u64, HeadPolicy>,
@@ -309,12 +308,12 @@ impl Policies {
         Self { pinned, logged: BTreeMap::new() }
     }
 
-    /// From heads of `size` leaves on, another charter counts, up to the next one that is known.
+    /// Applies `policy` to heads from `size` on, up to the next known charter.
     fn insert(&mut self, size: u64, policy: HeadPolicy) {
         self.logged.insert(size, policy);
     }
 
-    /// The one that judges heads of `size`; the newest known where the size lies ahead.
+    /// Returns the policy for heads of `size`, or the newest known one for a later size.
     fn at(&self, size: u64) -> &HeadPolicy {
         self.logged.range(..=size).next_back().map_or(&self.pinned, |(_, policy)| policy)
     }
@@ -323,9 +322,8 @@ impl Policies {
 /// Heads remembered: the largest ones.
 const HEADS_MAX: usize = 16;
 
-/// Good lines under roots that our own tree contradicts.
-///
-/// One of them is a liar's. Enough of them say that ours is the tree that nobody else has.
+/// Valid signatures on roots that contradict our tree. One indicates a Byzantine peer; k of them
+/// prove that our tree has diverged.
 #[derive(Debug, Default)]
 struct Foreign(BTreeMap<(u64, Hash), BTreeMap<KeyName, VerifiedLine>>);
 
@@ -352,10 +350,8 @@ impl Foreign {
     }
 }
 
-/// A certified head that came in one piece.
-///
-/// Of each coordinator a bounded number of lines is kept, and they go one by one as it signs more. Whoever was away
-/// may know of no other certified head within its tree.
+/// The largest certified head that arrived complete. Old signatures are evicted one by one, so a
+/// lagging coordinator may know no other certified head within its tree.
 #[derive(Debug, Default)]
 struct Whole(Option<CosignedHead>);
 
@@ -372,7 +368,7 @@ impl Whole {
         }
     }
 
-    /// Gives it away once our own tree is as large, if that agrees. Another one is kept from then on.
+    /// Takes the head once our tree has reached its size, and returns it if the roots agree.
     fn within(&mut self, own_root: impl Fn(u64) -> Option<Hash>) -> Option<CosignedHead> {
         let root = |head: &CosignedHead| own_root(head.checkpoint.size.get());
         let head = self.0.take_if(|head| root(head).is_some())?;

@@ -1,12 +1,12 @@
-//! Every leaf is judged again here, votes included, before this coordinator cosigns it.
+//! Re-verifies every leaf, including its votes, before this coordinator cosigns it.
 //!
-//! `apply` verifies no signature, so a lying leader can put a forged vote into the Raft log. What
-//! it cannot get is a certificate: the [`Ledger`], which judges leaves and counts budgets, runs
-//! here a second time with signatures on, from the leaves alone. A leaf that breaks a rule is a
-//! lying leader (or a bug): this coordinator stops signing for good, says so and keeps the leaf.
+//! `apply` verifies no signature, so a Byzantine leader can put a forged vote into the Raft log. It
+//! cannot get it certified: the [`Ledger`] runs again here, from the leaves alone and with
+//! signatures checked. An invalid leaf means a Byzantine leader or a bug, so this coordinator stops
+//! signing for good, reports it and keeps the leaf.
 //!
-//! A state machine that came from a snapshot is believed only after its ledger was compared with
-//! the one made here, at the same size (*replay-equal*).
+//! A state restored from a snapshot is accepted only after its ledger matched this one at the same
+//! size (*replay-equal*).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,24 +26,24 @@ use quorate_store::{LeavesError, LeavesView};
 
 use super::cancels::Cancel;
 
-/// Leaves judged in one go, so that a long log does not hold a blocking thread for long.
+/// The leaves verified per step, so that a long log does not occupy a blocking thread.
 const LEAVES_PER_STEP: u64 = 512;
 /// Bytes of them.
 const BYTES_PER_STEP: usize = 4 << 20;
-/// Of so many leaves at the end of the log every decision is examined; of others that came since this
-/// coordinator cosigned, the newest of each cluster, because others have long certified them.
+/// Every decision in this many last leaves is examined. Of earlier ones that this coordinator has
+/// not cosigned, only each cluster's newest is, since others have long certified them.
 const EXAMINED: u64 = 4_096;
 
-/// The second judge.
+/// The verifier of leaves.
 #[derive(Debug)]
 pub struct Verifier {
     pinned: Pinned,
     ledger: Option<Ledger>,
     /// The parts of a charter that is not complete yet.
     assembler: Assembler,
-    /// Leaves below this index were cosigned by this coordinator before: judged then.
+    /// Leaves below this index were verified and cosigned here before.
     trusted: u64,
-    /// Whether a long log is judged in bounded memory.
+    /// Whether a long log is verified in bounded memory.
     forgets: bool,
     /// Decisions below this index may have been forgotten unexamined.
     forgotten: u64,
@@ -61,7 +61,8 @@ pub struct Verifier {
 }
 
 impl Verifier {
-    /// A judge that trusts the leaves below `trusted`, because it cosigned them before.
+    /// Creates a verifier that trusts the leaves below `trusted`, which this coordinator cosigned
+    /// before.
     pub fn new(pinned: Pinned, trusted: u64) -> Self {
         Self {
             pinned,
@@ -80,12 +81,12 @@ impl Verifier {
         }
     }
 
-    /// Leaves judged so far.
+    /// Returns the number of verified leaves.
     pub fn size(&self) -> u64 {
         self.history().map_or(0, |history| history.size().get())
     }
 
-    /// The log as the judged leaves determine it; `None` before the first charter.
+    /// Returns the history of the verified leaves, or `None` before the first charter.
     pub fn history(&self) -> Option<&History> {
         self.ledger.as_ref().map(Ledger::history)
     }
@@ -95,12 +96,12 @@ impl Verifier {
         std::mem::take(&mut self.charters)
     }
 
-    /// Log time of the newest judged leaf.
+    /// Returns the log time of the newest verified leaf.
     pub fn newest_time(&self) -> Option<LogTime> {
         self.newest
     }
 
-    /// The uncertified decision at `index`.
+    /// Returns the uncertified decision at `index`.
     pub fn suspect(&self, index: u64) -> Option<&Suspect> {
         self.suspects.get(&index)
     }
@@ -127,14 +128,14 @@ impl Verifier {
         self.cancels.retain(|cancel| cancel.index >= size);
     }
 
-    /// Others must have certified so many leaves before anything is signed here: decisions among them were
-    /// forgotten, and a veto of one could be held here (*veto-final*).
+    /// Returns the size that others must have certified before anything is signed here: decisions
+    /// below it were dropped, and a held veto could apply to one (*veto-final*).
     pub fn forgotten(&self) -> u64 {
         self.forgotten
     }
 
-    /// Judges the log again from its first leaf, and forgets nothing: others have not certified what was forgotten.
-    /// Leaves below `trusted` were cosigned here by now.
+    /// Restarts from the first leaf without dropping decisions, because others have not certified
+    /// the dropped ones. Leaves below `trusted` were cosigned here.
     pub fn begin_again(&mut self, trusted: u64) {
         *self = Self { forgets: false, ..Self::new(self.pinned.clone(), trusted) };
     }
@@ -149,11 +150,11 @@ impl Verifier {
         }
     }
 
-    /// What the state machine's ledger hashes to at `size` leaves, of which at most that many are
-    /// judged: compared here, or as soon as they are.
+    /// Requires the ledger to have `hash` at `size` leaves. It is compared now, or once that many
+    /// are verified.
     ///
     /// # Errors
-    /// The leaves make something else.
+    /// The hashes differ.
     pub fn expect(&mut self, size: u64, hash: Digest) -> Result<(), Differs> {
         self.expected = Some((size, hash));
         self.compare()
@@ -167,7 +168,7 @@ impl Verifier {
         if said == found { Ok(()) } else { Err(Differs { size, said, found }) }
     }
 
-    /// Judges the next leaves of `view`; answers whether more are left.
+    /// Verifies the next leaves of `view`. Returns whether more are left.
     pub fn step(&mut self, view: &LeavesView) -> Result<bool, VerifyError> {
         let size = self.size() + self.assembler.pending();
         let end = view.size().get();
@@ -243,8 +244,8 @@ impl Verifier {
         }
     }
 
-    /// The judge of leaves accepted the abandon, so it names the newest decision in the slot: with
-    /// it ends every decision of that action.
+    /// Marks every decision of the abandoned action. A valid abandon names the newest one in the
+    /// slot.
     fn abandoned(&mut self, abandon: &Decision, at: u64) {
         let Target::Decision(number) = abandon.proposal.target() else { return };
         if abandon.proposal.kind != Kind::Abandon {
@@ -278,11 +279,11 @@ impl Verifier {
     }
 }
 
-/// A leaf that no honest leader can have produced.
+/// A leaf that no correct leader can have produced.
 #[derive(Debug, thiserror::Error)]
 #[error("leaf {index} breaks the rules of the log: {refused}")]
 pub struct Lie {
-    /// Where it stands.
+    /// The leaf's index.
     pub index: u64,
     /// The rule.
     #[source]
@@ -291,7 +292,7 @@ pub struct Lie {
     pub leaf: Vec<u8>,
 }
 
-/// A state machine that came from a snapshot and is not what the leaves make of it.
+/// A restored state whose ledger differs from a replay of the leaves.
 #[derive(Debug, thiserror::Error)]
 #[error("at {size} leaves a snapshot's ledger has the hash {said}, the leaves give {found}")]
 pub struct Differs {
@@ -299,17 +300,17 @@ pub struct Differs {
     pub size: u64,
     /// The state machine's ledger.
     pub said: Digest,
-    /// The fold of the leaves.
+    /// The replayed ledger.
     pub found: Digest,
 }
 
-/// Why judging stopped.
+/// The reason why verification stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum VerifyError {
     /// A leaf that breaks a rule.
     #[error(transparent)]
     Lie(#[from] Lie),
-    /// A snapshot that lies.
+    /// A forged snapshot.
     #[error(transparent)]
     Differs(#[from] Differs),
     /// The leaves cannot be read.
@@ -345,32 +346,32 @@ impl Pinned {
     }
 }
 
-/// A decision that is not yet certified, as far as the cosigner cares.
+/// A decision that is not certified yet.
 #[derive(Debug, Clone)]
 pub struct Suspect {
-    /// Where it stands.
+    /// The leaf's index.
     pub index: u64,
-    /// What was decided.
+    /// The decision.
     pub decision: Decision,
     /// The index of the void that names it, once there is one.
     pub voided: Option<u64>,
-    /// The index of the operators' abandon of its action, once there is one: the way out where
-    /// neither enough cosign nor enough refuse.
+    /// The index of the abandon of its action, which resolves it if neither enough cosign nor
+    /// enough refuse.
     pub abandoned: Option<u64>,
 }
 
 impl Suspect {
-    /// Whether a head of `size` holds this decision without its void or abandon.
+    /// Returns whether a head of `size` holds this decision without its void or abandon.
     pub fn is_bare_in(&self, size: u64) -> bool {
         self.index < size && !self.is_resolved_in(size)
     }
 
-    /// Whether a head of `size` holds what ends this decision without effect.
+    /// Returns whether a head of `size` holds what ends this decision without effect.
     pub fn is_resolved_in(&self, size: u64) -> bool {
         [self.voided, self.abandoned].into_iter().flatten().any(|at| at < size)
     }
 
-    /// Its index as the log counts.
+    /// Returns its leaf index.
     pub fn leaf(&self) -> Option<LeafIndex> {
         LeafIndex::new(self.index).ok()
     }

@@ -1,8 +1,7 @@
-//! Veto windows, by this coordinator's own steady clock.
+//! Enforces veto windows by this coordinator's monotonic clock.
 //!
-//! A leader stamps log time, so it could date an approval back and find the window over at once. A
-//! cosigner therefore counts the window from when it first saw the approval itself. After a restart
-//! it has seen nothing yet and waits the whole window again; whoever did not restart does not.
+//! A leader could backdate an approval to skip its window, so a cosigner counts the window from
+//! when it first saw the approval. After a restart it waits the whole window again.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -18,7 +17,7 @@ use tokio::time::Instant;
 use super::{held::charter_of, task::Task};
 use crate::runtime::clock::SKEW_MS_MAX;
 
-/// When each approval that may still be vetoed was first seen.
+/// The time at which each approval that may still be vetoed was first seen.
 #[derive(Debug, Default)]
 pub(super) struct Windows {
     seen: BTreeMap<ProposalId, Instant>,
@@ -32,7 +31,7 @@ impl Windows {
         self.seen = approved.into_iter().map(|id| (id, first_seen(&id))).collect();
     }
 
-    /// Whether the window of a decision is still open.
+    /// Returns whether the window of a decision is still open.
     pub(super) fn is_open(&self, history: &History, decision: &Decision, now: Instant) -> bool {
         let Some(veto) = veto_of(charter_of(history, decision), decision) else { return false };
         // Clocks may differ, and an approval is seen a moment after it was made.
@@ -42,7 +41,7 @@ impl Windows {
     }
 }
 
-/// How long a decision could be vetoed; `None` if it could not, or if all who could have approved.
+/// Returns a decision's veto span, or `None` if it has none or all who could veto have approved.
 fn veto_of(charter: &Charter, decision: &Decision) -> Option<Span> {
     let proposal = &decision.proposal;
     let policy = charter.policy(&decision.cluster, proposal.kind.class())?;
@@ -57,7 +56,7 @@ fn veto_of(charter: &Charter, decision: &Decision) -> Option<Span> {
 }
 
 impl Task {
-    /// Looks which approvals there are: those that wait, and those that became decisions.
+    /// Records the waiting approvals and those that became decisions.
     pub(super) async fn watch_windows(&mut self) {
         let open = self.handle.machine(|machine| {
             let open = machine.state().open().iter();

@@ -1,8 +1,8 @@
-//! Where decisions stand in the log: a sparse index over the leaves.
+//! A sparse index from decision numbers to leaves.
 //!
-//! The machine forgets a decision once its slot is free; people still ask for it by number. Numbers
-//! rise by one per cluster, so every 64th position is remembered, and one in every `NEARBY` leaves;
-//! the rest is found by reading on. The counters that metrics need (outcomes, evidence) come from the same pass.
+//! The state machine forgets a decision once its slot is free. The catalog keeps every 64th
+//! decision of a cluster, and one in every `NEARBY` leaves; others are found by scanning from
+//! there. The same pass counts outcomes and evidence for metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -72,16 +72,16 @@ impl Catalog {
         Self { index }
     }
 
-    /// A leaf index at or before the decision `number` of `cluster`, as near as is known. If none
-    /// is known at or below it, it can only stand in a leaf that was not read yet.
+    /// Returns the nearest known leaf index at or before decision `number` of `cluster`. If none is
+    /// known, the decision can only be in a leaf that is not indexed yet.
     pub fn near(&self, cluster: &str, number: u64) -> u64 {
         let index = self.index.borrow();
         let known = index.known.get(cluster).and_then(|known| known.range(..=number).next_back());
         known.map_or(index.size, |(_, leaf)| *leaf)
     }
 
-    /// Numbers of decisions that no operator has acknowledged, by cluster, of the newest 1,000
-    /// each. None while a long log is being read: they would be old ones.
+    /// Returns each cluster's unacknowledged decisions among its newest 1,000. Empty while a long
+    /// log is being indexed.
     pub fn unacknowledged(&self) -> BTreeMap<String, BTreeSet<u64>> {
         let index = self.index.borrow();
         let clusters = index.unacknowledged.iter().filter(|_| !index.is_behind);
@@ -103,7 +103,7 @@ impl Catalog {
         self.index.borrow().late.get(&(cluster.to_owned(), number)).cloned().unwrap_or_default()
     }
 
-    /// When this process learnt of the newest pause of a cluster (or `*`), in milliseconds.
+    /// Returns when this process learnt of the newest pause of a cluster (or `*`), in milliseconds.
     pub fn paused_ms(&self, cluster: &str) -> Option<u64> {
         self.index.borrow().paused_ms.get(cluster).copied()
     }
@@ -125,7 +125,7 @@ impl Catalog {
     }
 }
 
-/// The last charter among the leaves from `from` on; `None` if there is none.
+/// Returns the last charter among the leaves from `from` on; `None` if there is none.
 pub(crate) fn newest_charter(view: &LeavesView, from: u64) -> Result<Option<Charter>, LeavesError> {
     let mut newest = None;
     each_charter(view, from, |signed| newest = Some(signed.statement))?;
@@ -169,7 +169,7 @@ fn charter_ended_by(entry: &[u8]) -> Option<u64> {
     field(std::str::from_utf8(is_charter.then_some(entry)?).ok()?, "epoch")?.parse().ok()
 }
 
-/// Reads the next leaves into the index; answers whether there may be more.
+/// Indexes the next leaves. Returns whether there may be more.
 async fn follow(handle: &Handle, tell: &watch::Sender<Index>) -> bool {
     let Ok(view) = handle.leaves().view() else { return false };
     let size = tell.borrow().size;
@@ -187,7 +187,7 @@ async fn follow(handle: &Handle, tell: &watch::Sender<Index>) -> bool {
     }
 }
 
-/// What one pass found.
+/// The results of one pass.
 #[derive(Default)]
 struct Found {
     end: u64,
@@ -240,14 +240,14 @@ fn scan(view: &LeavesView, from: u64) -> Option<Found> {
     Some(found)
 }
 
-/// Whether an outcome says that it worked, and names no record of it.
+/// Returns whether an outcome says that it worked, and names no record of it.
 fn is_unrecorded(text: &str) -> bool {
     let Ok(Leaf::Outcome(outcome)) = Leaf::parse(text.as_bytes()) else { return false };
     let report = &outcome.report.statement;
     report.effect == Effect::Effective && !report.names_record()
 }
 
-/// The decision that an act acknowledges.
+/// Returns the decision that an act acknowledges.
 fn acknowledged(text: &str) -> Option<(String, u64)> {
     let is_ack = field(text, "act") == Some("ack");
     let (_, number) = field(text, "subject").filter(|_| is_ack)?.split_once('.')?;
@@ -278,7 +278,7 @@ fn about(kind: LeafKind, text: &str) -> Option<(String, u64)> {
     Some((field(header, "cluster")?.to_owned(), number.parse().ok()?))
 }
 
-/// The value of the first line with this key: enough for leaves that were judged before.
+/// Returns the value of the first line with this key, which suffices for validated leaves.
 fn field<'t>(text: &'t str, key: &str) -> Option<&'t str> {
     text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '))
 }

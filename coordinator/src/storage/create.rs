@@ -1,4 +1,4 @@
-//! Creating a coordinator's stores: what `quorate init` does and `run` never does.
+//! Creates a coordinator's stores, which only `quorate init` does.
 
 use std::path::{Path, PathBuf};
 
@@ -13,7 +13,7 @@ use quorate_store::{Disk, Store};
 
 use crate::runtime::config::{Config, ConfigError};
 
-/// Why stores are not created. Nothing that exists was touched.
+/// An error from creating the stores. Existing files are unchanged.
 #[derive(Debug, thiserror::Error)]
 pub enum CreateError {
     /// The configuration.
@@ -24,15 +24,15 @@ pub enum CreateError {
     Io {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: std::io::Error,
     },
-    /// The charter's file is no charter.
-    #[error("{path} is no charter: {source}", path = path.display())]
+    /// The charter file is invalid.
+    #[error("{path} is not a charter: {source}", path = path.display())]
     Charter {
         /// The file.
         path: PathBuf,
-        /// Why not.
+        /// The cause.
         source: SignedError,
     },
     /// The cosigning key.
@@ -68,7 +68,7 @@ pub fn create(path: &Path) -> Result<(), CreateError> {
     Ok(Store::create(&disk, &charter.statement.origin, config.id, &signer)?)
 }
 
-/// The charter's line of this coordinator, if it is of the key on this disk.
+/// Returns the charter's line of this coordinator, if it is of the key on this disk.
 fn own_key(config: &Config, charter: &Charter) -> Result<VerifierKey, CreateError> {
     let secret = key_file::load(&config.cosign_key)?;
     let mut keys = charter.coordinator.iter();

@@ -25,7 +25,7 @@ use quorate_proto::{blocking, record::RECORD_BYTES_MAX};
 use thiserror::Error;
 use tokio::sync::Mutex;
 
-/// Records of one agent on one decision. One is what an honest agent writes.
+/// The most records per agent and decision. A correct agent writes one.
 pub const RECORDS_MAX: usize = 4;
 
 /// The folder inside the data directory.
@@ -34,13 +34,13 @@ pub(crate) const FOLDER: &str = "records";
 /// The extension of evidence files.
 const EVIDENCE_EXTENSION: &str = "evidence";
 
-/// Why a record was not kept.
+/// An error from storing a record.
 #[derive(Debug, Error)]
 pub enum KeepError {
-    /// The agent has as many other records on the decision.
+    /// The agent has reached its limit of records on this decision.
     #[error("{RECORDS_MAX} other records of it are kept")]
     TooMany,
-    /// The disk.
+    /// An I/O error.
     #[error("the record cannot be written: {0}")]
     Disk(#[from] io::Error),
 }
@@ -55,10 +55,10 @@ pub struct Records {
 }
 
 impl Records {
-    /// The records in `data_dir`. Makes no file.
+    /// Opens the records in `data_dir` without creating any file.
     ///
     /// # Errors
-    /// The folder is there and cannot be read.
+    /// The folder exists and cannot be read.
     pub fn open(data_dir: &Path) -> io::Result<Self> {
         let folder = data_dir.join(FOLDER);
         let mut bytes = 0;
@@ -107,7 +107,7 @@ impl Records {
         kept.await.map_err(io::Error::other)?
     }
 
-    /// The record with `digest`; none if it is not here, or is damaged.
+    /// Returns the record with `digest`; none if it is not here, or is damaged.
     ///
     /// # Errors
     /// The disk.
@@ -144,8 +144,8 @@ fn path(folder: &Path, digest: &Digest) -> PathBuf {
     folder.join(format!("{}.json", hex(digest.as_bytes())))
 }
 
-/// Writes the mark, then the record: a crash between them leaves a mark that counts, and the agent,
-/// which was not answered, hands the same record in again. Returns the bytes that were added.
+/// Writes the marker, then the record. After a crash in between, the marker counts and the
+/// unanswered agent resends the record. Returns the bytes added.
 fn keep(folder: &Path, of: &Path, record: &[u8]) -> Result<u64, KeepError> {
     let digest = Digest::of(record);
     let path = path(folder, &digest);
@@ -175,7 +175,7 @@ fn write(path: &Path, record: &[u8]) -> io::Result<u64> {
     Ok((record.len() as u64).saturating_sub(replaced))
 }
 
-/// What does not have its digest is no record: the disk has damaged it, and another one has it whole.
+/// Reads a record, treating a damaged one as missing: another coordinator has a copy.
 fn read(path: &Path, digest: &Digest) -> io::Result<Option<Vec<u8>>> {
     match file::read(path, RECORD_BYTES_MAX as u64) {
         Ok(bytes) if Digest::of(&bytes) == *digest => return Ok(Some(bytes)),

@@ -13,19 +13,18 @@ use quorate_attest::{
 };
 use quorate_core::{Ledger, LedgerRefused};
 
-/// Why a log cannot be replayed.
+/// An error from replaying a log.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
     /// The export does not verify.
     #[error(transparent)]
     Export(#[from] ExportRefused),
-    /// A leaf that the judge of leaves accepts, but not the ledger: a budget or a cooldown forbids
-    /// it.
+    /// A leaf is valid, but a budget or cooldown forbids it.
     #[error("entry {index}: {source}")]
     Ledger {
-        /// Which leaf.
+        /// The leaf.
         index: LeafIndex,
-        /// Why not.
+        /// The cause.
         source: Box<LedgerRefused>,
     },
 }
@@ -47,12 +46,12 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// Begins.
+    /// Starts a replay.
     pub fn new(root: Root) -> Self {
         Self { verifier: ExportVerifier::new(root), ledger: None }
     }
 
-    /// Reads the next bytes. `on_leaf` sees each leaf once it was judged and folded.
+    /// Reads the next bytes. `on_leaf` sees each leaf once it was verified and applied.
     ///
     /// # Errors
     /// The first entry that is refused.

@@ -1,4 +1,4 @@
-//! Bytes of the data directory, measured now and then: new proposals are refused before it is full.
+//! Measures the data directory periodically, to refuse new proposals before it is full.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use quorate_store::{Quota, StoreUsage};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
-/// Between two measurements; the headroom above the quota holds far more than this brings.
+/// The measuring interval. The headroom above the quota covers far more growth than this allows.
 const MEASURE_EVERY: Duration = Duration::from_secs(2);
 
 /// The newest measurement. Cheap to clone.
@@ -55,8 +55,8 @@ impl StoreWatch {
         self.admit_beside(0)
     }
 
-    /// The same for what lies beside the store and has `beside` bytes already: it may take what is
-    /// left of the quota, and never keeps the store from taking it.
+    /// Checks the quota for files beside the store that already use `beside` bytes. They may use
+    /// what is left, and never count against the store.
     ///
     /// # Errors
     /// `STORE_QUOTA`.
@@ -66,7 +66,7 @@ impl StoreWatch {
         if !(StoreUsage { used, quota }).is_exceeded() {
             return Ok(());
         }
-        let what = format!("the store uses {used} of {quota} bytes, so nothing new is taken in");
+        let what = format!("the store uses {used} of {quota} bytes, so new work is refused");
         Err(Box::new(
             Problem::new(ErrorCode::StoreQuota, what)
                 .with("used", used)

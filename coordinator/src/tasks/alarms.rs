@@ -1,8 +1,8 @@
-//! Alarms in the leader's log: each once, by whoever led when its entry was applied.
+//! Logs each alarm once, on the coordinator that led when its entry was applied.
 //!
-//! The log line is for people who read logs. What holds is the replicated state: `status`,
-//! `incident list` and the metrics `quorate_escalations` and `quorate_incidents_unverified` show the same at every coordinator, also
-//! where the leader died between the entry and its line.
+//! The log line can be lost with the leader. `status`, `incident list` and the metrics
+//! `quorate_escalations` and `quorate_incidents_unverified` come from the replicated state and are
+//! authoritative.
 
 use tokio::sync::broadcast::error::RecvError;
 use tokio_util::sync::CancellationToken;

@@ -1,9 +1,8 @@
-//! Promises to people that were missed, in the leader's log: each once, when it is missed.
+//! Logs each missed incident deadline once, on the leader.
 //!
-//! Whether one is missed is a function of the log and a time; this task only looks, once a second, at
-//! its own replica, and appends nothing. Every replica notices each edge; the one that leads writes the
-//! line. What was missed before a replica came up is no news, so a restart repeats nothing. `incident
-//! list`, `status` and the metric `quorate_incidents_overdue` show the same at every coordinator.
+//! Every replica checks its own state once a second and appends nothing. Deadlines missed before a
+//! start are not logged, so a restart repeats none. `incident list`, `status` and the metric
+//! `quorate_incidents_overdue` show them at every coordinator.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -18,10 +17,10 @@ use tokio_util::sync::CancellationToken;
 
 use crate::replica::handle::Handle;
 
-/// How often a replica looks.
+/// The polling interval.
 const LOOK: Duration = Duration::from_secs(1);
 
-/// A promise of an incident that was missed.
+/// A missed deadline of an incident.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Missed {
     pub(crate) cluster: ClusterId,
@@ -29,7 +28,7 @@ pub(crate) struct Missed {
     pub(crate) timer: Timer,
 }
 
-/// How it stands by then: how bad, and who is asked.
+/// The incident's severity and contacts at that time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Standing {
     pub(crate) due: LogTime,
@@ -37,7 +36,7 @@ pub(crate) struct Standing {
     pub(crate) asked: Vec<ParamKey>,
 }
 
-/// Every promise that is missed at `now`.
+/// Returns every deadline that is missed at `now`.
 pub(crate) fn missed(history: &History, now: LogTime) -> BTreeMap<Missed, Standing> {
     let of = |(cluster, id, incident): (&ClusterId, &IncidentId, &Incident)| {
         let timers = Timer::ALL.into_iter().filter(|timer| incident.is_overdue(*timer, now));
@@ -53,7 +52,7 @@ pub(crate) fn missed(history: &History, now: LogTime) -> BTreeMap<Missed, Standi
     history.incidents().flat_map(of).collect()
 }
 
-/// What is missed now and was not before.
+/// Detects newly missed deadlines.
 #[derive(Debug, Default)]
 struct Edges {
     known: Option<BTreeMap<Missed, Standing>>,

@@ -1,7 +1,7 @@
-//! One tower layer times, counts and dates every call, so that no handler does.
+//! A tower layer that times, counts and dates every call.
 //!
-//! HTTP's `date` is this coordinator's own clock, as everything it says of time. hyper would read the
-//! machine's: in a simulation the length of what is sent would then depend on how fast that runs.
+//! HTTP's `date` header comes from this coordinator's clock. hyper would use the system clock,
+//! which would make message sizes in a simulation depend on its speed.
 
 use std::{
     pin::Pin,
@@ -19,7 +19,7 @@ use crate::runtime::clock::Clock;
 /// The layer.
 #[derive(Debug, Clone)]
 pub struct Timed {
-    /// What dates the answers.
+    /// The clock for the `date` header.
     pub clock: Clock,
 }
 
@@ -58,14 +58,14 @@ where
     }
 }
 
-/// The time as HTTP writes it; `None` beyond the year 9999.
+/// Returns the time as HTTP writes it; `None` beyond the year 9999.
 fn http_date(clock: &Clock) -> Option<HeaderValue> {
     let now = Timestamp::from_millisecond(i64::try_from(clock.now_ms()).ok()?).ok()?;
     DateTimePrinter::new().timestamp_to_rfc9110_string(&now).ok()?.try_into().ok()
 }
 
-/// The label of a path: a method of ours, a fixed HTTP path, or `other`, so that callers cannot
-/// make label values.
+/// Returns the label of a path: a method of ours, a fixed HTTP path, or `other`, so that callers
+/// cannot make label values.
 fn label(path: &str) -> &'static str {
     crate::admission::access::known_path(path).unwrap_or("other")
 }

@@ -17,9 +17,9 @@ pub use self::{
 /// The process's recorder: installed once, whoever starts first, since `metrics` allows only one.
 static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
 
-/// The recorder of this process, installed on first use.
+/// Returns the recorder of this process, installed on first use.
 ///
-/// A recorder somebody else installed keeps receiving what we record; our page then stays empty.
+/// If another recorder was installed first, it receives our metrics and `/metrics` stays empty.
 pub fn recorder() -> &'static PrometheusHandle {
     RECORDER.get_or_init(|| {
         let builder = PrometheusBuilder::new()
@@ -42,11 +42,11 @@ pub fn set_dropped_log_lines(total: u64) {
     metrics::counter!("quorate_log_lines_dropped_total").absolute(total);
 }
 
-/// How long a sample is kept by itself before it is counted in its bucket.
+/// The interval at which histogram samples are bucketed.
 const COUNT_EVERY: Duration = Duration::from_secs(5);
 
-/// Counts samples in their buckets until `stop`. Reading `/metrics` does so too, but nobody has to read it, and
-/// memory would grow with every call.
+/// Buckets samples until `stop`. Otherwise memory would grow with every call while `/metrics` is
+/// not scraped.
 pub(crate) async fn count_samples(stop: CancellationToken) {
     while stop.run_until_cancelled(sleep(COUNT_EVERY)).await.is_some() {
         recorder().run_upkeep();

@@ -6,7 +6,7 @@
 
 use metrics::{Unit, describe_counter, describe_gauge, describe_histogram};
 
-/// What a metric is to Prometheus.
+/// A Prometheus metric type.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Kind {
     /// Only rises, starts at 0 with the process.
@@ -17,7 +17,7 @@ pub enum Kind {
     Histogram,
 }
 
-/// Which coordinator has a meaningful value.
+/// The coordinators on which a metric is meaningful.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Where {
     /// Each for itself.
@@ -33,11 +33,11 @@ pub enum Where {
 pub struct Metric {
     /// The full name, unit last.
     pub name: &'static str,
-    /// What it is to Prometheus.
+    /// The Prometheus type.
     pub kind: Kind,
     /// Label names, in order; empty if none.
     pub labels: &'static [&'static str],
-    /// Which coordinator has it.
+    /// The coordinators that report it.
     pub at: Where,
     /// One sentence.
     pub help: &'static str,
@@ -71,7 +71,8 @@ pub const METRICS: &[Metric] = &[
     row("quorate_call_seconds", Histogram, &["method"], Each, "Time from a call's headers to its answer's headers."),
     row("quorate_calls_limited_total", Counter, &["reason"], Each, "Calls refused before Raft: CALLER_LIMITED or OVERLOADED."),
     row("quorate_calls_total", Counter, &["method", "code"], Each, "Calls answered, by method and gRPC or HTTP code."),
-    row("quorate_clock_calm_timestamp_seconds", Gauge, &[], Each, "When this coordinator last found the leader with nothing on its way: it refuses a decision of that leader dated more than 10 s before."),
+    row("quorate_clock_calm_timestamp_seconds", Gauge, &[], Each, "When this coordinator last saw the leader without uncommitted entries. It refuses that \
+         leader's decisions dated more than 10 s earlier."),
     row("quorate_clock_jumps_total", Counter, &[], Each, "Jumps of the wall clock against the monotonic clock, backwards or by more than 2 s."),
     row("quorate_clock_offset_seconds", Gauge, &["peer"], Each, "That coordinator's clock minus this one's, less the time its last message travelled; positive is ahead."),
     row("quorate_connections", Gauge, &[], Each, "Open connections, all listeners."),
@@ -81,9 +82,10 @@ pub const METRICS: &[Metric] = &[
     row("quorate_decisions_total", Counter, &["cluster"], Replicated, "Decisions in the log, from the last number of each cluster."),
     row("quorate_decisions_unacknowledged", Gauge, &["cluster"], Replicated, "Decisions no operator has acknowledged, of the newest 1,000."),
     row("quorate_drill_running", Gauge, &["cluster"], Replicated, "1 while a drill is running."),
-    row("quorate_equivocations_total", Counter, &[], Replicated, "Evidence leaves: two signed texts for one question."),
-    row("quorate_escalations", Gauge, &["cluster"], Replicated, "Incidents whose ladder has ended without success: people are asked until an operator closes them."),
-    row("quorate_incidents_overdue", Gauge, &["cluster", "timer"], Replicated, "Incidents that missed what their playbook promises people (first-response, rto-target, rto-max, resolution)."),
+    row("quorate_equivocations_total", Counter, &[], Replicated, "Evidence leaves: two conflicting signed statements."),
+    row("quorate_escalations", Gauge, &["cluster"], Replicated, "Incidents escalated to operators after their playbook failed, until they are closed."),
+    row("quorate_incidents_overdue", Gauge, &["cluster", "timer"], Replicated, "Incidents that missed a deadline of their playbook (first-response, rto-target, rto-max, \
+         resolution)."),
     row("quorate_incidents_unverified", Gauge, &["cluster"], Replicated, "Incidents that were recovered from and whose evidence is missing: an operator has to close them."),
     row("quorate_log_applied_size", Gauge, &[], Each, "Leaves this coordinator's own state machine has applied."),
     row("quorate_log_certified_size", Gauge, &[], Each, "Size of the newest head with k cosignatures this coordinator knows."),
@@ -103,19 +105,20 @@ pub const METRICS: &[Metric] = &[
     row("quorate_raft_term", Gauge, &[], Each, "Raft's present term."),
     row("quorate_raft_trails_leader_entries", Gauge, &["peer"], Leader, "Log entries a peer is behind the leader."),
     row("quorate_records_bytes", Gauge, &[], Each, "Bytes of the records of executed decisions, beside the store."),
-    row("quorate_slot_deadline_seconds", Gauge, &["cluster"], Replicated, "Seconds after which a held slot counts as stuck: when nobody may start the decision any more, or the charter's rule `stuck`."),
+    row("quorate_slot_deadline_seconds", Gauge, &["cluster"], Replicated, "Seconds after which a held slot counts as stuck: the end of the start window, or the \
+         charter's rule `stuck`."),
     row("quorate_slot_held_seconds", Gauge, &["cluster"], Replicated, "How long the slot of a cluster has been held."),
     row("quorate_store_bytes", Gauge, &[], Each, "Bytes of the data directory."),
     row("quorate_store_fsync_seconds", Histogram, &[], Each, "Time of one durable commit of the Raft log."),
     row("quorate_store_quota_bytes", Gauge, &[], Each, "Bytes the data directory may use."),
     row("quorate_tls_certificate_not_after_timestamp_seconds", Gauge, &[], Each, "When this coordinator's TLS certificate expires."),
     row("quorate_tls_handshake_failures_total", Counter, &[], Each, "TLS handshakes that failed or took longer than 5 s."),
-    row("quorate_votes_verified_total", Counter, &["answer"], Each, "Signed texts verified at the door, by answer: good or refused."),
+    row("quorate_votes_verified_total", Counter, &["answer"], Each, "Signed statements verified on arrival, by answer: good or refused."),
     row("quorate_watches", Gauge, &[], Each, "Watches open."),
-    row("quorate_writes_limit", Gauge, &[], Each, "Texts of people that may be under way at once: as many as are answered soon."),
+    row("quorate_writes_limit", Gauge, &[], Each, "The adaptive limit on signed statements in flight."),
 ];
 
-/// Tells the recorder each metric's unit and sentence.
+/// Registers each metric's unit and description.
 pub(super) fn describe() {
     for metric in METRICS {
         let unit = unit(metric.name);
@@ -137,7 +140,7 @@ fn unit(name: &str) -> Unit {
     }
 }
 
-/// The reference page, from the table.
+/// Returns the reference page, from the table.
 pub fn reference() -> String {
     let mut page = String::from(
         "# Metrics\n\n<!-- Generated from coordinator/src/telemetry/table.rs: \

@@ -1,14 +1,12 @@
-//! The accept loop: caps, TLS handshake, the caller's identity, and a limit on silence.
+//! The accept loop: connection limits, TLS handshake, caller identity and deadlines.
 //!
-//! tonic's own listener offers HTTP/2 only and has none of these limits, so connections are made
-//! here and handed to it one by one. Invariants:
+//! tonic's own listener offers only HTTP/2 and none of these limits. Invariants:
 //!
-//! * at most `connections` are open, at most `per_address` of them from one address; others are
-//!   closed at once, without a handshake;
-//! * a handshake and the greeting after it have a deadline: a silent or slow caller holds nothing
-//!   for ever;
-//! * at the coordinators' own port nobody else holds a place for longer than a refusal takes;
-//! * every connection carries who is calling, read from the verified certificate and nothing else.
+//! * at most `connections` are open, and `per_address` from one address; others are closed without
+//!   a handshake;
+//! * the handshake and the greeting after it have deadlines;
+//! * on the peer port, other callers stay only long enough to be refused;
+//! * a connection's caller comes only from its verified certificate.
 
 use std::{
     collections::BTreeMap,
@@ -42,18 +40,18 @@ use crate::{admission::access::Caller, runtime::environment::Listener};
 pub struct Limits {
     /// Connections open at once.
     pub connections: usize,
-    /// Of them, from one address.
+    /// The most connections from one address.
     pub per_address: usize,
     /// The handshake has to end within this time.
     pub handshake: Duration,
     /// HTTP/2's preface or the head of a first request has to come within this time after it.
     pub greeting: Duration,
-    /// Whoever is no coordinator is let go after this time; `None` where everybody may stay.
+    /// The time after which a non-coordinator is disconnected; `None` for never.
     pub strangers: Option<Duration>,
 }
 
 impl Limits {
-    /// The public listener's limits: a client that says nothing is gone after seconds.
+    /// Returns the public listener's limits.
     pub fn public(connections: usize, per_address: usize) -> Self {
         Self {
             connections,
@@ -64,20 +62,20 @@ impl Limits {
         }
     }
 
-    /// The peer listener's limits. From one address as many as seven coordinators on one host need,
-    /// four lanes each, twice for reconnects; in all several times that, so that one address that
-    /// takes every place it can get keeps no coordinator out.
+    /// Returns the peer listener's limits. One address may have enough for seven coordinators with
+    /// four lanes each, doubled for reconnects. The total is several times that, so one address
+    /// cannot lock coordinators out.
     pub fn peers() -> Self {
         Self { strangers: Some(Duration::from_secs(5)), ..Self::public(512, 64) }
     }
 }
 
-/// How the caller of a new connection is found out.
+/// The way to identify the caller of a new connection.
 #[derive(Clone)]
 pub enum Door {
-    /// TLS; the certificate says who calls, no certificate is [`Caller::Anonymous`].
+    /// TLS. A client without a certificate is [`Caller::Anonymous`].
     Tls(Arc<ServerConfig>),
-    /// Plain text on loopback: everybody is this caller.
+    /// Plain text on loopback, with a fixed caller.
     Plain(Caller),
 }
 
@@ -176,7 +174,7 @@ impl Drop for Lease {
     fn drop(&mut self) {
         gauge!("quorate_connections").decrement(1.0);
         if self.closed.send(self.address).is_err() {
-            tracing::trace!("the acceptor has gone: nobody counts any more");
+            tracing::trace!("the acceptor has stopped");
         }
     }
 }
@@ -226,7 +224,7 @@ enum Stream {
     Tls(Box<TlsStream<Box<dyn Io>>>),
 }
 
-/// One connection: bytes, who is calling, and how long it is waited for.
+/// An accepted connection with its caller and deadline.
 pub struct Accepted {
     stream: Stream,
     connection: Connection,

@@ -1,9 +1,9 @@
-//! Who has confirmed this leader since a read began (ReadIndex: Ongaro 2014, section 6.4).
+//! Tracks the peers that confirmed this leader since a read began (ReadIndex: Ongaro 2014, section
+//! 6.4).
 //!
-//! openraft also counts answers to AppendEntries, and tells them apart only by their last entry. So it
-//! takes an old answer for that to a newer message without entries, and a leader that was deposed while
-//! such answers waited in its buffers would serve a read. Here only heartbeats count, each with its own
-//! answer.
+//! openraft also counts AppendEntries answers, and distinguishes them only by their last entry. It
+//! can mistake an old answer for a new one, so a deposed leader could serve a stale read. Here only
+//! heartbeats count, each with its own answer.
 
 use std::{
     collections::BTreeMap,
@@ -12,7 +12,7 @@ use std::{
 
 use tokio::sync::watch;
 
-/// A moment in this process: later ones are greater, also while the clock stands still.
+/// A logical timestamp that increases even while the clock stands still.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Moment(u64);
 
@@ -20,7 +20,7 @@ pub(crate) struct Moment(u64);
 #[derive(Debug, Default)]
 pub(crate) struct Confirmed {
     moments: AtomicU64,
-    /// Of each peer the newest: its term, and when it was sent.
+    /// The term and send time of each peer's newest answered heartbeat.
     answered: watch::Sender<BTreeMap<u64, (u64, Moment)>>,
 }
 
@@ -29,7 +29,7 @@ impl Confirmed {
         Moment(self.moments.fetch_add(1, Ordering::SeqCst))
     }
 
-    /// `peer` knew of no leader after that of `term` when it got the heartbeat that was `sent` then.
+    /// Records that `peer` still accepted the leader of `term` after the moment `sent`.
     pub(crate) fn note(&self, peer: u64, term: u64, sent: Moment) {
         self.answered.send_modify(|answered| {
             answered.insert(peer, (term, sent));

@@ -1,7 +1,7 @@
-//! How long a new connection is waited for.
+//! Deadlines for new connections.
 //!
-//! A caller has to say something that a server can answer: HTTP/2's preface, or the head of a first
-//! request. One byte is not enough, or a slow one would hold its place with a byte now and then.
+//! A caller must send HTTP/2's preface or a complete request head. Accepting less would let a slow
+//! client keep its connection by trickling bytes.
 
 use std::{
     pin::Pin,
@@ -11,7 +11,7 @@ use std::{
 
 use tokio::time::{Sleep, sleep};
 
-/// What ends a head, in HTTP/1 and in the preface of HTTP/2.
+/// The end of a head in HTTP/1 and in the HTTP/2 preface.
 const END: &[u8] = b"\r\n\r\n";
 /// The preface of HTTP/2, which is shorter than any request of HTTP/1.1.
 const GREETING_BYTES_MIN: usize = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".len();
@@ -28,12 +28,12 @@ impl Patience {
         Self { over: Box::pin(sleep(time)), greeting: Some(Greeting::default()) }
     }
 
-    /// The connection ends after `time`, whatever is said.
+    /// The connection ends after `time`, whatever it sends.
     pub(super) fn for_stranger(time: Duration) -> Self {
         Self { over: Box::pin(sleep(time)), greeting: None }
     }
 
-    /// Whether what was read lifts the deadline.
+    /// Returns whether what was read lifts the deadline.
     pub(super) fn is_satisfied_by(&mut self, bytes: &[u8]) -> bool {
         self.greeting.as_mut().is_some_and(|greeting| greeting.is_complete_with(bytes))
     }
@@ -43,7 +43,7 @@ impl Patience {
     }
 }
 
-/// What has been read of a greeting.
+/// The progress of reading a greeting.
 #[derive(Debug, Default)]
 struct Greeting {
     read: usize,

@@ -1,4 +1,4 @@
-//! Who speaks to whom, in which log: checked on every message before its body is read.
+//! The envelope of peer messages: sender, receiver and log, checked before the body is read.
 
 use prost::bytes::Bytes;
 use quorate_attest::id::Origin;
@@ -11,7 +11,7 @@ use crate::runtime::clock::Clock;
 /// Version of the codec whose bytes travel in a message's body.
 pub const CODEC: u32 = codec::VERSION as u32;
 
-/// Why a message of a peer is refused before openraft sees it.
+/// The reason why a peer's message is refused before openraft sees it.
 #[derive(Debug, thiserror::Error)]
 pub enum EnvelopeRefused {
     /// The message has no envelope.
@@ -20,7 +20,7 @@ pub enum EnvelopeRefused {
     /// It belongs to another log: another network, or a lineage before or after a recovery.
     #[error("the message is for the log {have}, this is {want}")]
     Origin {
-        /// What the message says.
+        /// The message's origin.
         have: String,
         /// Our origin.
         want: String,
@@ -28,7 +28,7 @@ pub enum EnvelopeRefused {
     /// It is for another coordinator: an address is wrong.
     #[error("the message is for coordinator {have}, this is {want}")]
     To {
-        /// What the message says.
+        /// The message's receiver.
         have: u64,
         /// This coordinator.
         want: u64,
@@ -36,21 +36,21 @@ pub enum EnvelopeRefused {
     /// The certificate belongs to another coordinator than the message.
     #[error("the message is from coordinator {have}, its certificate from {want}")]
     From {
-        /// What the message says.
+        /// The message's sender.
         have: u64,
-        /// What the certificate says.
+        /// The certificate's coordinator.
         want: u64,
     },
     /// The body was written by another version of the codec.
     #[error("the body uses codec {have}, this coordinator reads {CODEC}")]
     Codec {
-        /// What the message says.
+        /// The message's codec version.
         have: u32,
     },
     /// Its term lies further ahead than elections can have come.
     #[error("term {have} cannot have been reached by elections since term {own}")]
     Term {
-        /// What the message says.
+        /// The message's term.
         have: u64,
         /// The highest term this coordinator knows.
         own: u64,
@@ -61,7 +61,7 @@ pub enum EnvelopeRefused {
 }
 
 impl EnvelopeRefused {
-    /// A short word for metrics.
+    /// Returns a label for metrics.
     pub fn label(&self) -> &'static str {
         match self {
             Self::Missing => "envelope",
@@ -75,7 +75,7 @@ impl EnvelopeRefused {
     }
 }
 
-/// This end of every conversation: the log and the coordinator.
+/// This coordinator's end of peer messaging, which seals and checks envelopes.
 #[derive(Debug, Clone)]
 pub struct Desk {
     origin: Origin,
@@ -86,13 +86,13 @@ pub struct Desk {
 }
 
 impl Desk {
-    /// The desk of coordinator `own` in the log `origin`.
+    /// Creates the context of coordinator `own` in the log `origin`.
     pub fn new(origin: Origin, own: u64, clock: Clock) -> Self {
         let clocks = PeerClocks::default();
         Self { origin_text: origin.to_string(), origin, own, clock, clocks }
     }
 
-    /// The log.
+    /// Returns the log.
     pub fn origin(&self) -> &Origin {
         &self.origin
     }
@@ -102,22 +102,22 @@ impl Desk {
         self.own
     }
 
-    /// What the others' clocks show.
+    /// Returns the peers' clocks.
     pub fn clocks(&self) -> &PeerClocks {
         &self.clocks
     }
 
-    /// An envelope to `to`.
+    /// Builds an envelope for `to`.
     pub fn envelope(&self, to: u64) -> Envelope {
         Envelope { origin: self.origin_text.clone(), from: self.own, to }
     }
 
-    /// A message to `to`.
+    /// Builds a message for `to`.
     pub fn seal<R: Record>(&self, to: u64, record: &R) -> Message {
         Message { body: Bytes::from(codec::encode(record)), ..self.question(to) }
     }
 
-    /// A message without a body: a question that needs none.
+    /// Builds a message without a body.
     pub fn question(&self, to: u64) -> Message {
         Message {
             origin: self.origin_text.clone(),
@@ -129,7 +129,7 @@ impl Desk {
         }
     }
 
-    /// The body of a message from `peer`, whom its certificate named.
+    /// Checks and decodes a message from the authenticated `peer`.
     pub fn open<R: Record>(&self, peer: u64, message: &Message) -> Result<R, EnvelopeRefused> {
         self.check_message(peer, message)?;
         Ok(codec::decode(&message.body)?)
@@ -143,7 +143,7 @@ impl Desk {
         Ok(())
     }
 
-    /// Checks an envelope from `peer`, whom its certificate named.
+    /// Checks an envelope from the authenticated `peer`.
     pub fn check_envelope(
         &self,
         peer: u64,

@@ -1,9 +1,8 @@
-//! What the others' clocks show: every message between coordinators carries its sender's.
+//! The peers' clocks, as carried by every message between coordinators.
 //!
-//! Followers refuse entries from the future ([`clock_door`](crate::replica::raft::skew_check)). One that its leader
-//! has written by then stays in that log, and while the leader's vote is needed to elect another, no
-//! write succeeds until the entry's time has come. So a leader writes nothing whose time a majority
-//! would refuse.
+//! Followers refuse entries from the future ([`skew_check`](crate::replica::raft::skew_check)).
+//! Such an entry would stay in the leader's log and, while that leader's vote is needed, block all
+//! writes until its time. So a leader writes nothing whose timestamp a majority would refuse.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -12,7 +11,7 @@ use tokio::{sync::watch, time::Instant};
 
 use crate::runtime::clock;
 
-/// How far each coordinator's clock is from this one's steady clock. Cheap to clone.
+/// Each peer's offset from this coordinator's monotonic clock. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct PeerClocks {
     start: Instant,
@@ -27,7 +26,7 @@ impl Default for PeerClocks {
 }
 
 impl PeerClocks {
-    /// The clock of `peer` showed `ms` since 1970 when it sent what has just arrived.
+    /// Records the clock of `peer` from a message that has just arrived.
     pub(super) fn note(&self, peer: u64, ms: u64) {
         let at_start = signed(ms).saturating_sub(self.passed_ms());
         self.at_start.send_modify(|known| {
@@ -35,15 +34,15 @@ impl PeerClocks {
         });
     }
 
-    /// What the clock of `peer` shows now, less the time its last message travelled; `None` before
-    /// the first.
+    /// Estimates the current clock of `peer`, ignoring transit time. `None` before its first
+    /// message.
     pub fn of(&self, peer: u64) -> Option<LogTime> {
         let at_start = self.at_start.borrow().get(&peer).copied()?;
         let ms = u64::try_from(at_start.saturating_add(self.passed_ms())).ok()?;
         LogTime::new(ms).ok()
     }
 
-    /// Whether `peer` would take an entry of `time`, as far as is known.
+    /// Returns whether `peer` would take an entry of `time`, as far as is known.
     pub(crate) fn takes(&self, peer: u64, time: LogTime) -> bool {
         self.of(peer).is_some_and(|now| !clock::is_ahead(time, now))
     }

@@ -1,8 +1,8 @@
-//! Where the other coordinators are: one lazy channel per peer and lane, made once.
+//! Channels to the other coordinators, one per peer and lane.
 //!
-//! One lane for everything would let a snapshot delay heartbeats into an election. A channel dials
-//! at its first request and again after a failure, never by itself. The TLS name is the peer's own,
-//! so a wrong address ends in a failed handshake and not in a wrong peer.
+//! Separate lanes keep a snapshot from delaying heartbeats into an election. A channel dials only
+//! on a request. The TLS name is the peer's own, so a wrong address fails the handshake instead of
+//! reaching a wrong peer.
 
 use std::{
     collections::BTreeMap,
@@ -35,13 +35,12 @@ use super::{confirmed::Confirmed, envelope::Desk};
 
 /// Dialing and the TLS handshake together have to end within this time, without the name lookup.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
-/// HTTP/2 keep-alive finds a stopped or cut-off peer while an answer is owed; TCP alone would wait for
-/// its back-off. A lane on which nothing is owed is left in peace: with five lanes to each peer, pings
-/// were most of what an idle quorum did.
+/// HTTP/2 keep-alive detects a dead peer during a request sooner than TCP would. Idle lanes are not
+/// pinged, which would dominate an idle coordinator's work.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(1);
 const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// What a channel carries.
+/// The traffic that a channel carries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// AppendEntries and votes.
@@ -85,7 +84,7 @@ struct Inner {
 }
 
 impl Peers {
-    /// Channels to everybody in `addresses` but ourselves. Nothing is dialed yet.
+    /// Creates channels to all other `addresses`, without dialing.
     pub fn new(
         desk: Desk,
         addresses: &BTreeMap<u64, String>,
@@ -108,34 +107,34 @@ impl Peers {
         Self { inner: Arc::new(Inner { desk, channels, dials, voted, confirmed }) }
     }
 
-    /// This end of the conversations.
+    /// Returns the envelope context.
     pub fn desk(&self) -> &Desk {
         &self.inner.desk
     }
 
-    /// Which of our heartbeats they have answered.
+    /// Returns the record of answered heartbeats.
     pub(crate) fn confirmed(&self) -> &Confirmed {
         &self.inner.confirmed
     }
 
-    /// The ids with an address, ascending, without our own.
+    /// Returns the ids with an address, ascending, without our own.
     pub fn ids(&self) -> impl Iterator<Item = u64> + '_ {
         self.inner.dials.keys().copied()
     }
 
-    /// How often `peer` was dialed since the start.
+    /// Returns how often `peer` was dialed since the start.
     pub fn dials(&self, peer: u64) -> u64 {
         self.inner.dials.get(&peer).map_or(0, |count| count.load(Ordering::Relaxed))
     }
 
-    /// `peer` granted us its Raft vote in `term`.
+    /// Records that `peer` granted us its Raft vote in `term`.
     pub(crate) fn note_vote(&self, peer: u64, term: u64) {
         if let Some(voted) = self.inner.voted.get(&peer) {
             voted.fetch_max(term, Ordering::Relaxed);
         }
     }
 
-    /// The highest term in which `peer` granted us its Raft vote; 0 if none is known.
+    /// Returns the highest term in which `peer` granted us its Raft vote; 0 if none is known.
     pub fn voted_term(&self, peer: u64) -> u64 {
         self.inner.voted.get(&peer).map_or(0, |voted| voted.load(Ordering::Relaxed))
     }

@@ -1,13 +1,10 @@
-//! Why this replica stops.
+//! Faults: local errors that stop this replica, such as a failed disk, a corrupt file or a stopped
+//! Raft core.
 //!
-//! A **fault** is local: a disk that failed, a file that contradicts itself, a Raft core that
-//! ended. It is never part of the replicated state (that is a `Rejection`) and never healed in
-//! place: after a failed fsync nobody knows what the disk holds, and a second fsync that succeeds
-//! would lie about it. So the first fault wins, everything that waits for the disk gets it as an
-//! error, nothing is acknowledged afterwards, and the process exits 1 for its supervisor.
-//!
-//! Serves *acknowledged-never-lost* and *sign-once*: an answer given after a fault could be about
-//! bytes that were never written.
+//! Unlike a `Rejection`, a fault is not replicated. It is never retried: after a failed fsync the
+//! disk's content is unknown, even if a second fsync succeeds. The first fault is returned to every
+//! waiter, nothing is acknowledged afterwards, and the process exits with code 1. This protects
+//! *acknowledged-never-lost* and *sign-once*.
 
 use std::io;
 use std::sync::Arc;
@@ -19,7 +16,7 @@ use tokio::sync::watch;
 use crate::codec::CodecError;
 use crate::disk::StoreFile;
 
-/// What a replica was doing when the disk refused.
+/// The disk operation that failed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     /// Beginning, filling or committing a write transaction.
@@ -37,7 +34,7 @@ impl std::fmt::Display for Action {
     }
 }
 
-/// The reason for which this replica stops. The text is what the operator reads last.
+/// The reason why this replica stops. Its message is the last one in the log.
 #[derive(Debug, thiserror::Error)]
 pub enum Fault {
     /// The first error of any read, write or fsync.
@@ -45,45 +42,45 @@ pub enum Fault {
     Disk {
         /// The file that failed.
         file: StoreFile,
-        /// What was being done to it.
+        /// The operation.
         action: Action,
-        /// What redb or the operating system said.
+        /// The error of redb or the operating system.
         source: redb::Error,
     },
-    /// A commit that neither succeeded nor failed in time: acknowledgements would wait for ever.
+    /// A commit neither succeeded nor failed in time.
     #[error("{file} made no progress for {} s in one commit", waited.as_secs())]
     Stalled {
         /// The file whose writer hangs.
         file: StoreFile,
-        /// How long the commit has been running when it was given up.
+        /// The commit's duration so far.
         waited: Duration,
     },
-    /// A row of our own that does not decode.
+    /// A stored row does not decode.
     #[error("{file} holds a {row} that does not decode: {source}")]
     Undecodable {
         /// The file that holds the row.
         file: StoreFile,
-        /// Which row.
+        /// The row.
         row: String,
-        /// Why the bytes were refused.
+        /// The decoder's error.
         source: CodecError,
     },
-    /// A row of our own that must be there and is not.
-    #[error("{file} misses {row}")]
+    /// A required row is missing.
+    #[error("{file} is missing {row}")]
     Missing {
         /// The file that should hold the row.
         file: StoreFile,
-        /// Which row.
+        /// The row.
         row: String,
     },
     /// A leaf was produced a second time with other bytes: this replica diverged from its past.
-    #[error("leaf {index} was stored with other bytes than the state machine produced now")]
+    #[error("leaf {index} on disk differs from the one that the state machine produced")]
     LeafChanged {
         /// The index of the leaf.
         index: u64,
     },
     /// A stored leaf does not have the hash it was stored under.
-    #[error("leaf {index} is not what was stored: its hash does not hold")]
+    #[error("leaf {index} is corrupt: it does not match its stored hash")]
     LeafDamaged {
         /// The index of the leaf.
         index: u64,
@@ -106,8 +103,9 @@ pub enum Fault {
         /// The root in the machine's state.
         machine: Hash,
     },
-    /// A committed entry needs a newer binary. Going on would fork the state.
-    #[error("entry {index} needs machine version {needed}, this binary has {supported}")]
+    /// A committed entry needs a newer binary. Continuing would fork the state.
+    #[error("entry {index} needs rules version {needed}, but this binary supports {supported}; \
+         upgrade it")]
     MachineVersion {
         /// The log index of the entry.
         index: u64,
@@ -121,7 +119,7 @@ pub enum Fault {
     Snapshot {
         /// The log index the snapshot covers.
         index: u64,
-        /// What the state machine said.
+        /// The state machine's error.
         reason: String,
     },
     /// The task that owns the state machine ended by a panic.
@@ -136,7 +134,7 @@ pub enum Fault {
     /// openraft's core ended or reported a fatal condition; raised by the coordinator.
     #[error("Raft stopped: {reason}")]
     Raft {
-        /// What openraft said.
+        /// openraft's error.
         reason: String,
     },
 }
@@ -151,19 +149,19 @@ impl Fault {
     }
 }
 
-/// Where the parts of a store report their first fault. Cheap to clone.
+/// The cell to which all parts of a store report faults. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct FaultCell {
     first: watch::Sender<Option<Arc<Fault>>>,
 }
 
 impl FaultCell {
-    /// A cell without a fault.
+    /// Creates an empty cell.
     pub fn new() -> Self {
         Self { first: watch::Sender::new(None) }
     }
 
-    /// Reports a fault and returns the one that counts: the first. Later ones are usually echoes.
+    /// Reports a fault and returns the first one. Later faults are usually its consequences.
     pub fn raise(&self, fault: Fault) -> Arc<Fault> {
         let fault = Arc::new(fault);
         let mut first = Arc::clone(&fault);
@@ -183,12 +181,12 @@ impl FaultCell {
         first
     }
 
-    /// The fault, if there is one.
+    /// Returns the fault, if there is one.
     pub fn get(&self) -> Option<Arc<Fault>> {
         self.first.borrow().clone()
     }
 
-    /// Succeeds as long as nothing failed: the guard in front of every acknowledgement.
+    /// Checks for a fault. Call it before every acknowledgement.
     ///
     /// # Errors
     /// The first fault.
@@ -196,7 +194,7 @@ impl FaultCell {
         self.get().map_or(Ok(()), Err)
     }
 
-    /// A view that resolves when the first fault is raised.
+    /// Returns a watch that resolves at the first fault.
     pub fn watch(&self) -> FaultWatch {
         FaultWatch { first: self.first.subscribe() }
     }
@@ -227,13 +225,13 @@ impl FaultWatch {
         }
     }
 
-    /// The fault, if there is one already.
+    /// Returns the fault, if there is one already.
     pub fn get(&self) -> Option<Arc<Fault>> {
         self.first.borrow().clone()
     }
 }
 
-/// openraft wants `io::Error`; the fault stays reachable as its source.
+/// Wraps a fault in the `io::Error` that openraft expects.
 pub(crate) fn to_io(fault: &Arc<Fault>) -> io::Error {
     io::Error::other(Arc::clone(fault))
 }

@@ -1,7 +1,6 @@
-//! What openraft runs on: tokio, with a seed for what it leaves to chance.
+//! openraft's runtime: tokio with seedable randomness.
 //!
-//! Election timeouts are drawn at random. In a simulation they come from the seed of the run, or
-//! no run could be repeated; everywhere else from the system.
+//! In a simulation, election timeouts are drawn from the run's seed, so that runs are repeatable.
 
 use std::cell::RefCell;
 use std::future::Future;
@@ -19,18 +18,18 @@ thread_local! {
     static SEEDED: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
 }
 
-/// From now on everything that openraft draws on this thread follows from `seed`.
+/// Seeds all of openraft's randomness on this thread.
 pub fn seed(seed: u64) {
     SEEDED.with_borrow_mut(|seeded| *seeded = Some(SmallRng::seed_from_u64(seed)));
 }
 
-/// A time within `range`, which is not empty; from the seed if there is one.
+/// Draws a time from the non-empty `range`, using the seed if there is one.
 pub fn draw(range: Range<Duration>) -> Duration {
     Runtime::thread_rng().random_range(range)
 }
 
-/// Computes for long, and leaves this thread's tasks to another meanwhile, so that no heartbeat waits. A
-/// simulation has no other.
+/// Runs CPU-heavy work and moves this thread's tasks to another, so that heartbeats are not
+/// delayed. A simulation has only one thread.
 pub(crate) fn in_place<T>(work: impl FnOnce() -> T) -> T {
     let is_alone = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
     if is_alone { work() } else { tokio::task::block_in_place(work) }

@@ -1,9 +1,8 @@
-//! One replica without Raft: it agrees with itself, in the order in which Raft would drive it.
+//! A single replica driven without Raft, to create data directories with a known history for
+//! benchmarks and tests. Compiled only with the feature `solo`.
 //!
-//! For making a data directory whose history is known (benchmarks, tests of long logs). Append and
-//! fsync, then `committed`, then apply, then now and then a snapshot and a purge: the files that
-//! are left look as if this coordinator had followed one leader all the time. Compiled only with
-//! the feature `solo`: a running coordinator has no business here.
+//! It appends, commits, applies, snapshots and purges in Raft's order, so its files look as if it
+//! had followed one leader.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,7 +21,7 @@ use crate::types::{
     Entry, EntryPayload, LogId, Membership, NodeId, PeerNode, Proposed, Reply, TypeConfig, Vote,
 };
 
-/// The only term: nobody else ever leads.
+/// The only term.
 const TERM: u64 = 1;
 
 /// A replica that was pristine and has no peers.
@@ -33,9 +32,8 @@ pub struct Solo {
 }
 
 impl Solo {
-    /// Takes the log and the state machine of a pristine store and writes what a quorum of `roster`
-    /// begins with: its membership, the vote for the coordinator with the smallest id, and the
-    /// blank entry of that leader.
+    /// Initialises a pristine store with the membership of `roster`, a vote for the lowest id, and
+    /// that leader's blank entry.
     ///
     /// # Errors
     /// The store is not pristine, the roster is empty, or the disk failed.
@@ -46,7 +44,7 @@ impl Solo {
     ) -> io::Result<Self> {
         let voted = log.get_log_reader().await.read_vote().await?;
         if voted.is_some() || log.get_log_state().await?.last_log_id.is_some() {
-            return Err(io::Error::other("the store has a past already"));
+            return Err(io::Error::other("the store is not empty"));
         }
         let ids: BTreeSet<NodeId> = roster.keys().copied().collect();
         let leader = *ids.first().ok_or_else(|| io::Error::other("the roster is empty"))?;
@@ -65,11 +63,10 @@ impl Solo {
         Ok(solo)
     }
 
-    /// Takes a store that has a past: its snapshot is installed and its log applied again, as Raft
-    /// does at every start. Nobody else decides what is committed, so all of it is.
+    /// Resumes a used store: installs its snapshot and re-applies its whole log as committed.
     ///
     /// # Errors
-    /// The store is pristine, or what is stored cannot be applied.
+    /// The store is pristine, or its content cannot be applied.
     pub async fn resume(
         mut log: LogStore,
         mut state_machine: StateMachine,
@@ -118,7 +115,7 @@ impl Solo {
         Ok(built.snapshot.header().clone())
     }
 
-    /// The index of the last entry.
+    /// Returns the index of the last entry.
     pub fn last_index(&self) -> u64 {
         self.last.index
     }

@@ -1,9 +1,8 @@
-//! Creating a coordinator's store, and opening it.
+//! Creates and opens a coordinator's store.
 //!
-//! `quorate init` creates, `coordinator run` opens and refuses to create: a data directory that
-//! was lost must not come back as an empty replica under an old id, which could vote a second time
-//! in a term it has forgotten. Each file names its format, its origin and its coordinator; the
-//! sign-once file also names its key.
+//! Only `quorate init` creates one. `coordinator run` refuses to, because an empty replica under an
+//! old id could vote twice in a term. Each file records its format, origin and coordinator; the
+//! sign-once file also records its key.
 
 use std::io;
 use std::sync::Arc;
@@ -29,23 +28,23 @@ use crate::writer::{self, CommitObserver, WriterGuard, WriterMode};
 /// Above this size `raft.redb` is compacted at start.
 const COMPACT_BYTES_MIN: u64 = 16 << 20;
 
-/// Why a store was not created.
+/// An error from creating a store.
 #[derive(Debug, thiserror::Error)]
 pub enum CreateError {
-    /// There is a file already.
+    /// A file already exists.
     #[error("{disk} holds {file} already; a store is created once")]
     AlreadyCreated {
-        /// Where.
+        /// The data directory.
         disk: String,
         /// The file found.
         file: StoreFile,
     },
-    /// The disk refused.
+    /// A file could not be created.
     #[error("{file} could not be created: {source}")]
     File {
         /// The file.
         file: StoreFile,
-        /// What redb or the operating system said.
+        /// The error of redb or the operating system.
         source: Box<DatabaseError>,
     },
     /// The first transaction failed.
@@ -56,7 +55,7 @@ pub enum CreateError {
     Directory(#[from] io::Error),
 }
 
-/// Why a store was not opened.
+/// An error from opening a store.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
     /// A file is missing. `run` never creates one.
@@ -65,7 +64,7 @@ pub enum OpenError {
          new id and with a new key"
     )]
     NotCreated {
-        /// Where.
+        /// The data directory.
         disk: String,
         /// The file that is missing.
         file: StoreFile,
@@ -76,24 +75,24 @@ pub enum OpenError {
         /// The file.
         file: StoreFile,
     },
-    /// The disk refused, or the file is damaged.
+    /// The file is inaccessible or damaged.
     #[error("{file} could not be opened: {source}")]
     File {
         /// The file.
         file: StoreFile,
-        /// What redb or the operating system said.
+        /// The error of redb or the operating system.
         source: Box<DatabaseError>,
     },
-    /// Something changed the file behind this store's back.
+    /// The file's checksums do not match.
     #[error(
-        "{file} is damaged: its checksums do not hold; a coordinator that lost its data joins again \
-         under a new id and with a new key"
+        "{file} is damaged: its checksums do not match; a coordinator that lost its data \
+             joins again under a new id and with a new key"
     )]
     Damaged {
         /// The file.
         file: StoreFile,
     },
-    /// The file was written by another format.
+    /// The file has another format.
     #[error(
         "{file} has format {found}, this binary reads {FORMAT}: start the version that wrote it"
     )]
@@ -103,19 +102,19 @@ pub enum OpenError {
         /// Its format.
         found: u32,
     },
-    /// The file belongs to something else.
+    /// The file belongs to another log, coordinator or key.
     #[error("{file} belongs to {what} {found}, not to {expected}")]
     Foreign {
         /// The file.
         file: StoreFile,
-        /// Which of origin, coordinator and key differs.
+        /// The field that differs: origin, coordinator or key.
         what: &'static str,
-        /// What the file says.
+        /// The stored value.
         found: String,
-        /// What was asked for.
+        /// The expected value.
         expected: String,
     },
-    /// What is stored cannot be read.
+    /// The stored data cannot be read.
     #[error(transparent)]
     Fault(#[from] Fault),
     /// A thread could not be started, or the directory not be read.
@@ -138,7 +137,7 @@ impl OpenError {
     }
 }
 
-/// What to open a store with.
+/// Options for opening a store.
 pub struct OpenOptions {
     /// The origin in the charter.
     pub origin: Origin,
@@ -150,15 +149,15 @@ pub struct OpenOptions {
     pub quota_bytes: Option<u64>,
     /// Threads, or tasks in a simulation.
     pub mode: WriterMode,
-    /// Told about each durable commit.
+    /// Called after each durable commit.
     pub observer: Option<CommitObserver>,
 }
 
-/// An open store. Take it apart: the log and the state machine go to Raft, the rest stays.
+/// An open store. The log and the state machine go to Raft; the caller keeps the rest.
 pub struct Store {
     /// For `Raft::build`.
     pub log: LogStore,
-    /// How much memory the log takes; a snapshot lets Raft purge it.
+    /// The log's size in memory, which a snapshot reduces.
     pub log_size: LogSize,
     /// For `Raft::build`.
     pub state_machine: StateMachine,
@@ -172,11 +171,11 @@ pub struct Store {
     pub sign_once: SignOnce,
     /// Bytes used and allowed.
     pub quota: Quota,
-    /// Where everybody reports the fault that stops this replica.
+    /// The cell for the fault that stops this replica.
     pub fault: FaultCell,
     /// The newest entry that this disk held when it was opened, in its log or in its snapshot; 0 if there was none.
     pub last_index: u64,
-    /// Never voted, never logged: Raft may be initialised here.
+    /// Whether there is no vote and no entry, so that Raft may be initialised.
     pub is_pristine: bool,
     /// Closes the files.
     pub guard: StoreGuard,
@@ -227,12 +226,12 @@ impl Store {
         Ok(())
     }
 
-    /// Opens the three files, reads the Raft log into memory and starts the writers. Call it
-    /// inside a tokio runtime.
+    /// Opens the three files, reads the Raft log into memory and starts the writers. Call it inside
+    /// a tokio runtime.
     ///
     /// # Errors
     /// [`OpenError::NotCreated`] if a file is missing, [`OpenError::Foreign`] if one belongs to
-    /// another log, coordinator or key, otherwise what the disk said.
+    /// another log, coordinator or key, otherwise the disk's error.
     pub fn open(disk: &Disk, options: OpenOptions) -> Result<Self, OpenError> {
         let OpenOptions { origin, node_id, signer, quota_bytes, mode, observer } = options;
         let raft = open_file(disk, StoreFile::Raft, &origin, node_id)?;
@@ -245,8 +244,8 @@ impl Store {
         let memory = load(&raft)?;
         let snapshot = read_stored_header(&raft)?;
         let is_pristine = memory.is_pristine() && snapshot.is_none();
-        // Another's snapshot is durable, and acknowledged, before the shorter log below it is purged. Whoever
-        // crashed in between has lost nothing.
+        // A received snapshot is durable and acknowledged before the shorter log is purged, so a
+        // crash in between loses nothing.
         let covered = snapshot.and_then(|header| header.meta.last_log_id);
         let newest = memory.last_log_id().into_iter().chain(covered).map(|id| id.index).max();
         let frontier = read_frontier(&leaves_db)?;
@@ -263,7 +262,7 @@ impl Store {
         let leaves = Leaves::new(leaves_weak, sizes, fault.clone());
         let quota = Quota::new(disk, quota_bytes);
         if let Err(refused) = quota.restore_ballast() {
-            tracing::warn!(%refused, "the ballast could not be put back");
+            tracing::warn!(%refused, "cannot recreate the ballast file");
         }
         let snapshots = SnapshotReceiver::new(leaves.clone(), leaf_writer.clone(), fault.clone());
         let log = LogStore::new(memory, raft_writer.clone(), fault.clone());
@@ -291,7 +290,7 @@ impl Store {
     }
 }
 
-/// The first transaction of a file: its tables and whom it belongs to.
+/// Creates a file's tables and records its owner.
 fn found(
     database: &Database,
     file: StoreFile,
@@ -331,7 +330,7 @@ fn create_tables(transaction: &WriteTransaction, file: StoreFile) -> Result<(), 
     Ok(())
 }
 
-/// Opens one file and checks whom it belongs to.
+/// Opens one file and checks its owner.
 fn open_file(
     disk: &Disk,
     file: StoreFile,
@@ -391,7 +390,7 @@ fn read_meta(database: &Database, file: StoreFile, key: &'static str) -> Result<
     meta::get(&table, file, key)?.ok_or_else(|| Fault::Missing { file, row: key.to_owned() })
 }
 
-/// Gives back what a sliding log left behind. Needs the file alone, so only at start.
+/// Reclaims the space of purged entries. Needs exclusive access, so it runs only at start.
 fn compact(disk: &Disk, database: &mut Database) -> Result<(), OpenError> {
     let Some(directory) = disk.directory() else { return Ok(()) };
     let file = StoreFile::Raft;

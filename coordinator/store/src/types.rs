@@ -1,7 +1,7 @@
-//! openraft's types, named once.
+//! openraft's types, aliased in one place.
 //!
-//! Outside this crate and the coordinator's `raft/` and `handle/` no file names an openraft
-//! type. `leader_id_std` is a decision: with openraft's default two leaders could share a term.
+//! Outside this crate and the coordinator's `raft/` and `handle/` no file names an openraft type.
+//! `leader_id_std` is deliberate: with openraft's default two leaders could share a term.
 
 use std::fmt;
 use std::ops::Range;
@@ -36,29 +36,26 @@ pub type LeaderId = alias::LeaderIdOf<TypeConfig>;
 pub type Vote = alias::VoteOf<TypeConfig>;
 /// A log entry: blank, a membership, or one command.
 pub type Entry = alias::EntryOf<TypeConfig>;
-/// What an entry carries.
+/// An entry's payload.
 pub type EntryPayload = alias::EntryPayloadOf<TypeConfig>;
 /// The voters (two sets while joint) and learners.
 pub type Membership = openraft::Membership<NodeId, PeerNode>;
 /// A membership and the entry it came from.
 pub type StoredMembership = alias::StoredMembershipOf<TypeConfig>;
-/// What a snapshot covers.
+/// A snapshot's metadata.
 pub type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
 
-/// A coordinator as Raft's membership knows it: its key name and nothing else.
+/// A coordinator in Raft's membership, identified by its key name.
 ///
-/// Not an address, on purpose: an address that is wrong must never become a peer that is wrong.
-/// Addresses are configuration, identity is proven by the TLS certificate.
+/// Addresses are only configuration, and the TLS certificate proves identity, so a wrong address
+/// cannot become a wrong peer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct PeerNode {
     /// `<network>/coordinator/<id>`; empty only in openraft's own tests.
     pub name: String,
 }
 
-/// A command on its way through Raft, together with its one encoding.
-///
-/// The bytes are made once, at the door, and are what disk and peers get. Cheap to clone: log,
-/// replication and state machine share it.
+/// A command with its encoding, which is computed once and used for disk and peers. Cheap to clone.
 #[derive(Clone)]
 pub struct Proposed {
     inner: Arc<Inner>,
@@ -90,17 +87,18 @@ impl Proposed {
         Ok(Self { inner: Arc::new(Inner { command, bytes }) })
     }
 
-    /// The pair of a command and the bytes it was decoded from; the caller has compared them.
+    /// Returns the pair of a command and the bytes it was decoded from; the caller has compared
+    /// them.
     pub(crate) fn decoded(command: Command, bytes: &[u8]) -> Self {
         Self { inner: Arc::new(Inner { command, bytes: bytes.to_vec() }) }
     }
 
-    /// What is asked of the state machine.
+    /// Returns the command.
     pub fn command(&self) -> &Command {
         &self.inner.command
     }
 
-    /// The canonical encoding of the command.
+    /// Returns the canonical encoding of the command.
     pub fn bytes(&self) -> &[u8] {
         &self.inner.bytes
     }
@@ -126,26 +124,26 @@ impl fmt::Display for Proposed {
     }
 }
 
-/// What applying one entry answers to whoever proposed it.
+/// The reply to the proposer of an entry.
 #[derive(Debug, Clone)]
 pub enum Reply {
     /// A blank entry, or a membership change: nothing for the decision machine.
     Nothing,
-    /// The machine's answer. A rejection is an answer too; it is part of the state everywhere.
+    /// The state machine's answer, which may be a rejection.
     Answer(Box<Answer>),
 }
 
 /// The machine's answer to one command.
 #[derive(Debug, Clone)]
 pub struct Answer {
-    /// What happened, or which rule refused it.
+    /// The outcome or rejection.
     pub outcome: Result<Outcome, Rejection>,
     /// The leaves this command added to the decision log; empty if none.
     pub leaves: Range<u64>,
 }
 
 impl Answer {
-    /// The index of the first leaf this command added.
+    /// Returns the index of the first leaf this command added.
     pub fn first_leaf(&self) -> Option<LeafIndex> {
         if self.leaves.is_empty() { None } else { LeafIndex::new(self.leaves.start).ok() }
     }

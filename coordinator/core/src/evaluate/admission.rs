@@ -1,7 +1,7 @@
 //! Checks that keep a command out of the Raft log under rules version 1.
 //!
-//! The machine cannot make them: old logs must replay unchanged, and a coordinator of an older program
-//! could not even decode a text above the limits of version 1.
+//! They cannot be part of `apply`: old logs must replay unchanged, and an older coordinator cannot
+//! decode a statement above the limits of version 1.
 
 use quorate_attest::charter::Version;
 use quorate_attest::log_time::LogTime;
@@ -16,7 +16,7 @@ use crate::proposal::fit;
 use crate::rule::{self, Circumstances, Scene};
 use crate::state::State;
 
-/// Refuses what is past the limits of version 1 while that version is in force.
+/// Rejects a command that exceeds the limits of version 1 while that version is in force.
 pub(crate) fn check(state: &State, now: LogTime, body: &Body) -> Result<(), Rejection> {
     let Some(ledger) = state.ledger.as_ref().filter(|ledger| !ledger.is_v2()) else {
         return Ok(());

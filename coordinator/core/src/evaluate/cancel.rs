@@ -19,7 +19,7 @@ use crate::message::rejection::Rejection;
 use crate::rule;
 use crate::state::State;
 
-/// A decision that the machine would cancel if asked.
+/// A decision that [`Body::Cancel`](crate::Body::Cancel) would cancel.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Cancellable {

@@ -1,4 +1,4 @@
-//! When time alone changes something: what the leader's next `Tick` is for.
+//! Computes the time of the leader's next `Tick`.
 
 use quorate_attest::log_time::LogTime;
 
@@ -6,9 +6,8 @@ use crate::evaluate;
 use crate::message::rejection::Rejection;
 use crate::state::State;
 
-/// The next time at which something is due, or `None`.
-///
-/// Every time named lies ahead, so a tick at it never asks for another one at the same time.
+/// Returns the next time at which something is due. It is always in the future, so a tick never
+/// causes another at the same time.
 pub(crate) fn next(state: &State) -> Option<LogTime> {
     let ledger = state.ledger.as_ref()?;
     let now = state.time;
@@ -16,7 +15,7 @@ pub(crate) fn next(state: &State) -> Option<LogTime> {
     let approvals = state.open.approved().filter_map(|open| {
         let scene = evaluate::scene(state, ledger, &state.observations, open, now);
         let blockers = evaluate::blockers(&scene);
-        // One that only another event can lift makes waiting for the others pointless.
+        // If one blocker does not end by time, the others' deadlines do not matter.
         let times: Option<Vec<_>> = blockers.iter().map(Rejection::next_allowed).collect();
         times?.into_iter().max()
     });

@@ -1,4 +1,4 @@
-//! Judging a proposal: its tally, and everything that holds its decision back.
+//! Evaluates a proposal: its tally, and everything that blocks its decision.
 
 pub(crate) mod admission;
 pub(crate) mod cancel;
@@ -27,21 +27,21 @@ use crate::rule::{self, Circumstances, Need, Scene};
 use crate::state::inputs::NoGrounds;
 use crate::state::{State, preflight};
 
-/// The votes on an open proposal, counted once for everybody who asks.
+/// The tally of an open proposal, computed once and shared.
 pub(crate) struct Count {
     may_vote: Vec<KeyName>,
     pub(crate) tally: Tally,
 }
 
 impl Count {
-    /// Of the votes on `open`, by whoever may vote on it.
+    /// Counts the electorate's votes on `open`.
     pub(crate) fn of(ledger: &Ledger, open: &OpenProposal, electorate: &Electorate) -> Self {
         let equivocators = ledger.history().equivocators(&open.id());
         let (tally, may_vote) = electorate.roll_call(open.votes().said(), &equivocators);
         Self { may_vote, tally }
     }
 
-    /// Where the proposal stands at `now` with these votes.
+    /// Returns the proposal's status at `now` with these votes.
     pub(crate) fn standing(
         self,
         state: &State,
@@ -67,7 +67,7 @@ impl Count {
     }
 }
 
-/// The rules' view of an open proposal.
+/// Returns the rules' context for an open proposal.
 pub(crate) fn scene<'a>(
     state: &'a State,
     ledger: &'a Ledger,
@@ -119,7 +119,8 @@ pub(crate) fn operators_waiting(
     state.open.approved().find(waits).map(OpenProposal::id)
 }
 
-/// The backups that other proposals and the running decision of its cluster name: asked only of what deletes some.
+/// Returns the backups that other proposals or the cluster's running decision name. Only needed for
+/// an action that deletes backups.
 fn pinned(state: &State, ledger: &Ledger, asking: &OpenProposal) -> BTreeSet<Word> {
     if asking.proposal().params("delete").next().is_none() {
         return BTreeSet::new();
@@ -135,8 +136,8 @@ fn pinned(state: &State, ledger: &Ledger, asking: &OpenProposal) -> BTreeSet<Wor
         .collect()
 }
 
-/// Everything that holds the decision back, votes aside: named rules first, then the slot, the
-/// breaker, budgets and cooldowns. An abandon is held by its own rule alone.
+/// Returns everything but missing votes that blocks the decision: named rules, then the slot, the
+/// breaker, budgets and cooldowns. An abandon is blocked only by its own rule.
 pub(crate) fn blockers(scene: &Scene<'_>) -> Vec<Rejection> {
     let (ledger, proposal, now) = (scene.ledger, scene.proposal, scene.now);
     let mut blockers = rule::refusals(scene);
@@ -168,7 +169,7 @@ pub(crate) fn blockers(scene: &Scene<'_>) -> Vec<Rejection> {
     blockers
 }
 
-/// The target or an executor is beside a member that is declared dead.
+/// Rejects a proposal whose target, or an executor's member, is declared dead.
 pub(crate) fn dead_parties(ledger: &Ledger, proposal: &Proposal) -> Vec<Rejection> {
     let cluster = &proposal.cluster;
     let executors = proposal
@@ -190,19 +191,19 @@ pub(crate) fn dead_parties(ledger: &Ledger, proposal: &Proposal) -> Vec<Rejectio
         .collect()
 }
 
-/// Kinds whose target may be declared dead.
+/// Returns whether this kind may target a member that is declared dead.
 const fn brings_back(kind: Kind) -> bool {
     matches!(kind, Kind::Readmit | Kind::DeclareDead | Kind::RemoveMember)
 }
 
-/// Where an open proposal stands at `now`.
+/// Returns the status of an open proposal at `now`.
 pub(crate) fn standing(state: &State, open: &OpenProposal, now: LogTime) -> Option<Standing> {
     let ledger = state.ledger.as_ref()?;
     let electorate = open.electorate(ledger)?;
     Some(Count::of(ledger, open, &electorate).standing(state, ledger, open, now))
 }
 
-/// Whether each line under an approval would be counted as the first word of its key.
+/// Returns whether each signature on an approval would count as its key's first vote.
 pub(crate) fn is_new_approval(state: &State, signed: &Signed<Vote>) -> bool {
     let Signed { statement: vote, lines } = signed;
     let (Some(ledger), Some(open)) = (&state.ledger, state.open.get(&vote.proposal)) else {
@@ -223,11 +224,11 @@ pub(crate) fn is_new_approval(state: &State, signed: &Signed<Vote>) -> bool {
         && !Count::of(ledger, open, &electorate).tally.is_lost()
 }
 
-/// What would have forbidden the decision `number`, had the facts been known that agents signed: those
-/// it rested on, less the false ones, and the fresher ones `held`.
+/// Returns the rejection that would have prevented decision `number`, given only the validly signed
+/// observations among its inputs, and the newer ones in `held`.
 ///
-/// Judged by the decision's own time and by what was out then, so that neither a late cosigner nor
-/// the decision's own effect on the ledger changes the answer.
+/// It uses the time and the outages of the decision, so that neither a late cosigner nor the
+/// decision's own effect on the ledger changes the result.
 pub(crate) fn contradiction(
     state: &State,
     now: LogTime,
@@ -238,14 +239,14 @@ pub(crate) fn contradiction(
     let running = ledger.running(cluster).filter(|running| running.has(number)).ok_or(NoGrounds)?;
     let grounds = state.decided_on.get(cluster).ok_or(NoGrounds)?;
     if grounds.number() != number {
-        // A continuation goes on with what was started, and that is judged by its own number.
+        // A continuation is covered by the check of the original decision.
         return Ok(None);
     }
     if let Some(refusal) = preflight::refusal_by_signatures(state, ledger, running) {
         return Ok(Some(refusal));
     }
     let held: Vec<Observe> = held.iter().filter(|fact| fact.cluster == *cluster).cloned().collect();
-    // What goes on under a later number did not start in time: nothing seen since counts against it.
+    // A re-issued decision did not start in time, so later observations do not count against it.
     let known = if running.newest() == number { now } else { grounds.time() };
     let latest = known.saturating_add(ledger.charter().skew);
     let verified = grounds.verified(ledger.history(), &held, latest);
@@ -268,7 +269,7 @@ pub(crate) fn contradiction(
     if let Some(refusal) = rule::unobserved_under_v1(&scene(&verified)) {
         return Ok(Some(refusal));
     }
-    // Empty but for rules whose override or word is no longer on record.
+    // Empty, except for rules whose override or charter value is no longer recorded.
     let had: BTreeSet<String> = rule::refusals_on_facts(&scene(grounds.observations()))
         .iter()
         .filter_map(|refusal| refusal.rule().map(ToString::to_string))

@@ -1,7 +1,6 @@
-//! Bars: what automation may not open again until an operator has looked.
+//! Bars: proposals that automation may not reopen until an operator acknowledges them.
 //!
-//! A veto, a rejection or a withdrawal is an answer. Without a bar the next suspicion would ask the
-//! same question again a second later, until somebody gives in.
+//! Without a bar, automation would repeat a vetoed, rejected or withdrawn proposal every second.
 
 use std::collections::BTreeMap;
 
@@ -11,34 +10,34 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shared::Shared;
 
-/// What automation may have open once: (cluster, kind, target).
+/// The identity of an automatic proposal: cluster, kind and target.
 pub(crate) type Question = (ClusterId, Kind, Word);
 
-/// The question a proposal asks.
+/// Returns the proposal's cluster, kind and target.
 pub(crate) fn question(proposal: &Proposal) -> Question {
     (proposal.cluster.clone(), proposal.kind, proposal.target.clone())
 }
 
-/// The answered questions, with the proposal that got the answer.
+/// The barred questions, each with the proposal that was turned down.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Bars {
     by: Shared<BTreeMap<Question, ProposalId>>,
 }
 
 impl Bars {
-    /// Most bars of one cluster. Beyond, automation opens nothing there: no bar is ever forgotten.
+    /// The most bars per cluster. At the limit automation opens nothing there; no bar is evicted.
     pub(crate) const MAX: usize = 512;
 
     pub(crate) fn raise(&mut self, proposal: &Proposal) {
         self.by.insert(question(proposal), proposal.id());
     }
 
-    /// An operator acknowledges the answer `proposal` got in `cluster`.
+    /// Removes the bar that `proposal` raised in `cluster`.
     pub(crate) fn acknowledge(&mut self, cluster: &ClusterId, proposal: ProposalId) {
         self.by.keep(|(of, _, _), by| of != cluster || *by != proposal);
     }
 
-    /// The proposal whose answer bars this question.
+    /// Returns the proposal that bars this question.
     pub(crate) fn bars(&self, question: &Question) -> Option<ProposalId> {
         self.by.get(question).copied()
     }

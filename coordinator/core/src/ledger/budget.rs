@@ -1,11 +1,11 @@
-//! The budget: how often something may be done, counted by the log alone.
+//! Budgets: rate limits on actions, counted from the log alone.
 //!
-//! A decision takes one unit of every key it falls under: everything together, its class, its
-//! target. All of them agree, or none is touched. The steps of one incident's playbook on one target
-//! share a unit: they pay each key at most once per period of that key, so that a restart that fails
-//! does not use up what its escalation needs, and yet no incident is a free pass for ever. Another
-//! target or another cluster pays for itself. Under version 1 the incident's label is enough to share;
-//! under version 2 only the attempts of a pinned playbook do, whose order the log checks.
+//! A decision takes one unit from each of its keys (global, class and target), or from none. The
+//! steps of one incident on one target pay each key at most once per period of that key. So a
+//! failed restart does not use up what its escalation needs, yet no incident is exempt for ever.
+//! Other targets and clusters pay separately. Under version 1 the incident's label is enough to
+//! share a unit; under version 2 only the attempts of a pinned playbook share, because the log
+//! checks their order.
 //!
 //! Invariant (*budget*): no window of `w` ms holds more units of a key than `burst + w / period`.
 
@@ -24,14 +24,14 @@ use crate::message::budget_key::BudgetKey;
 use crate::message::outcome::BudgetLeft;
 use crate::message::rejection::Rejection;
 
-/// One key and the rate it stands under.
+/// A key and its rate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Limit {
     pub(crate) key: BudgetKey,
     pub(crate) rate: Rate,
 }
 
-/// Whose units are taken: the steps of an incident on one target.
+/// The steps of one incident on one target, which share a unit.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Payer {
     pub(crate) cluster: ClusterId,
@@ -39,16 +39,16 @@ pub(crate) struct Payer {
     pub(crate) target: Word,
 }
 
-/// The words of all keys, and what each incident has paid.
+/// The rate limiter state of every key, and the payments of each incident.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Budgets {
-    /// One word per key; no word is a full budget.
+    /// One GCRA state per key. A missing entry is a full budget.
     words: Shared<BTreeMap<BudgetKey, u64>>,
-    /// Until when a key is paid for by an incident's steps on one target.
+    /// The time until which each payer has paid for a key.
     paid: Shared<BTreeMap<(Payer, BudgetKey), LogTime>>,
 }
 
-/// New words and payments, computed and not yet recorded.
+/// Limiter states and payments that are computed but not yet recorded.
 #[derive(Debug, Default)]
 pub(crate) struct Payment {
     words: Vec<(BudgetKey, u64)>,
@@ -68,8 +68,8 @@ impl Payment {
 }
 
 impl Budgets {
-    /// Prices one unit of every limit: returns what the limits that allow it would write, and the
-    /// refusals of the others. With `shares`, a key that the payer has paid for is free.
+    /// Prices one unit of every limit. Returns the payment for the limits that allow it, and the
+    /// rejections of the others. With `shares`, a key that the payer has paid for is free.
     pub(crate) fn price(
         &self,
         (payer, shares): (&Payer, bool),
@@ -145,7 +145,7 @@ impl Budgets {
         self.paid.values_mut().for_each(|until| *until = until.saturating_sub(by));
     }
 
-    /// What is left of every limit at `now`.
+    /// Returns the remainder of every limit at `now`.
     pub(crate) fn left(&self, limits: &[Limit], now: LogTime) -> Vec<BudgetLeft> {
         limits
             .iter()
@@ -158,12 +158,12 @@ impl Budgets {
             .collect()
     }
 
-    /// When the next unit of a spent limit is there; `None` if one is there now.
+    /// Returns when a spent limit has a unit again, or `None` if it has one now.
     pub(crate) fn next_allowed(&self, limit: &Limit, now: LogTime) -> Option<LogTime> {
         limit.rate.take(self.words.get(&limit.key).copied(), now).err()
     }
 
-    /// Every target that has used something.
+    /// Returns every target that has used budget.
     pub(crate) fn targets(&self) -> impl Iterator<Item = (&ClusterId, &Word)> {
         self.words.keys().filter_map(|key| match key {
             BudgetKey::Target { cluster, target } => Some((cluster, target)),
@@ -171,13 +171,13 @@ impl Budgets {
         })
     }
 
-    /// A closed incident has paid for nothing more.
+    /// Drops the payments of a closed incident.
     pub(crate) fn close(&mut self, cluster: &ClusterId, incident: &IncidentId) {
         self.paid.keep(|(payer, _), _| payer.cluster != *cluster || payer.incident != *incident);
     }
 
-    /// Drops words that say no more than none. Only while a leaf is recorded: a snapshot of one
-    /// replica must not differ from another's by what somebody happened to read.
+    /// Drops the states of full budgets. Called only while recording a leaf, so that reads cannot
+    /// make replicas' snapshots differ.
     pub(crate) fn forget(&mut self, now: LogTime) {
         self.words.keep(|_, word| !is_spent(*word, now));
         self.paid.keep(|_, until| *until > now);

@@ -164,7 +164,7 @@ impl Ledger {
         let own = (&mut operators.budgets, operators.newest.remove(cluster).unwrap_or_default());
         for (budgets, units) in [(&mut self.budgets, std::mem::take(&mut charge.units)), own] {
             for (key, back_by) in units {
-                // After one period the global word may hold only other clusters' units.
+                // After one period the global limiter may hold only other clusters' units.
                 let is_own = key != BudgetKey::Global || self.history.time() < back_by;
                 if let Some(line) = limit_of(self.history.charter(), key).filter(|_| is_own) {
                     budgets.refund(&charge.payer, &line.limit);

@@ -1,7 +1,7 @@
-//! Cooldowns: the quiet period after an action, counted from its *completion*.
+//! Cooldowns: the wait after an action's *completion*, in which it can show its effect.
 //!
-//! It gives an action time to show its effect before the next one. The next step of the same
-//! incident's playbook on the same target is not held, and an operator's acknowledgement ends it.
+//! The same incident's next step on the same target does not wait. An operator's acknowledgement
+//! ends the cooldown.
 
 use std::collections::BTreeMap;
 
@@ -18,23 +18,22 @@ use crate::ledger::limits::limit_of;
 use crate::message::budget_key::BudgetKey;
 use crate::message::rejection::Rejection;
 
-/// A quiet period.
+/// One cooldown.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Cooldown {
     pub(crate) until: LogTime,
     pub(crate) by: FencingToken,
 }
 
-/// The quiet periods of all keys, each with whose action it follows: the next step of the same is not
-/// held. Clusters share some keys, and each of them begins a quiet of its own there: a later one of
-/// another cluster neither ends an earlier one nor hides it (*budget*).
+/// The cooldowns by key and by the payer whose action started them. Each cluster has its own
+/// cooldown on a shared key, so that one cluster's cannot end or hide another's (*budget*).
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Cooldowns {
     of: Shared<BTreeMap<(BudgetKey, Payer), Cooldown>>,
 }
 
 impl Cooldowns {
-    /// Begins a quiet period; a longer one after the same that is under way stays.
+    /// Starts a cooldown, unless the same payer has a longer one running.
     pub(crate) fn begin(&mut self, key: BudgetKey, after: Payer, cooldown: Cooldown) {
         let key = (key, after);
         match self.of.get(&key) {
@@ -45,8 +44,7 @@ impl Cooldowns {
         }
     }
 
-    /// The longest quiet period of each of `keys` that holds an action back. Those that follow
-    /// `next`, the payer whose next step it is, do not.
+    /// Returns the longest running cooldown of each of `keys`, ignoring those started by `next`.
     pub(crate) fn holding<'a>(
         &'a self,
         keys: impl Iterator<Item = &'a BudgetKey> + 'a,
@@ -61,12 +59,12 @@ impl Cooldowns {
         })
     }
 
-    /// An operator acknowledges a decision of `cluster`: the quiet it began is over.
+    /// Ends the cooldowns that an acknowledged decision started.
     pub(crate) fn acknowledge(&mut self, cluster: &ClusterId, token: FencingToken) {
         self.of.keep(|(_, after), cooldown| cooldown.by != token || after.cluster != *cluster);
     }
 
-    /// Shortens the quiet periods that are shorter under `new` than under `old`. None is lengthened.
+    /// Shortens the cooldowns that are shorter under `new` than under `old`. None is lengthened.
     pub(super) fn rescale(&mut self, old: &Charter, new: &Charter) {
         let span = |charter, key| limit_of(charter, key).map_or(0, |line| line.cooldown.get());
         let before = std::mem::take(self);
@@ -83,12 +81,13 @@ impl Cooldowns {
         self.of.values_mut().for_each(|it| it.until = it.until.saturating_sub(by));
     }
 
-    /// Drops what is over, while a leaf is recorded.
+    /// Drops expired cooldowns. Called only while recording a leaf.
     pub(crate) fn forget(&mut self, now: LogTime) {
         self.of.keep(|_, cooldown| cooldown.until > now);
     }
 
-    /// When the last one of `key` that is under way at `now` ends, and the decision that began it.
+    /// Returns the latest end of the cooldowns of `key` running at `now`, and the decision that
+    /// started it.
     #[must_use]
     pub fn last(&self, key: &BudgetKey, now: LogTime) -> Option<(LogTime, FencingToken)> {
         let of_key = self.running(now).filter(|(of, ..)| *of == key);

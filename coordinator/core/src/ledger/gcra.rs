@@ -1,8 +1,7 @@
-//! One rate limit: one word of state, and the generic cell rate algorithm of `governor` around it.
+//! A rate limit as one `u64`, evaluated with `governor`'s generic cell rate algorithm (GCRA).
 //!
-//! No limiter object is kept. Each use builds one around the word, asks it once and takes it apart
-//! again, so that the whole state of a limit is the word in the replicated ledger and its only
-//! clock is the log's time. A leader change, a restart or a snapshot cannot widen a window.
+//! A limiter is built for each use and then dropped. Its only state is in the replicated ledger and
+//! its only clock is log time, so a leader change, restart or snapshot cannot widen a window.
 
 use std::cell::Cell;
 use std::num::NonZeroU32;
@@ -25,19 +24,20 @@ pub(crate) struct Rate {
     period: Span,
 }
 
-/// The numbers are no rate.
+/// An invalid rate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "a burst of {burst} per {period_ms} ms is no rate: both must be positive and their product fit"
+    "invalid rate of {burst} per {period_ms} ms: both must be positive, and their product \
+         must not overflow"
 )]
 pub struct RateError {
-    /// The burst asked for.
+    /// The burst.
     pub burst: u64,
-    /// The period asked for, in milliseconds.
+    /// The period in milliseconds.
     pub period_ms: u64,
 }
 
-/// A moment of log time that governor can count: nanoseconds.
+/// Log time in nanoseconds, as a clock for `governor`.
 struct LogClock<'a>(&'a Cell<u64>);
 
 impl Clock for LogClock<'_> {
@@ -65,10 +65,10 @@ impl StateStore for Word {
 }
 
 impl Rate {
-    /// A rate from a charter's numbers.
+    /// Creates a rate.
     ///
     /// # Errors
-    /// Refuses zero, and products that overflow the nanoseconds of a word.
+    /// A number is zero, or their product overflows in nanoseconds.
     pub(crate) fn new(burst: u64, period: Span) -> Result<Self, RateError> {
         let error = RateError { burst, period_ms: period.get() };
         let count = u32::try_from(burst).ok().and_then(NonZeroU32::new).ok_or(error)?;
@@ -82,12 +82,12 @@ impl Rate {
         Ok(Self { burst: count, period })
     }
 
-    /// How many units may be saved up.
+    /// Returns how many units may be saved up.
     pub(crate) fn burst(self) -> u64 {
         u64::from(self.burst.get())
     }
 
-    /// One unit comes back per this span.
+    /// Returns the time in which one unit comes back.
     pub(crate) fn period(self) -> Span {
         self.period
     }
@@ -97,7 +97,7 @@ impl Rate {
             .map(|quota| quota.allow_burst(self.burst))
     }
 
-    /// Takes one unit at `now`: the next word, or the time from which one can be taken.
+    /// Takes one unit at `now`. Returns the new state, or the time from which a unit is available.
     pub(crate) fn take(self, word: Option<u64>, now: LogTime) -> Result<Option<u64>, LogTime> {
         // `Rate::new` refuses a period of zero, the only one without a quota.
         let Some(quota) = self.quota() else { return Err(now) };
@@ -116,13 +116,12 @@ impl Rate {
         }
     }
 
-    /// Returns the word with one unit given back.
+    /// Returns the state with one unit given back.
     pub(crate) fn give_back(self, word: u64) -> u64 {
         word.saturating_sub(self.period.get().saturating_mul(NANOS_PER_MS))
     }
 
-    /// Converts a word of the rate `old` to this rate: as many units are in use at `now`, up to the
-    /// burst.
+    /// Converts a state from the rate `old`, keeping the units in use at `now`, up to the burst.
     pub(crate) fn rescale(self, word: u64, old: Self, now: LogTime) -> u64 {
         let owed = u128::from(word.saturating_sub(nanos(now)));
         // `Rate::new` refuses a period of zero, and checks that a whole burst fits.
@@ -131,7 +130,7 @@ impl Rate {
         nanos(now).saturating_add(u64::try_from(owed).map_or(most, |owed| owed.min(most)))
     }
 
-    /// Units that could be taken at `now`.
+    /// Returns the units available at `now`.
     pub(crate) fn left(self, word: Option<u64>, now: LogTime) -> u64 {
         let period = self.period.get().saturating_mul(NANOS_PER_MS);
         let owed = word.unwrap_or(0).saturating_sub(nanos(now));
@@ -139,12 +138,12 @@ impl Rate {
     }
 }
 
-/// Whether a word says no more than no word at all.
+/// Returns whether the state equals a full budget and can be dropped.
 pub(crate) fn is_spent(word: u64, now: LogTime) -> bool {
     word <= nanos(now)
 }
 
-/// Returns the word that has as many units in use on a clock that was set back `by`.
+/// Returns the state that has as many units in use on a clock that was set back `by`.
 pub(crate) fn set_back(word: u64, by: Span) -> u64 {
     word.saturating_sub(by.get().saturating_mul(NANOS_PER_MS))
 }
@@ -153,7 +152,7 @@ fn nanos(time: LogTime) -> u64 {
     time.get().saturating_mul(NANOS_PER_MS)
 }
 
-/// The first millisecond at or after `nanos`; `now` where that is no time of ours.
+/// Rounds `nanos` up to a millisecond. Returns `now` if that is out of range.
 fn ceil_ms(nanos: u64, now: LogTime) -> LogTime {
     LogTime::new(nanos.div_ceil(NANOS_PER_MS)).unwrap_or(now)
 }

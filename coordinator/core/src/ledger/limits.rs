@@ -1,5 +1,4 @@
-//! The charter's numbers as the ledger uses them: which limits an action falls under, how long the
-//! quiet after it is, how often it may be tried.
+//! The charter's limits: the rates, cooldowns and retry caps of an action, and the rules' values.
 
 use quorate_attest::charter::{Charter, Limited, QuorumKind};
 use quorate_attest::id::ClusterId;
@@ -14,7 +13,7 @@ use crate::ledger::gcra::{Rate, RateError};
 use crate::ledger::retry::RetryCap;
 use crate::message::budget_key::BudgetKey;
 
-/// A key, its rate, and the quiet after a completion.
+/// A key, its rate and its cooldown.
 pub(crate) struct LimitLine {
     pub(crate) limit: Limit,
     pub(crate) cooldown: Span,
@@ -40,10 +39,10 @@ pub(super) fn is_planned(charter: &Charter, proposal: &Proposal) -> bool {
         && charter.operator(&proposal.proposer).is_some()
 }
 
-/// Returns the keys of an action: everything, its class, its target.
+/// Returns the keys of an action: global, class and target.
 ///
-/// Under version 2 an irreversible action, and an operator's change of membership, has only its class's
-/// key, so that neither automatic restarts nor another cluster can hold a recovery back.
+/// Under version 2 an irreversible action, and an operator's change of membership, has only its
+/// class's key, so that neither automatic restarts nor another cluster can hold a recovery back.
 fn keys(charter: &Charter, proposal: &Proposal) -> Vec<BudgetKey> {
     let (cluster, class) = (&proposal.cluster, proposal.kind.class());
     let own = |class| BudgetKey::Class { cluster: Some(cluster.clone()), class };
@@ -111,34 +110,34 @@ fn read_retry_cap(word: &str) -> Option<RetryCap> {
     parts.next().is_none().then_some(cap)
 }
 
-/// A number of a charter that could not be counted with.
+/// An invalid budget or rule value in a charter.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum NumberRefused {
-    /// A budget line is no rate.
+    /// A budget line has an invalid rate.
     #[error("budget {scope} {limited}: {error}")]
     Budget {
         /// The line's cluster.
         scope: String,
-        /// What it limits.
+        /// The line's subject.
         limited: String,
-        /// Why it is none.
+        /// The cause.
         error: RateError,
     },
-    /// The word of a rule does not read.
+    /// A rule's value does not parse.
     #[error("rule {rule} cannot be {word:?}")]
     Rule {
         /// The rule.
         rule: String,
-        /// Its word.
+        /// The value.
         word: String,
     },
 }
 
-/// Checks every budget and the words of the rules this crate reads, before a charter is in force:
-/// a number that does not read must not silently limit nothing.
+/// Validates the budgets and rule values of a charter before it takes effect, so that an invalid
+/// value cannot silently disable a limit.
 ///
 /// # Errors
-/// The first one that does not read.
+/// The first invalid value.
 pub fn check_numbers(charter: &Charter) -> Result<(), NumberRefused> {
     if let Some(line) = charter.invalid_reset_time() {
         let (rule, word) = (line.rule.to_string(), line.value.to_string());

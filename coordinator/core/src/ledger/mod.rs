@@ -1,12 +1,11 @@
-//! The ledger: everything that the leaves of the log determine, and nothing else.
+//! The ledger: the state that the log's leaves determine.
 //!
-//! It changes only through [`Ledger::append`]. So folding the leaves of an exported log, on any
-//! machine, gives bit for bit the ledger of the coordinators (*replay-equal*), and a budget, a
-//! cooldown or a breaker can be checked by anybody who has the log. What comes before a leaf (open
-//! proposals, votes, observations, claims) lives in [`State`](crate::State) instead.
+//! It changes only through [`Ledger::append`], so replaying an exported log gives the coordinators'
+//! ledger bit for bit (*replay-equal*), and any auditor can check budgets, cooldowns and breakers.
+//! Open proposals, votes, observations and claims are in [`State`](crate::State) instead.
 //!
-//! Leaves are judged by `quorate_attest`'s history, the one judge for machine, cosigners, agents
-//! and auditors. The ledger adds what needs counting.
+//! `quorate_attest`'s `History` validates leaves, as it does for cosigners, agents and auditors.
+//! The ledger adds the accounting.
 
 mod bar;
 mod budget;
@@ -58,11 +57,10 @@ use limits::{LimitLine, limits, retry_cap};
 use retry::AttemptEnd;
 pub(crate) use setback::Setbacks;
 
-/// Everything the leaves determine.
+/// The state that the leaves determine.
 ///
-/// Invariants: at most one chain of decisions runs per cluster (*single-effect*); its newest number
-/// is the cluster's last or is followed only by abandons; no budget word was ever taken from twice
-/// for one decision (*budget*).
+/// Invariants: at most one chain of decisions runs per cluster (*single-effect*); only abandons
+/// follow its newest number; no decision is charged twice to a budget (*budget*).
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Ledger {
     history: History,
@@ -73,7 +71,8 @@ pub struct Ledger {
     outages: Outages,
     setbacks: Setbacks,
     running: Shared<BTreeMap<ClusterId, Running>>,
-    /// What ran before a cluster's newest decision, while that one may still be void (R14).
+    /// The chain that ran before each cluster's newest decision, while that may still be voided
+    /// (R14).
     before: Shared<BTreeMap<ClusterId, Option<Running>>>,
     last_decided: Shared<BTreeMap<ClusterId, LogTime>>,
     enrolled: Shared<BTreeMap<KeyName, JournalInstance>>,
@@ -94,16 +93,16 @@ borsh_with_v2!(Ledger {
     enrolled
 });
 
-/// Why a leaf is not appended.
+/// The reason why a leaf was not appended.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum LedgerRefused {
-    /// The judge of leaves refuses it.
+    /// The leaf breaks a rule of the log.
     #[error(transparent)]
     Leaf(#[from] LeafRefused),
-    /// A budget, cooldown or breaker holds it back.
-    #[error("the budget or a cooldown refuses the decision ({} of them)", .0.len())]
+    /// A budget, cooldown or breaker blocks the decision.
+    #[error("{} budgets or cooldowns block the decision", .0.len())]
     Held(Vec<Rejection>),
-    /// A charter whose numbers cannot be counted with.
+    /// The charter has an invalid budget or rule value.
     #[error(transparent)]
     Number(#[from] NumberRefused),
 }
@@ -112,7 +111,7 @@ impl Ledger {
     /// Starts a ledger with leaf 0.
     ///
     /// # Errors
-    /// The leaf is no first charter, or its numbers cannot be counted with.
+    /// The leaf is not a first charter, or has an invalid budget or rule value.
     pub fn found(leaf: &Leaf, signatures: Signatures) -> Result<Self, LedgerRefused> {
         if let Leaf::Charter(signed) = leaf {
             check_numbers(&signed.statement)?;
@@ -138,10 +137,10 @@ impl Ledger {
         self.history.charter().is_v2()
     }
 
-    /// Judges and appends the next leaf: all of it or nothing.
+    /// Validates and appends the next leaf.
     ///
     /// # Errors
-    /// A rule of the log, a budget or a cooldown refuses it; the ledger is as before.
+    /// A rule of the log, a budget or a cooldown rejects it. The ledger is then unchanged.
     pub fn append(
         &mut self,
         leaf: &CanonicalLeaf,
@@ -215,8 +214,8 @@ impl Ledger {
 
     fn record_void(&mut self, void: &Void) {
         if void.refused().is_some() {
-            // Nobody can have started: what ran before runs again. The unit stays spent, so that
-            // refusals cannot be used to stretch a budget.
+            // No executor can have started, so restore the earlier chain. The unit stays spent, so
+            // that refusals cannot stretch a budget.
             self.running.remove(&void.cluster);
             self.outages.postpone(&void.cluster, void.time);
             if let Some(Some(before)) = self.before.remove(&void.cluster) {
@@ -267,7 +266,7 @@ impl Ledger {
         }
     }
 
-    /// The action is over, one way or the other: cooldowns begin here, not at the decision.
+    /// Records the end of an action. Cooldowns start here, not at the decision.
     fn complete(&mut self, cluster: &ClusterId, end: AttemptEnd, now: LogTime) {
         let Some(running) = self.running.remove(cluster) else { return };
         let proposal = running.proposal();
@@ -296,7 +295,7 @@ impl Ledger {
         }
     }
 
-    /// Drops what says nothing any more, by the log's own time: the same in every replay.
+    /// Drops expired entries. It uses log time, so every replay does the same.
     fn forget(&mut self) {
         let now = self.history.time();
         self.budgets.forget(now);
@@ -305,7 +304,7 @@ impl Ledger {
         self.v2.operators.cooldowns.forget(now);
         self.outages.forget(|cluster| self.running.get(cluster).map_or(now, Running::since));
         let charter = self.history.charter();
-        // As long as a fact can be fresh, by a clock that is behind as far as the charter allows.
+        // The freshness window, plus the clock skew that the charter allows.
         let matters = |cluster: &ClusterId| {
             Span::from_millis(charter.freshness(cluster).get().saturating_add(charter.skew.get()))
         };
@@ -322,7 +321,7 @@ fn payer(proposal: &Proposal) -> Payer {
     }
 }
 
-/// Whether a decision begins an action: not a continuation, not an abandon.
+/// Returns whether a decision starts an action, unlike a continuation or an abandon.
 fn is_new_action(decision: &Decision) -> bool {
     decision.continues.is_none() && decision.proposal.kind != Kind::Abandon
 }

@@ -1,4 +1,4 @@
-//! Every key of the budget, for people: what is left of it and when the next unit is there.
+//! The remaining budget of every key, for display.
 
 use std::collections::BTreeSet;
 
@@ -14,8 +14,9 @@ use crate::message::budget_key::BudgetKey;
 use crate::message::outcome::BudgetLeft;
 
 impl Ledger {
-    /// What every key still allows, and when a spent one allows the next unit: the global key, the
-    /// classes of `cluster` (of every cluster for `None`), and the targets that have used some.
+    /// Returns each key's remainder and, if it is spent, the time of its next unit. Covers the
+    /// global key, the classes of `cluster` (all clusters for `None`), and targets that used
+    /// budget.
     #[must_use]
     pub fn budgets(
         &self,

@@ -1,8 +1,8 @@
-//! Retry caps: how often the same thing is tried before a person has to look.
+//! Retry caps: the attempts allowed before an operator has to step in.
 //!
-//! Attempts are counted per target, and per kind on that target. At the cap the breaker opens: no
-//! further decision about the target is made until an operator resets it. After a success and a
-//! long enough quiet the count starts again.
+//! Attempts are counted per target, and per kind on that target. At the cap the breaker opens and
+//! blocks decisions on the target until an operator resets it. The count restarts after a success
+//! and the clear span.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +12,7 @@ use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::remediation::Kind;
 use quorate_attest::shared::Shared;
 
-/// The charter's numbers: `rule <cluster|*> retry-cap <per kind> <per target> <clear span>`.
+/// The values of `rule <cluster|*> retry-cap <per kind>/<per target>/<clear span>`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct RetryCap {
     pub(crate) per_kind: u64,
@@ -20,11 +20,11 @@ pub(crate) struct RetryCap {
     pub(crate) clear: Span,
 }
 
-/// What was tried on one target.
+/// The attempts on one target.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 struct Attempts {
     by_kind: BTreeMap<Kind, u64>,
-    /// When the newest attempt ended well; nothing while it runs or if it did not.
+    /// The end of the newest attempt, if it succeeded.
     ended_well: Option<LogTime>,
 }
 
@@ -38,16 +38,16 @@ impl Attempts {
     }
 }
 
-/// The breaker is open.
+/// An open breaker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct BreakerOpen {
     pub(crate) attempts: u64,
     pub(crate) cap: u64,
-    /// Only an attempt that ended well clears by time.
+    /// Set only after a success: failures do not clear by time.
     pub(crate) next_allowed: Option<LogTime>,
 }
 
-/// How an attempt ended.
+/// The result of an attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AttemptEnd {
     /// Every executor verified the effect.
@@ -70,7 +70,7 @@ impl Retries {
         }
     }
 
-    /// Whether one more attempt is allowed.
+    /// Checks that one more attempt is allowed.
     pub(crate) fn check(
         &self,
         cluster: &ClusterId,
@@ -118,7 +118,7 @@ impl Retries {
         *count = count.saturating_add(1);
     }
 
-    /// Notes how the newest attempt ended.
+    /// Records the result of the newest attempt.
     pub(crate) fn end(
         &mut self,
         cluster: &ClusterId,
@@ -149,19 +149,19 @@ impl Retries {
         }
     }
 
-    /// An operator resets the breaker.
+    /// Resets a target's breaker.
     pub(crate) fn reset(&mut self, cluster: &ClusterId, target: &Word) {
         self.on.remove(&(cluster.clone(), target.clone()));
     }
 
-    /// Drops counts that are cleared, or that no cap asks for, while a leaf is recorded.
+    /// Drops counts that are cleared or have no cap. Called only while recording a leaf.
     pub(crate) fn forget(&mut self, cap: impl Fn(&ClusterId) -> Option<RetryCap>, now: LogTime) {
         self.on.keep(|(cluster, _), attempts| {
             cap(cluster).is_some_and(|cap| !attempts.is_cleared(cap.clear, now))
         });
     }
 
-    /// Attempts counted on a target.
+    /// Returns the attempts counted on a target.
     #[must_use]
     pub fn attempts(&self, cluster: &ClusterId, target: &Word) -> u64 {
         self.on.get(&(cluster.clone(), target.clone())).map_or(0, Attempts::total)

@@ -1,7 +1,7 @@
-//! The decision that holds a cluster's slot, with its text and votes, for as long as it does.
+//! The decision that holds a cluster's slot, with its proposal and votes.
 //!
-//! Who is still awaited is the log's to say ([`Slot`](quorate_attest::history::Slot)); what is kept
-//! here besides is needed to continue the action under a higher token, and to count how it ended.
+//! [`Slot`](quorate_attest::history::Slot) tracks the awaited executors. This module keeps what is
+//! needed to re-issue the action and to account for its result.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ pub struct Running {
     head: Decision,
     since: LogTime,
     chain: BTreeSet<DecisionNumber>,
-    /// From which number on the chain orders the rollback.
+    /// The first number of the chain that orders the rollback.
     rolls_back_from: Option<DecisionNumber>,
     went_well: bool,
     /// Executors that have reported no effect at all.
@@ -51,7 +51,7 @@ impl Running {
         }
     }
 
-    /// The same action goes on under the next token, or its rollback is ordered.
+    /// Extends the chain by a re-issue or a rollback.
     pub(super) fn go_on(&mut self, decision: &Decision, orders: Orders) {
         self.head = decision.clone();
         self.chain.insert(decision.number);
@@ -60,7 +60,7 @@ impl Running {
         }
     }
 
-    /// Notes a report that became a leaf: one bad effect makes the whole attempt a bad one.
+    /// Records a report that became a leaf. Any effect but `effective` fails the attempt.
     pub(super) fn note(&mut self, report: &Report) {
         self.without_effect = self.without_effect.saturating_add(report.is_untouched().into());
         match report.effect {
@@ -71,7 +71,8 @@ impl Running {
         }
     }
 
-    /// Whether every executor says that it has changed nothing. Under an earlier number it may have.
+    /// Returns whether every executor left the target untouched. False after a re-issue, because
+    /// the action may have started under an earlier number.
     pub(super) fn did_nothing(&self) -> bool {
         self.head.continues.is_none()
             && self.without_effect == self.proposal().executor.len() as u64
@@ -81,54 +82,54 @@ impl Running {
         if self.went_well { AttemptEnd::Well } else { AttemptEnd::Badly }
     }
 
-    /// The newest decision of the chain.
+    /// Returns the newest decision of the chain.
     #[must_use]
     pub fn head(&self) -> &Decision {
         &self.head
     }
 
-    /// What was voted on.
+    /// Returns the proposal.
     #[must_use]
     pub fn proposal(&self) -> &Proposal {
         &self.head.proposal
     }
 
-    /// Its id, the idempotency key of every execution under every token of the chain.
+    /// Returns the proposal's id, which is the idempotency key under every token of the chain.
     #[must_use]
     pub fn proposal_id(&self) -> ProposalId {
         self.head.proposal.id()
     }
 
-    /// The newest number.
+    /// Returns the newest number.
     #[must_use]
     pub fn newest(&self) -> DecisionNumber {
         self.head.number
     }
 
-    /// The newest token.
+    /// Returns the newest token.
     #[must_use]
     pub fn token(&self) -> FencingToken {
         self.head.token()
     }
 
-    /// When nobody may start it any more.
+    /// Returns the end of the start window.
     #[must_use]
     pub fn expires(&self) -> LogTime {
         self.head.expires
     }
 
-    /// When the slot was taken.
+    /// Returns when the slot was taken.
     #[must_use]
     pub fn since(&self) -> LogTime {
         self.since
     }
 
-    /// The numbers the same action had before the newest one.
+    /// Returns the numbers the same action had before the newest one.
     pub(crate) fn earlier(&self) -> impl Iterator<Item = DecisionNumber> {
         self.chain.iter().copied().filter(|number| *number != self.head.number)
     }
 
-    /// What a number of this chain orders. After the first rollback all are rollbacks.
+    /// Returns what a number of this chain orders. All numbers after a rollback order the rollback.
     pub(crate) fn orders(&self, number: DecisionNumber) -> Orders {
         match self.rolls_back_from {
             Some(first) if first <= number => Orders::Rollback,
@@ -136,7 +137,7 @@ impl Running {
         }
     }
 
-    /// Whether a number belongs to this chain.
+    /// Returns whether a number belongs to this chain.
     #[must_use]
     pub fn has(&self, number: DecisionNumber) -> bool {
         self.chain.contains(&number)
@@ -159,7 +160,7 @@ fn read_decision<R: Read>(reader: &mut R) -> IoResult<Decision> {
         | Leaf::Act(_)
         | Leaf::Incarnation(_) => Err(Error::new(
             ErrorKind::InvalidData,
-            "a decision holds the slot, this is no decision",
+            "the leaf that holds the slot is not a decision",
         )),
     }
 }

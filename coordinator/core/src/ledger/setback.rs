@@ -1,8 +1,8 @@
-//! Setbacks: when an action on a target last ended otherwise than well.
+//! Setbacks: the time of the last failed action on each target.
 //!
-//! What anybody saw of the target before that says nothing of how the action left it. Until it is seen
-//! again it holds up no floor: else the next approval would be decided in the very entry that reports the
-//! harm, on facts from before it (*floor*).
+//! Earlier observations do not show how the action left the target, so it does not count towards a
+//! floor until it is observed again. Otherwise the entry that reports harm could decide the next
+//! approval on stale facts (*floor*).
 
 use std::collections::BTreeMap;
 
@@ -28,20 +28,20 @@ impl Setbacks {
         self.last.insert((proposal.cluster.clone(), proposal.target.clone()), now);
     }
 
-    /// When the last action on a member ended badly, as far as it still matters.
+    /// Returns when the last action on a member failed, if that is still recorded.
     pub(crate) fn of(&self, cluster: &ClusterId, member: &MemberId) -> Option<LogTime> {
         let word = format!("member:{member}").parse().ok()?;
         self.last.get(&(cluster.clone(), word)).copied()
     }
 
-    /// Only those of `cluster`.
+    /// Returns a copy restricted to `cluster`.
     pub(crate) fn only(&self, cluster: &ClusterId) -> Self {
         let mut only = self.clone();
         only.last.keep(|(of, _), _| of == cluster);
         only
     }
 
-    /// Drops what is older than `matters` for its cluster, while a leaf is recorded.
+    /// Drops setbacks older than `matters` for their cluster. Called only while recording a leaf.
     pub(crate) fn forget(&mut self, matters: impl Fn(&ClusterId) -> Span, now: LogTime) {
         self.last.keep(|(cluster, _), at| at.saturating_add(matters(cluster)) >= now);
     }

@@ -1,4 +1,4 @@
-//! What the rules, the machine and its callers ask of a ledger.
+//! Read access to the ledger.
 
 use std::collections::BTreeSet;
 
@@ -18,13 +18,13 @@ use crate::message::outcome::BudgetLeft;
 use crate::message::rejection::Rejection;
 
 impl Ledger {
-    /// Every budget and cooldown that holds a new action back.
+    /// Returns the budgets and cooldowns that block a new action.
     #[must_use]
     pub fn held_by_budget(&self, proposal: &Proposal, now: LogTime) -> Vec<Rejection> {
         self.price(proposal, now).err().unwrap_or_default()
     }
 
-    /// What the budgets an action falls under still allow.
+    /// Returns the remainder of the action's budgets.
     #[must_use]
     pub fn budget_left(&self, proposal: &Proposal, now: LogTime) -> Vec<BudgetLeft> {
         if self.is_exempt(proposal) {
@@ -36,7 +36,7 @@ impl Ledger {
         own.unwrap_or(&self.budgets).left(&limits, now)
     }
 
-    /// The breaker, if it is open for this action.
+    /// Returns the breaker, if it is open for this action.
     #[must_use]
     pub fn breaker(&self, proposal: &Proposal, now: LogTime) -> Option<Rejection> {
         let cap = retry_cap(self.history.charter(), &proposal.cluster)?;
@@ -53,43 +53,43 @@ impl Ledger {
         })
     }
 
-    /// The judge of leaves, and all it knows.
+    /// Returns the validated history of leaves.
     #[must_use]
     pub fn history(&self) -> &History {
         &self.history
     }
 
-    /// The charter in force.
+    /// Returns the charter in force.
     #[must_use]
     pub fn charter(&self) -> &Charter {
         self.history.charter()
     }
 
-    /// The slot of a cluster, if it is taken: who is awaited, and for what.
+    /// Returns the slot of a cluster, if it is taken.
     #[must_use]
     pub fn slot(&self, cluster: &ClusterId) -> Option<&Slot> {
         self.history.cluster(cluster)?.slot()
     }
 
-    /// The decision that declared a member dead, while its tombstone stands.
+    /// Returns the decision that declared a member dead, while its tombstone stands.
     #[must_use]
     pub fn tombstone(&self, cluster: &ClusterId, member: &MemberId) -> Option<DecisionNumber> {
         self.history.cluster(cluster)?.standing.dead_members.get(member).copied()
     }
 
-    /// The members of a cluster that are declared dead.
+    /// Returns the members of a cluster that are declared dead.
     #[must_use]
     pub fn tombstoned(&self, cluster: &ClusterId) -> BTreeSet<MemberId> {
         self.history.tombstoned(cluster)
     }
 
-    /// The survivor of the newest declaration, until the roster is whole again.
+    /// Returns the survivor of the newest declaration, until the roster is complete again.
     #[must_use]
     pub fn survivor(&self, cluster: &ClusterId) -> Option<&Survivor> {
         self.history.cluster(cluster)?.standing.survivor.as_ref()
     }
 
-    /// The pauses that hold a cluster at `now`.
+    /// Returns the pauses that hold a cluster at `now`.
     #[must_use]
     pub fn pauses(&self, cluster: &ClusterId, now: LogTime) -> Vec<&Pause> {
         self.history
@@ -101,7 +101,7 @@ impl Ledger {
             .collect()
     }
 
-    /// Whether operators lifted a rule for one proposal.
+    /// Returns whether operators lifted a rule for one proposal.
     #[must_use]
     pub fn is_overridden(&self, proposal: &ProposalId, rule: &str, now: LogTime) -> bool {
         let lifts = |found: &Override| {
@@ -110,37 +110,37 @@ impl Ledger {
         self.history.overrides_for(proposal, now).any(lifts)
     }
 
-    /// The chain of decisions that holds a cluster's slot.
+    /// Returns the chain of decisions that holds a cluster's slot.
     #[must_use]
     pub fn running(&self, cluster: &ClusterId) -> Option<&Running> {
         self.running.get(cluster)
     }
 
-    /// Every slot that is taken.
+    /// Returns the chain in every taken slot.
     pub fn all_running(&self) -> impl Iterator<Item = (&ClusterId, &Running)> {
         self.running.iter()
     }
 
-    /// When a cluster's last new action was decided.
+    /// Returns when a cluster's last new action was decided.
     #[must_use]
     pub fn last_decided(&self, cluster: &ClusterId) -> Option<LogTime> {
         self.last_decided.get(cluster).copied()
     }
 
-    /// The quiet periods.
+    /// Returns the cooldowns.
     #[must_use]
     pub fn cooldowns(&self) -> &Cooldowns {
         &self.cooldowns
     }
 
-    /// The attempts counted per target.
+    /// Returns the attempts counted per target.
     #[must_use]
     pub fn retries(&self) -> &Retries {
         &self.retries
     }
 
-    /// When the held slot of a cluster is worth an alarm: the charter's `rule stuck` after its
-    /// decision may be started, else when nobody can start it any more. `None` for a free slot.
+    /// Returns when a taken slot raises the alarm `stuck`: the charter's `rule stuck` after the
+    /// start window opens, or without that rule when the window closes.
     #[must_use]
     pub fn stuck_at(&self, cluster: &ClusterId) -> Option<LogTime> {
         let (running, charter) = (self.running(cluster)?, self.charter());
@@ -151,17 +151,17 @@ impl Ledger {
         })
     }
 
-    /// What automation may not ask again.
+    /// Returns the proposals that automation may not reopen.
     pub(crate) fn bars(&self) -> &Bars {
         &self.bars
     }
 
-    /// When an action on each target last ended badly, unless every fresh fact is newer than that.
+    /// Returns the recent failures of actions.
     pub(crate) fn setbacks(&self) -> &Setbacks {
         &self.setbacks
     }
 
-    /// The targets that decisions took out.
+    /// Returns the targets that decisions took out.
     #[must_use]
     pub fn outages(&self) -> &Outages {
         &self.outages
@@ -176,19 +176,19 @@ impl Ledger {
         })
     }
 
-    /// The journal an operator enrolled an agent with.
+    /// Returns the journal an operator enrolled an agent with.
     #[must_use]
     pub fn enrolled(&self, agent: &KeyName) -> Option<JournalInstance> {
         self.enrolled.get(agent).copied()
     }
 
-    /// The token of a decision of the present incarnation.
+    /// Returns the token of a decision of the present incarnation.
     #[must_use]
     pub fn token(&self, number: DecisionNumber) -> FencingToken {
         FencingToken { incarnation: self.history.origin().incarnation, number }
     }
 
-    /// SHA-256 of everything above: what a replay compares.
+    /// Returns the SHA-256 of the ledger, which a replay compares.
     #[must_use]
     pub fn hash(&self) -> Digest {
         crate::encoding::digest(self)

@@ -6,10 +6,10 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::id::{ClusterId, Word};
 use quorate_attest::remediation::Class;
 
-/// What a rate limit or a cooldown is counted for.
+/// The scope of a rate limit or cooldown.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
 pub enum BudgetKey {
-    /// Everything, in all clusters.
+    /// All actions in all clusters.
     Global,
     /// A class of remediations; in all clusters together where `cluster` is `None`.
     Class {
@@ -22,7 +22,7 @@ pub enum BudgetKey {
     Target {
         /// The guarded cluster.
         cluster: ClusterId,
-        /// What is acted on.
+        /// The target.
         target: Word,
     },
 }

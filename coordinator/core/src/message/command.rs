@@ -1,7 +1,7 @@
-//! What one Raft entry asks of the machine, and its bytes.
+//! Commands, the payload of Raft entries, and their encoding.
 //!
-//! Signatures are verified before a command enters the Raft log, and again by every coordinator
-//! before it certifies what came of it. `apply` does not verify: it counts.
+//! `apply` verifies no signature. Signatures are verified before a command enters the Raft log, and
+//! again by every coordinator before it cosigns the resulting leaves.
 
 use std::fmt;
 
@@ -19,7 +19,7 @@ use quorate_attest::refusal::Refusal;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::{Veto, Vote};
 
-/// The place of an entry in the Raft log.
+/// The position of an entry in the Raft log.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, BorshSerialize, BorshDeserialize,
 )]
@@ -56,31 +56,31 @@ impl fmt::Display for MachineVersion {
     }
 }
 
-/// Who asked, under which id: the same request asked again gets the first answer.
+/// The identity of a client request. A repeated request gets the first answer.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Request {
     /// Chosen by the caller, at random.
     pub id: [u8; 16],
     /// The authenticated caller.
     pub caller: KeyName,
-    /// Digest of what was asked, so that an id used for something else is noticed.
+    /// The digest of the request, to detect a reused id.
     pub digest: Digest,
 }
 
 /// One entry of the Raft log.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Command {
-    /// The rules to apply it by.
+    /// The rules version.
     pub version: MachineVersion,
-    /// The leader's clock when it proposed the entry. `apply` never lets time fall.
+    /// The leader's clock when it proposed the entry. Log time never decreases.
     pub time: LogTime,
-    /// Present where a client asked.
+    /// The client's request, if there is one.
     pub request: Option<Request>,
-    /// What is asked.
+    /// The operation.
     pub body: Body,
 }
 
-/// What an entry asks.
+/// The operation of a command.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Body {
     /// Start the log with its first charter.
@@ -91,11 +91,11 @@ pub enum Body {
     Vote(Signed<Vote>),
     /// End an open proposal: by an operator a veto, by the proposer a withdrawal.
     Veto(Signed<Veto>),
-    /// Take note of an agent's facts.
+    /// Record an agent's observation.
     Observe(Signed<Observe>),
     /// Reserve the right to start a decision.
     Claim(Signed<Claim>),
-    /// Take an executor's report.
+    /// Record an executor's report.
     Report(Signed<Report>),
     /// Record an operators' override.
     Override(Signed<Override>),
@@ -114,14 +114,14 @@ pub enum Body {
         /// The decision that holds its slot.
         number: DecisionNumber,
     },
-    /// A coordinator says which machine version it can apply.
+    /// Record the highest version that a coordinator supports.
     Support {
         /// The coordinator's id.
         coordinator: u64,
         /// The highest version it can apply.
         version: MachineVersion,
     },
-    /// Nothing but the passage of time.
+    /// Advance log time.
     Tick,
     /// Cancel a certified decision that no executor has claimed (rules version 2). Only the leader
     /// proposes it.
@@ -137,28 +137,29 @@ pub enum Body {
     Position(Signed<Position>),
 }
 
-/// Bytes that are no command this replica can apply.
+/// An error from decoding a command.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CommandError {
     /// The leading format byte is unknown.
     #[error("the command has format {have}, this replica reads {want}")]
     Format {
-        /// The byte found; `None` for no byte at all.
+        /// The byte found.
         have: u8,
         /// The byte this crate writes.
         want: u8,
     },
-    /// There is no byte at all.
+    /// The input is empty.
     #[error("the command is empty")]
     Empty,
-    /// The bytes do not parse, or would be written differently.
+    /// The bytes do not parse, or are not the canonical encoding.
     #[error("the command is not canonical: {why}")]
     NotCanonical {
-        /// What the decoder said.
+        /// The decoder's error.
         why: String,
     },
-    /// A newer machine made it. The replica must stop: it cannot know what the entry means.
-    #[error("the command needs machine {have}, this replica supports up to {supported}")]
+    /// The command needs a newer rules version. The replica must stop.
+    #[error("the command needs rules version {have}, but this coordinator supports up to {supported}; \
+         upgrade it")]
     TooNew {
         /// The command's version.
         have: MachineVersion,
@@ -167,17 +168,17 @@ pub enum CommandError {
     },
 }
 
-/// Leads every encoded command.
+/// The first byte of every encoded command.
 const FORMAT: u8 = 1;
 
 impl Command {
-    /// A command of the first version without a request, as the leader makes for itself.
+    /// Creates a command of the first version without a request, for the leader's own use.
     #[must_use]
     pub fn internal(time: LogTime, body: Body) -> Self {
         Self { version: MachineVersion::FIRST, time, request: None, body }
     }
 
-    /// The bytes of the Raft entry.
+    /// Encodes the command for a Raft entry.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut bytes = vec![FORMAT];
@@ -186,17 +187,17 @@ impl Command {
         bytes
     }
 
-    /// Reads the bytes of a Raft entry.
+    /// Decodes a Raft entry.
     ///
     /// # Errors
-    /// Refuses unknown formats, bytes that are not canonical, and versions above
-    /// [`MachineVersion::SUPPORTED`]; the last is a fault of this replica, which must stop.
+    /// The format is unknown, the bytes are not canonical, or the version is above
+    /// [`MachineVersion::SUPPORTED`]. In the last case this replica must stop.
     pub fn decode(bytes: &[u8]) -> Result<Self, CommandError> {
         let (&format, rest) = bytes.split_first().ok_or(CommandError::Empty)?;
         if format != FORMAT {
             return Err(CommandError::Format { have: format, want: FORMAT });
         }
-        // The version leads the body, so a newer layout behind it is told from garbage.
+        // The version comes first, so that a newer layout can be told from garbage.
         if let Some(&version) = rest.first_chunk::<4>() {
             let have = MachineVersion(u32::from_le_bytes(version));
             if have > MachineVersion::SUPPORTED {
@@ -205,10 +206,10 @@ impl Command {
         }
         let command: Self = borsh::from_slice(rest)
             .map_err(|error| CommandError::NotCanonical { why: error.to_string() })?;
-        // Most entries are votes, and every part of one is read in one spelling only.
+        // Most entries are votes, whose parsers accept only the canonical form anyway.
         if !matches!(command.body, Body::Vote(_)) && command.encode() != bytes {
             return Err(CommandError::NotCanonical {
-                why: "it would be written differently".into(),
+                why: "it re-encodes to different bytes".into(),
             });
         }
         Ok(command)

@@ -1,4 +1,4 @@
-//! One line for everything: a history of entries reads like a story, in logs and in golden scripts.
+//! One-line descriptions of commands and results, for logs and golden scripts.
 
 use std::fmt::{self, Display, Formatter};
 
@@ -9,7 +9,7 @@ use crate::message::effect::{Alarm, Effect};
 use crate::message::outcome::{Ending, Novelty, Outcome, SlotChange, Standing};
 use crate::message::rejection::{Lift, RuleRefused};
 
-/// Names under the lines of a note.
+/// The names of a note's signers.
 struct Signers<'a>(&'a [quorate_attest::note::SignatureLine]);
 
 impl Display for Signers<'_> {

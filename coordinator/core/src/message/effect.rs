@@ -1,28 +1,28 @@
-//! What leaves the machine: leaves for the decision log, and alarms for people.
+//! Side effects of an entry: leaves for the decision log, and alarms for operators.
 //!
-//! The machine performs nothing itself. A store persists the leaves in the transaction that
-//! records the entry as applied; whoever watches is told afterwards.
+//! The state machine performs none itself. The store persists the leaves with the applied entry,
+//! and notifies watchers afterwards.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::id::{ClusterId, IncidentId, KeyName, ProposalId, Word};
 use quorate_attest::ladder::Severity;
 use quorate_attest::number::{DecisionNumber, FencingToken, LeafIndex};
 
-/// A duty of the caller. Effects are performed in the order in which they are listed.
+/// An effect that the caller must perform, in the listed order.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Effect {
     /// Append `bytes` to the decision log at `index`, in the same transaction as the entry.
     Leaf {
-        /// The leaf's place; it follows the last one without a gap.
+        /// The leaf's index, which follows the last one without a gap.
         index: LeafIndex,
         /// The exact bytes of the leaf.
         bytes: Vec<u8>,
     },
-    /// Tell a person.
+    /// Notify operators.
     Raise(Alarm),
 }
 
-/// Something a person should look at. Raised once per event, by every replica alike.
+/// An event that needs an operator's attention. Every replica raises it once.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Alarm {
     /// A decision holds its slot past its time and `awaited` have not reported.
@@ -34,31 +34,32 @@ pub enum Alarm {
         /// The executors whose terminal report is missing.
         awaited: Vec<KeyName>,
     },
-    /// A key signed two texts for one question; the evidence is in the log.
+    /// A key signed two conflicting statements. The evidence is in the log.
     Equivocation {
         /// The key's name.
         key: KeyName,
-        /// Where the evidence lies.
+        /// The evidence leaf.
         evidence: LeafIndex,
     },
-    /// A target has used up its attempts: nothing more happens to it until an operator resets it.
+    /// A target has used up its attempts and is blocked until an operator resets it.
     BreakerOpen {
         /// The guarded cluster.
         cluster: ClusterId,
-        /// What would be acted on.
+        /// The target.
         target: Word,
     },
-    /// A playbook's ladder has ended without success: people are asked, once for the incident.
+    /// A playbook's attempts have failed, and the incident is escalated to operators. Raised once
+    /// per incident.
     Escalated {
         /// The guarded cluster.
         cluster: ClusterId,
         /// The incident.
         incident: IncidentId,
-        /// How bad.
+        /// The severity.
         severity: Severity,
     },
-    /// An attempt of a playbook worked and no record of it is named: its incident stays until an
-    /// operator closes it, once for the incident.
+    /// A playbook's attempt succeeded but names no execution record, so the incident stays open
+    /// until an operator closes it. Raised once per incident.
     Unverified {
         /// The guarded cluster.
         cluster: ClusterId,
@@ -67,13 +68,13 @@ pub enum Alarm {
         /// The first decision without a record.
         number: DecisionNumber,
     },
-    /// An executor said that it cannot tell what happened. The slot stays taken.
+    /// An executor cannot determine the result. The slot stays taken.
     Inconclusive {
         /// The guarded cluster.
         cluster: ClusterId,
         /// The decision concerned.
         token: FencingToken,
-        /// Who said so.
+        /// The executor.
         agent: KeyName,
     },
     /// An action did harm.
@@ -92,7 +93,7 @@ pub enum Alarm {
         /// Its proposal.
         proposal: ProposalId,
     },
-    /// An agent's journal is older than what it claimed before, or is another one.
+    /// An agent's journal was rolled back or replaced since its last claim.
     JournalRolledBack {
         /// The agent.
         agent: KeyName,

@@ -1,7 +1,7 @@
-//! What the machine answers.
+//! The results of applying a command.
 //!
-//! An [`Outcome`] or a [`Rejection`](crate::Rejection) is deterministic: every replica gives the
-//! same answer to the same entry. A broken disk is neither; it is a fault and stops the replica.
+//! An [`Outcome`] or a [`Rejection`](crate::Rejection) is the same on every replica. A disk error
+//! is neither: it is a fault that stops the replica.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::id::{KeyName, Nonce, ProposalId};
@@ -14,25 +14,25 @@ use crate::message::command::MachineVersion;
 use crate::message::effect::Effect;
 use crate::message::rejection::Rejection;
 
-/// Everything that came of one entry.
+/// The result and effects of one entry.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Applied {
-    /// The answer to who asked.
+    /// The answer to the client.
     pub outcome: Result<Outcome, Rejection>,
-    /// What the caller must do, in order. Not empty even for some rejections: an equivocation is
-    /// refused *and* leaves evidence, and time may have brought other things due.
+    /// The effects to perform, in order. A rejection can have some: equivocation leaves evidence,
+    /// and advancing time can end other proposals.
     pub effects: Vec<Effect>,
 }
 
 impl Applied {
-    /// Whether the command changes anything but the time: only then is it worth a Raft entry.
+    /// Returns whether the command changes anything but the time, and so needs a Raft entry.
     #[must_use]
     pub fn is_worth_an_entry(&self) -> bool {
         self.leaves().next().is_some()
             || self.outcome.as_ref().is_ok_and(|outcome| !outcome.is_repeat())
     }
 
-    /// The leaves that were appended, in order.
+    /// Returns the leaves that were appended, in order.
     pub fn leaves(&self) -> impl Iterator<Item = (LeafIndex, &[u8])> {
         self.effects.iter().filter_map(|effect| match effect {
             Effect::Leaf { index, bytes } => Some((*index, bytes.as_slice())),
@@ -41,7 +41,7 @@ impl Applied {
     }
 }
 
-/// Whether an entry said something new.
+/// Whether an entry was new or a repetition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Novelty {
     /// It was recorded.
@@ -62,34 +62,34 @@ pub enum Outcome {
     },
     /// The proposal is open.
     Opened {
-        /// Its id; the *first* proposal's where automation asks for the same again.
+        /// Its id. If automation repeats an open proposal, this is the *first* one's id.
         proposal: ProposalId,
         /// Whether it was opened by this entry.
         novelty: Novelty,
-        /// Where it stands.
+        /// Its status.
         standing: Standing,
     },
     /// The vote is recorded.
     Voted {
         /// The proposal.
         proposal: ProposalId,
-        /// Whether this entry brought it.
+        /// Whether the vote was new.
         novelty: Novelty,
-        /// Where the proposal stands now.
+        /// The proposal's status.
         standing: Standing,
     },
     /// The proposal has ended.
     Ended {
         /// The proposal.
         proposal: ProposalId,
-        /// How.
+        /// The cause.
         ending: Ending,
         /// The void leaf.
         index: LeafIndex,
     },
-    /// The facts are noted.
+    /// The observation is recorded.
     Observed {
-        /// Whether they were newer than what was known.
+        /// Whether it was newer than the recorded one.
         novelty: Novelty,
     },
     /// The right to start is recorded.
@@ -98,9 +98,9 @@ pub enum Outcome {
         token: FencingToken,
         /// The journal sequence under which it is held.
         sequence: Sequence,
-        /// The asking process may start: no other can have, under this number or an earlier one of
-        /// the same action. If not, another process may have started, perhaps an earlier one of
-        /// the same journal: the agent must probe and never execute.
+        /// Whether the requesting process may start, because no other can have under any number of
+        /// this action. Otherwise the agent must only probe: another process, perhaps an earlier
+        /// one with the same journal, may have started.
         fresh: bool,
         /// The process that claimed the action first. No other can have started it.
         by: Nonce,
@@ -111,29 +111,29 @@ pub enum Outcome {
     Reported {
         /// The decision.
         token: FencingToken,
-        /// Whether this entry brought it.
+        /// Whether the report was new.
         novelty: Novelty,
         /// Its leaf, for terminal and `harmful` reports.
         index: Option<LeafIndex>,
-        /// What became of the slot.
+        /// The effect on the slot.
         slot: SlotChange,
     },
-    /// An operators' text became a leaf.
+    /// An operator statement became a leaf.
     Recorded {
-        /// Where.
+        /// The leaf.
         index: LeafIndex,
-        /// Whether this entry brought it.
+        /// Whether the statement was new.
         novelty: Novelty,
     },
-    /// Refusals are noted; with enough of them the decision is void.
+    /// Refusals are recorded. With enough of them the decision is void.
     Refused {
         /// Distinct coordinators so far.
         have: u64,
-        /// How many it takes.
+        /// The number needed.
         need: u64,
         /// The void leaf, once there is one.
         index: Option<LeafIndex>,
-        /// Whether this entry brought a new one.
+        /// Whether any refusal was new.
         novelty: Novelty,
     },
     /// A decision was re-issued under a higher token.
@@ -155,7 +155,7 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Whether nothing changed because the same was said before.
+    /// Returns whether the command was a repetition that changed nothing.
     #[must_use]
     pub fn is_repeat(&self) -> bool {
         match self {
@@ -174,18 +174,18 @@ impl Outcome {
     }
 }
 
-/// What a report did to the slot of its cluster.
+/// The effect of a report on its cluster's slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum SlotChange {
     /// Other executors, or a later report, are still awaited.
     Held,
-    /// Every executor has ended: the next decision may come.
+    /// Every executor has finished, and the slot is free.
     Freed,
     /// A continuation that orders the planned rollback was issued.
     RollbackOrdered,
 }
 
-/// How a proposal ended.
+/// The way in which a proposal ended.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
 pub enum Ending {
     /// It became a decision.
@@ -196,16 +196,16 @@ pub enum Ending {
     Vetoed,
     /// Its proposer withdrew it.
     Withdrawn,
-    /// Its time ran out.
+    /// It expired.
     Expired,
-    /// What it asks for was already so.
+    /// It was no longer needed.
     Superseded,
     /// The charter changed.
     Epoch,
 }
 
 impl Ending {
-    /// The word in texts and answers.
+    /// Returns the name used in statements and answers.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -220,12 +220,12 @@ impl Ending {
     }
 }
 
-/// Where an open proposal stands: the tally, and what holds back its decision.
+/// The status of an open proposal: its tally and its blockers.
 ///
-/// Copies share the names: every answer is also remembered.
+/// Clones share the lists of names, because every answer is also cached.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Standing {
-    /// How many voices approve, and how many it takes.
+    /// The approvals counted and needed.
     pub tally: Tally,
     /// The keys whose approval counts.
     pub approved_by: Shared<Vec<KeyName>>,
@@ -233,27 +233,25 @@ pub struct Standing {
     pub rejected_by: Shared<Vec<KeyName>>,
     /// The keys that may still vote.
     pub may_vote: Shared<Vec<KeyName>>,
-    /// Since when it is approved.
+    /// The time of approval.
     pub approved: Option<LogTime>,
-    /// Everything that holds the decision back now: named rules first, then the slot, budgets and
-    /// cooldowns. For a proposal that is not approved yet: what would hold it back if it were.
+    /// The blockers: named rules first, then the slot, budgets and cooldowns. Before approval,
+    /// those that would apply if it were approved now.
     pub waiting_for: Vec<Rejection>,
-    /// What its budget keys still allow.
+    /// The remainder of its budgets.
     pub budget: Vec<BudgetLeft>,
     /// The decision, if there is one already.
     pub decision: Option<DecisionNumber>,
 }
 
 impl Standing {
-    /// The first thing that holds the proposal back besides missing votes: what `validate_only`
-    /// answers with.
+    /// Returns the first blocker other than missing votes, which `validate_only` reports.
     #[must_use]
     pub fn refusal(&self) -> Option<&Rejection> {
         self.waiting_for.first()
     }
 
-    /// The earliest time at which time alone lets the decision through; `None` if something other
-    /// than time has to happen.
+    /// Returns when all blockers end by themselves, or `None` if one does not.
     #[must_use]
     pub fn next_allowed(&self) -> Option<LogTime> {
         self.waiting_for
@@ -264,7 +262,7 @@ impl Standing {
     }
 }
 
-/// What one budget key still allows.
+/// The remainder of one budget key.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct BudgetLeft {
     /// The key.

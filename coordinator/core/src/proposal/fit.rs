@@ -107,8 +107,8 @@ fn excess(ledger: &Ledger, open: &OpenProposal, more: usize) -> usize {
     (FRAME_BYTES + open.proposal().text().len() + votes + more).saturating_sub(PREFERRED_BYTES)
 }
 
-/// Returns the note of one verdict, less lines worth `excess` bytes as far as `may_drop` agrees. That is
-/// given the key to drop and the keys that would remain.
+/// Returns the note of one verdict, less lines worth `excess` bytes as far as `may_drop` agrees.
+/// `may_drop` receives the key to drop and the keys that would remain.
 fn note_within(
     open: &OpenProposal,
     verdict: Verdict,

@@ -1,7 +1,7 @@
-//! An open proposal: what it asks, who has said what, and since when that is enough.
+//! Open proposals, their votes and their time of approval.
 //!
-//! A key is counted once. The same text again changes nothing; another text by the same key is
-//! equivocation, never an overwrite (*authority*).
+//! A key counts once. A repeated vote changes nothing, and a conflicting one is equivocation, never
+//! an overwrite (*authority*).
 
 pub(crate) mod fit;
 pub(crate) mod open;
@@ -27,9 +27,9 @@ use crate::message::rejection::{Rejection, override_command};
 use crate::proposal::votes::Votes;
 use crate::rule::Need;
 
-/// Most open proposals of one cluster.
+/// The most open proposals per cluster.
 pub const OPEN_PER_CLUSTER: usize = 64;
-/// Most open proposals of one proposer.
+/// The most open proposals per proposer.
 pub const OPEN_PER_PROPOSER: usize = 8;
 /// The shortest time a proposal may be open beyond its class's veto span.
 pub const OPEN_FOR_MIN: Span = Span::from_secs(1);
@@ -44,7 +44,7 @@ pub struct OpenProposal {
     /// Breaks ties of the same millisecond: the order of the Raft log.
     pub(crate) order: u64,
     votes: Votes,
-    /// Keys that said two things, and where the evidence lies.
+    /// Keys that equivocated, each with its evidence leaf.
     struck: BTreeMap<KeyName, LeafIndex>,
     approved: Option<LogTime>,
     pub(crate) need: Need,
@@ -63,41 +63,41 @@ impl OpenProposal {
         }
     }
 
-    /// What is asked.
+    /// Returns the proposal.
     #[must_use]
     pub fn proposal(&self) -> &Proposal {
         &self.asked.proposal
     }
 
-    /// Its id.
+    /// Returns its id.
     #[must_use]
     pub fn id(&self) -> ProposalId {
         self.asked.id
     }
 
-    /// The one text by which a validator says `verdict` of it.
+    /// Returns the statement that a validator signs to vote `verdict`.
     pub(crate) fn vote(&self, verdict: Verdict) -> Vote {
         Vote::on_known(self.id(), self.proposal(), verdict)
     }
 
-    /// When it was opened.
+    /// Returns when it was opened.
     #[must_use]
     pub fn opened(&self) -> LogTime {
         self.opened
     }
 
-    /// Since when it has enough approvals.
+    /// Returns when it reached enough approvals.
     #[must_use]
     pub fn approved(&self) -> Option<LogTime> {
         self.approved
     }
 
-    /// The veto span begins with the approval, and anew if an approval was lost in between.
+    /// Sets the time of approval, at which the veto window starts or restarts.
     pub(crate) fn set_approved(&mut self, since: Option<LogTime>) {
         self.approved = since;
     }
 
-    /// Who may approve it: the charter's electorate without the dead.
+    /// Returns the charter's electorate without the dead members' agents.
     pub(crate) fn electorate(&self, ledger: &Ledger) -> Option<Shared<Electorate>> {
         let basis = (ledger.history().charter_id(), ledger.tombstoned(&self.proposal().cluster));
         let anew = || {
@@ -108,46 +108,46 @@ impl OpenProposal {
         if *then == basis { first.clone() } else { anew() }
     }
 
-    /// The votes that count.
+    /// Returns the votes that count.
     pub(crate) fn votes(&self) -> &Votes {
         &self.votes
     }
 
-    /// Counts a key that has said nothing yet.
+    /// Counts a key's first vote.
     pub(crate) fn count(&mut self, name: KeyName, verdict: Verdict, line: &SignatureLine) {
         self.votes.insert(name, verdict, line.key_id, &line.payload);
     }
 
-    /// The key said two things: neither counts.
+    /// Discards the vote of a key that equivocated.
     pub(crate) fn strike(&mut self, name: &KeyName, evidence: LeafIndex) {
         self.votes.remove(name);
         self.struck.insert(name.clone(), evidence);
     }
 
-    /// The evidence that a key said two things.
+    /// Returns the leaf that proves a key's equivocation.
     #[must_use]
     pub fn struck(&self, name: &KeyName) -> Option<LeafIndex> {
         self.struck.get(name).copied()
     }
 
-    /// The keys that said so.
+    /// Returns the keys that voted `verdict`.
     #[must_use]
     pub fn voters(&self, verdict: Verdict) -> BTreeSet<KeyName> {
         self.votes.voters(verdict).cloned().collect()
     }
 
-    /// How many keys said so.
+    /// Returns how many keys voted `verdict`.
     pub(crate) fn number_of(&self, verdict: Verdict) -> usize {
         self.votes.voters(verdict).count()
     }
 
-    /// Whether any vote is counted.
+    /// Returns whether any vote is counted.
     #[must_use]
     pub fn has_votes(&self) -> bool {
         !self.votes.said().is_empty()
     }
 
-    /// The note of one verdict, as a leaf carries it; none if nobody said so.
+    /// Returns the signed note of one verdict for a leaf, if it has any votes.
     #[must_use]
     pub fn note(&self, verdict: Verdict) -> Option<Signed<Vote>> {
         let lines = self.votes.lines(verdict);
@@ -155,17 +155,15 @@ impl OpenProposal {
     }
 }
 
-/// All that an electorate depends on besides the proposal: the charter, and who is tombstoned.
+/// The inputs of an electorate besides the proposal: the charter and the tombstones.
 type Basis = (CharterId, BTreeSet<MemberId>);
 
-/// A proposal, and what every vote would otherwise derive from it anew. Bytes and equality are the
-/// proposal's alone.
+/// A proposal with cached derived values, which affect neither encoding nor equality.
 #[derive(Debug, Clone)]
 struct Asked {
     proposal: Proposal,
     id: ProposalId,
-    /// As first asked for. It is used only on the same basis, so no answer tells when that was
-    /// (*replay-equal*).
+    /// Used only while the basis is unchanged, so the cache affects no result (*replay-equal*).
     electorate: OnceLock<(Basis, Option<Shared<Electorate>>)>,
 }
 

@@ -1,4 +1,4 @@
-//! The open proposals, and what every entry asks of them: which have expired, which are approved.
+//! The open proposals, indexed by expiry and approval.
 
 use std::ops::Deref;
 
@@ -11,7 +11,7 @@ use crate::proposal::OpenProposal;
 
 type ById = SharedMap<ProposalId, Shared<OpenProposal>>;
 
-/// Reads as the map by id, and has its bytes: the rest follows from that.
+/// A map by id that encodes as that map; the indexes are derived.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct OpenProposals {
     by_id: ById,
@@ -45,12 +45,12 @@ impl OpenProposals {
         };
     }
 
-    /// Those with enough approvals, in the order of their ids.
+    /// Returns the approved proposals, ordered by id.
     pub(crate) fn approved(&self) -> impl Iterator<Item = &OpenProposal> {
         self.approved.keys().filter_map(|id| self.by_id.get(id)).map(Deref::deref)
     }
 
-    /// Those whose time has run out, in the order of their ids: it is the order of their leaves.
+    /// Returns the expired proposals, ordered by id, which is also the order of their leaves.
     pub(crate) fn expired(&self, now: LogTime) -> Vec<ProposalId> {
         let over = self.by_expiry.keys().take_while(|(expires, _)| *expires <= now);
         let mut ids: Vec<ProposalId> = over.map(|(_, id)| *id).collect();
@@ -58,7 +58,7 @@ impl OpenProposals {
         ids
     }
 
-    /// The first expiry after `now`.
+    /// Returns the first expiry after `now`.
     pub(crate) fn next_expiry(&self, now: LogTime) -> Option<LogTime> {
         self.by_expiry.keys().map(|(expires, _)| *expires).find(|expires| *expires > now)
     }

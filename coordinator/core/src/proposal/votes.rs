@@ -1,5 +1,5 @@
-//! The votes on one proposal. Nearly every new vote copies those before it, since a reader holds the
-//! state: so they lie flat, and a copy follows no pointer to a signature.
+//! The votes on one proposal. Readers share the state, so most votes copy the earlier ones; flat
+//! vectors make that copy cheap.
 
 use std::ops::Range;
 
@@ -12,10 +12,10 @@ use quorate_attest::vote::Verdict;
 /// The payload of a line that was verified.
 const SIGNATURE_BYTES: usize = 64;
 
-/// What each key has said. Neither bytes nor equality tell the order of arrival.
+/// The vote of each key. Encoding and equality do not depend on the order of arrival.
 #[derive(Debug, Default)]
 pub(crate) struct Votes {
-    /// Rises strictly by name.
+    /// Strictly ascending by name.
     said: Vec<(KeyName, Verdict)>,
     /// For each of these, its key id and its part of `payloads`.
     signatures: Vec<(KeyId, Range<usize>)>,
@@ -23,28 +23,28 @@ pub(crate) struct Votes {
 }
 
 impl Votes {
-    /// Who said what, rising by name.
+    /// Returns every key's verdict, ascending by name.
     pub(crate) fn said(&self) -> &[(KeyName, Verdict)] {
         &self.said
     }
 
-    /// The keys that said so, rising.
+    /// Returns the keys that voted `verdict`, ascending.
     pub(crate) fn voters(&self, verdict: Verdict) -> impl Iterator<Item = &KeyName> {
         self.said.iter().filter(move |(_, said)| *said == verdict).map(|(name, _)| name)
     }
 
-    /// What a key has said.
+    /// Returns a key's vote.
     pub(crate) fn of(&self, name: &KeyName) -> Option<(Verdict, SignatureLine)> {
         let entry = self.entries().nth(self.find(name).ok()?)?;
         Some((entry.1, line(entry)))
     }
 
-    /// The lines of the keys that said so.
+    /// Returns the signature lines for `verdict`.
     pub(crate) fn lines(&self, verdict: Verdict) -> Vec<SignatureLine> {
         self.entries().filter(|(_, said, ..)| *said == verdict).map(line).collect()
     }
 
-    /// Counts a key, unless it has said something already.
+    /// Counts a key, unless it has voted.
     pub(crate) fn insert(&mut self, name: KeyName, verdict: Verdict, id: KeyId, payload: &[u8]) {
         let Err(at) = self.find(&name) else { return };
         let start = self.payloads.len();
@@ -53,7 +53,7 @@ impl Votes {
         self.said.insert(at, (name, verdict));
     }
 
-    /// Takes a key's vote out. Its payload stays behind, unused: a key is struck only once.
+    /// Removes a key's vote. Its payload stays, unused; this happens once per key at most.
     pub(crate) fn remove(&mut self, name: &KeyName) {
         if let Ok(at) = self.find(name) {
             self.said.remove(at);
@@ -80,7 +80,7 @@ fn line((name, _, id, payload): Entry<'_>) -> SignatureLine {
     SignatureLine { name, key_id, payload: payload.to_vec() }
 }
 
-/// A copy is made to take one more vote: without room for it, everything would be copied twice.
+/// Reserves room for one more vote, which is the usual reason for a clone.
 impl Clone for Votes {
     fn clone(&self) -> Self {
         Self {

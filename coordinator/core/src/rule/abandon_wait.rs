@@ -1,5 +1,5 @@
-//! `abandon-wait`: a decision is given up only when nobody can start it any more, by any honest
-//! clock. That its executor no longer acts is what the operators vouch for.
+//! `abandon-wait`: a decision is abandoned only after its start window has closed on every correct
+//! clock. The operators vouch that its executor has stopped acting.
 
 use quorate_attest::proposal::Target;
 use quorate_attest::remediation::Kind;

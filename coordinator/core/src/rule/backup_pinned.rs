@@ -1,5 +1,5 @@
-//! `backup-pinned`: what a waiting decision needs is not deleted, and nothing is restored from a
-//! backup that was not named by its digest before the vote.
+//! `backup-pinned`: a backup that a pending decision needs is not deleted, and a restore must name
+//! its backup by digest before the vote.
 
 use quorate_attest::remediation::Kind;
 

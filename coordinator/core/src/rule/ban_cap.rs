@@ -1,4 +1,4 @@
-//! `ban-cap`: never more than so many bans of one cluster at once.
+//! `ban-cap`: limits the number of concurrent bans in a cluster.
 
 use quorate_attest::remediation::Kind;
 

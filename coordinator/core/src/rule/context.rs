@@ -1,4 +1,4 @@
-//! What a rule looks at: one proposal, the ledger, the observations, and a time. Nothing else.
+//! The input of a rule: one proposal, the ledger, the observations and a time.
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -17,14 +17,14 @@ use quorate_attest::vote::Verdict;
 use crate::ledger::{Ledger, Outage, Outages, Setbacks};
 use crate::observation::{Health, Observations, Observers, Seen, health, seen};
 
-/// What a rule needs to know of the proposal's own way so far.
+/// The proposal's progress so far.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Circumstances<'a> {
-    /// When it was opened.
+    /// The time of opening.
     pub(crate) opened: Option<LogTime>,
-    /// Since when it is approved.
+    /// The time of approval.
     pub(crate) approved: Option<LogTime>,
-    /// The votes that count, rising by name.
+    /// The votes that count, ascending by name.
     pub(crate) votes: &'a [(KeyName, Verdict)],
     /// Backups that other open proposals and unresolved decisions of the cluster name.
     pub(crate) pinned: BTreeSet<Word>,
@@ -51,53 +51,53 @@ impl Scene<'_> {
         self.ledger.charter()
     }
 
-    /// The charter's word for a rule in this cluster.
+    /// Returns the charter's value of a rule in this cluster.
     pub(crate) fn word(&self, rule: &str) -> Option<&str> {
         self.charter().rule(&self.proposal.cluster, rule).map(Word::as_str)
     }
 
-    /// The charter's span for a rule in this cluster.
+    /// Returns the charter's span for a rule in this cluster.
     pub(crate) fn span(&self, rule: &str) -> Option<Span> {
         self.word(rule)?.parse().ok()
     }
 
-    /// How old a fact may be.
+    /// Returns the maximum age of a fact.
     pub(crate) fn freshness(&self) -> Span {
         self.charter().freshness(&self.proposal.cluster)
     }
 
-    /// How long silence must last before it may count for anything.
+    /// Returns how long a member must be silent before that counts.
     pub(crate) fn grace(&self) -> Span {
         self.charter().grace(&self.proposal.cluster)
     }
 
-    /// Whether automation opened it.
+    /// Returns whether automation opened it.
     pub(crate) fn is_automatic(&self) -> bool {
         self.charter().agent(&self.proposal.proposer).is_some()
     }
 
-    /// Whether an operator's approval counts for it.
+    /// Returns whether an operator's approval counts for it.
     pub(crate) fn has_operator(&self) -> bool {
         self.charter().operator.iter().any(|line| self.is_approved_by(line.key.name()))
     }
 
-    /// Whether this key's approval counts for it.
+    /// Returns whether this key's approval counts for it.
     pub(crate) fn is_approved_by(&self, name: &KeyName) -> bool {
         let wanted = (name, Verdict::Approve);
         self.circumstances.votes.binary_search_by_key(&wanted, |(by, said)| (by, *said)).is_ok()
     }
 
-    /// What is believed of a member now.
+    /// Returns a member's current health.
     pub(crate) fn health(&self, member: &MemberId) -> Health {
         Beliefs::new(self.ledger, self.observations, &self.proposal.cluster, self.now).of(member)
     }
 
-    /// The cluster's members that are not tombstoned.
+    /// Returns the cluster's members that are not tombstoned.
     pub(crate) fn roster(&self) -> Vec<MemberId> {
         roster(self.ledger, &self.proposal.cluster)
     }
 
-    /// The ways in which decisions may have taken this member out, and nothing brought it back.
+    /// Returns the member's outages that decisions caused and nothing has ended.
     pub(crate) fn outages_of(&self, member: &MemberId) -> impl Iterator<Item = (Kind, Outage)> {
         let member = member.clone();
         let out = self.outages.of(&self.proposal.cluster, self.now);
@@ -108,8 +108,8 @@ impl Scene<'_> {
         .map(|(_, kind, outage)| (kind, outage))
     }
 
-    /// Whether a member counts towards the floor: it is healthy, and no decision took it out. After an action on
-    /// it ended badly it has to be seen again, by whatever clock of those that the charter allows.
+    /// Returns whether a member counts towards the floor: it is healthy, and no decision took it
+    /// out. After a failed action it must be observed again, allowing for clock skew.
     pub(crate) fn counts(&self, member: &MemberId) -> bool {
         let (ledger, cluster) = (self.ledger, &self.proposal.cluster);
         let setback =
@@ -121,16 +121,16 @@ impl Scene<'_> {
     }
 }
 
-/// The members of a cluster that are not tombstoned.
+/// Returns the members of a cluster that are not tombstoned.
 pub(crate) fn roster(ledger: &Ledger, cluster: &ClusterId) -> Vec<MemberId> {
     let dead = ledger.tombstoned(cluster);
     let members = ledger.charter().members(cluster).map(|line| line.member.clone());
     members.filter(|member| !dead.contains(member)).collect()
 }
 
-/// The health of a cluster's members, by the fresh facts of the agents that are not tombstoned and of
-/// each member's own. The dead are not among those who should report, so they are not counted among
-/// those who did (*floor*).
+/// The health of a cluster's members, from the fresh facts of each member's own agent and of the
+/// agents that are not tombstoned. Tombstoned agents count neither as expected nor as reporting
+/// (*floor*).
 pub(crate) struct Beliefs<'a> {
     ledger: &'a Ledger,
     observations: &'a Observations,
@@ -138,7 +138,7 @@ pub(crate) struct Beliefs<'a> {
     /// Only later observations count.
     since: LogTime,
     now: LogTime,
-    /// The observations that count, each with its agent's member. Sorted out when first needed.
+    /// The observations that count, each with its agent's member. Computed on first use.
     reports: OnceCell<Vec<(&'a Observe, &'a MemberId)>>,
 }
 
@@ -152,7 +152,7 @@ impl<'a> Beliefs<'a> {
         Self { ledger, observations, cluster, since: LogTime::MIN, now, reports: OnceCell::new() }
     }
 
-    /// Returns what is believed of a member.
+    /// Returns a member's health.
     pub(crate) fn of(&self, member: &MemberId) -> Health {
         let (charter, cluster) = (self.ledger.charter(), self.cluster);
         let window = charter.freshness(cluster);
@@ -163,7 +163,7 @@ impl<'a> Beliefs<'a> {
         };
         let own = charter.agents(cluster).find(|line| line.member == *member);
         let own = own.map(|line| line.key.name());
-        // The own agent's word settles it, which saves reading every other report of a large cluster.
+        // The own agent's report is conclusive, which saves reading all others.
         let said = own.and_then(|name| self.observations.latest(name)).filter(counts);
         match said.and_then(|observe| seen(observe, member)) {
             Some(Seen::Up) => return Health::Healthy,

@@ -1,4 +1,5 @@
-//! `fail-closed`: nobody is declared dead where a gate would start it anyway (*dead-stays-dead*).
+//! `fail-closed`: no member is declared dead where a gate would start it anyway
+//! (*dead-stays-dead*).
 
 use quorate_attest::declaration::Declaration;
 

@@ -1,4 +1,4 @@
-//! `gap`: two decisions of one cluster never follow each other at once.
+//! `gap`: enforces a minimum interval between two decisions of a cluster.
 
 use quorate_attest::remediation::Kind;
 

@@ -1,5 +1,5 @@
-//! `held`: an agent that keeps its member stopped begins nothing, so nothing is decided for it that
-//! would only hold the slot. A declaration does not wait for that, nor what ends the standstill.
+//! `held`: an agent that keeps its member stopped starts no action, so a decision for it would only
+//! occupy the slot. Declarations and actions that end the hold are exempt.
 
 use quorate_attest::declaration::Declaration;
 use quorate_attest::remediation::Kind;

@@ -1,4 +1,4 @@
-//! `hold`: automation waits a little before it acts: most faults pass by themselves.
+//! `hold`: delays automatic actions, because most faults are transient.
 
 use crate::rule::{Refused, Scene};
 

@@ -1,9 +1,9 @@
-//! `ladder`: the attempts of an incident's playbook follow each other one by one, each after the end
-//! of the one before and its pause, none after people were asked, and of the class cluster none beside another
-//! member's (*budget*).
+//! `ladder`: a playbook's attempts run in order, each after the previous one and its pause, and
+//! none after escalation. Attempts of the class `cluster` do not overlap with another member's
+//! (*budget*).
 //!
-//! The log's own judge says so too: a decision out of order could never be a leaf. This rule makes
-//! the proposal wait, and says until when, instead of failing then.
+//! The log rejects a decision that is out of order. This rule makes the proposal wait instead of
+//! failing, and reports until when.
 
 use quorate_attest::history::RungNotDue;
 

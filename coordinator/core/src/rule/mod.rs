@@ -81,10 +81,10 @@ use quorate_attest::operator_statement::Override;
 
 use crate::message::rejection::{Lift, Rejection, RuleRefused};
 
-/// A rule: its name, and its judgement of a scene.
+/// A rule's name and its check.
 type Rule = (&'static str, fn(&Scene<'_>) -> Result<(), Refused>);
 
-/// What a rule says no with; the name and the scene are added by [`refusals`].
+/// The result of a failed check. [`refusals`] adds the rule's name and the proposal.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Refused {
     facts: Vec<(String, String)>,
@@ -107,7 +107,7 @@ impl Refused {
     }
 }
 
-/// All rules, in the order in which refusals are shown: what needs a person first.
+/// All rules in display order, starting with those that need an operator.
 const RULES: &[Rule] = &[
     ("fail-closed", fail_closed::judge),
     ("once-open", once_open::judge),
@@ -135,31 +135,32 @@ const RULES: &[Rule] = &[
     ("operators-first", operators_first::judge),
 ];
 
-/// The rules that judge what was observed: a fresher fact may turn their answer.
+/// The rules that depend on observations, whose result a newer fact may change.
 const ON_FACTS: &[&str] =
     &["partition-not-death", "stop-proven", "quorum-floor", "min-healthy", "view-forward"];
 
-/// The rules no passing of time or operator turns, and the one whose facts a text must have had to
-/// name them: refused when a proposal is opened.
+/// The rules checked when a proposal is opened: neither time nor an operator changes their result,
+/// or the proposal itself cites their facts.
 const AT_THE_DOOR: &[&str] = &["fail-closed", "left-alone", "stop-proven", "view-forward"];
 
-/// Every rule that refuses the scene and is not overridden for it.
+/// Returns the refusals of all rules that are not overridden.
 pub(crate) fn refusals(scene: &Scene<'_>) -> Vec<Rejection> {
     judge(scene, |_| true)
 }
 
-/// Only the rules that judge observations.
+/// Returns the refusals of the rules that depend on observations.
 pub(crate) fn refusals_on_facts(scene: &Scene<'_>) -> Vec<Rejection> {
     judge(scene, |name| ON_FACTS.contains(&name))
 }
 
-/// Only the rules that refuse already the opening.
+/// Returns the refusals of the rules that are checked at opening.
 pub(crate) fn refusals_at_the_door(scene: &Scene<'_>) -> Vec<Rejection> {
     judge(scene, |name| AT_THE_DOOR.contains(&name))
 }
 
-/// Returns the refusal of a declaration whose dead are not all observed, under rules version 1. The
-/// machine of that version does not ask, so admission and cosigners do, and no override lifts it.
+/// Returns the refusal of a declaration whose dead are not all observed, under rules version 1.
+/// `apply` does not check this in that version, so admission and cosigners do, and no override
+/// lifts it.
 pub(crate) fn unobserved_under_v1(scene: &Scene<'_>) -> Option<Rejection> {
     if scene.ledger.is_v2() {
         return None;
@@ -194,7 +195,7 @@ pub(crate) fn rule_name(name: &'static str) -> quorate_attest::id::RuleName {
     name.parse().expect("a rule's name is a label")
 }
 
-/// Who may lift a rule. A veto window or an abandon's wait protects others and cannot be lifted.
+/// Returns how a rule can be lifted. The veto window and the abandon wait cannot be.
 pub(crate) fn lift(name: &'static str) -> Lift {
     match name {
         "veto-window" | "abandon-wait" => Lift::Nothing,

@@ -1,8 +1,7 @@
-//! A part of `partition-not-death`: silence in a report that was cut short is not silence (*floor*).
+//! Part of `partition-not-death`: a truncated report does not prove silence (*floor*).
 //!
-//! Released agents report at most 16 facts, and under rules version 1 a report is too short for a very
-//! large cluster. Such an agent may see a member alive without saying so. No member that its report
-//! leaves out is declared dead or replaced.
+//! Released agents report at most 16 facts, and a version 1 report cannot cover a very large
+//! cluster. A member that such a report omits may be alive, so it is not declared dead or replaced.
 
 use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::id::MemberId;

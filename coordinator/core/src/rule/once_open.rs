@@ -1,6 +1,6 @@
-//! `once-open`: nobody is declared dead where a gate may know only a charter that left it open
-//! (*dead-stays-dead*). It would start the dead for ever, and no leaf shows that the last host has
-//! learnt better: two operators vouch for it, by an override, that every host pins a newer charter.
+//! `once-open`: no member is declared dead where a gate may know only an older, fail-open charter
+//! (*dead-stays-dead*). That gate would always start the member, and the log cannot show that every
+//! host has a newer charter. Two operators vouch for that with an override.
 
 use quorate_attest::declaration::Declaration;
 

@@ -1,8 +1,8 @@
-//! `one-survivor`: a new declaration first lists the former survivor as dead, or names it again if it
-//! never ran alone.
+//! `one-survivor`: a new declaration must list the former survivor as dead, or name it again if it
+//! never ran as a single-node cluster.
 //!
-//! Its claim is refused from then on, since a claim needs the newest decision of the cluster; and
-//! while its own declaration is unresolved, the slot is taken and only an abandon frees it.
+//! The former survivor can then no longer claim, because a claim needs the cluster's newest
+//! decision. While its own declaration is unresolved, only an abandon frees the slot.
 
 use quorate_attest::declaration::Declaration;
 

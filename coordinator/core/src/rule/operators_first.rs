@@ -1,7 +1,7 @@
-//! `operators-first`: automation does not take the slot while an operator's approved proposal is about
-//! to need it (rules version 2).
+//! `operators-first`: automation does not take the slot while an operator's approved proposal is
+//! about to need it (rules version 2).
 //!
-//! A proposal that waits for anything else than the slot or a short timer holds nothing back: it may be
+//! A proposal that waits for anything but the slot or a short timer blocks nothing: it may be
 //! waiting for the very repair that automation proposes.
 
 use crate::message::rejection::Rejection;
@@ -14,7 +14,7 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     }
 }
 
-/// Returns whether a blocker of an operator's proposal ends without anybody's help.
+/// Returns whether a blocker of an operator's proposal ends by itself.
 pub(crate) fn ends_soon(blocker: &Rejection) -> bool {
     let is_timer = blocker
         .rule()

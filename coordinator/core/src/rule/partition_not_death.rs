@@ -1,9 +1,9 @@
-//! `partition-not-death`: who only does not answer is not dead (*floor*).
+//! `partition-not-death`: an unreachable member is not dead (*floor*).
 //!
-//! A declaration needs every member it lists as dead to be silent for the grace, with any sign of
-//! life aborting it, and a fresh report of every other member's agent, so that nobody declares from
-//! the wrong side of a cut. A removal or a failover needs its target to be known gone, known alive
-//! (then the floors judge it), or silent for the grace.
+//! A declaration requires every member listed as dead to be silent for the grace period; any sign
+//! of life aborts it. It also requires a fresh report from every other member's agent, so that it
+//! is not made from the wrong side of a partition. A removal or failover requires its target to be
+//! known down, known alive (then the floors apply), or silent for the grace period.
 
 use std::collections::BTreeSet;
 
@@ -43,8 +43,8 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     }
 }
 
-/// The dead of a declaration that were heard after it was opened: that ends it, since its text says
-/// that they are silent. Whoever is known to be alive is listed as fenced, in another declaration.
+/// Returns a member listed as dead that was seen after the declaration was opened, which ends it. A
+/// live member must be listed as fenced, in another declaration.
 pub(crate) fn heard_since(scene: &Scene<'_>, opened: LogTime) -> Option<(MemberId, LogTime)> {
     let overridden = scene.ledger.is_overridden(&scene.id, "partition-not-death", scene.now);
     if overridden || !Declaration::declares(scene.proposal) {

@@ -1,6 +1,6 @@
-//! `pause`: operators hold what has not started. Several may, each with its own pause.
+//! `pause`: operators block actions that have not started. Each operator can hold a separate pause.
 //!
-//! Never an abandon, an undo or a continuation: those end what runs, or go on with it.
+//! Abandons, undos and continuations are exempt, because they end or continue a running action.
 
 use quorate_attest::remediation::Kind;
 
@@ -13,7 +13,7 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     let pauses = scene.ledger.pauses(&scene.proposal.cluster, scene.now);
     let Some(first) = pauses.first() else { return Ok(()) };
     let refused = Refused::because("pauses", pauses.len()).and("reason", &first.reason);
-    // All of them have to end, and one without an end needs a person.
+    // All pauses must end, and one without an expiry needs an operator.
     let ends: Option<Vec<_>> = pauses.iter().map(|pause| pause.until).collect();
     Err(match ends.and_then(|ends| ends.into_iter().max()) {
         Some(end) => refused.until(end),

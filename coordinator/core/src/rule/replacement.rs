@@ -1,5 +1,5 @@
 //! `partition-not-death` for a replacement: a `readmit` with `method join` of a member that is not
-//! tombstoned must not take a live member away (*floor*; rules version 2). `quorum-floor` applies too.
+//! tombstoned must not remove a live member (*floor*; rules version 2). `quorum-floor` applies too.
 //!
 //! The new host's agent has the old one's credentials and always reports its member `down`, so that
 //! report proves nothing. Only silence for the grace counts, or an operator's hold.

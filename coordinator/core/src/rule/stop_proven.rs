@@ -1,12 +1,13 @@
-//! `stop-proven`: who is said to be stopped or fenced, was (*dead-stays-dead*, *one-survivor*).
+//! `stop-proven`: a declaration's stops and fences must be proven (*dead-stays-dead*,
+//! *one-survivor*).
 //!
-//! `stop:<digest>` of a declaration must be the hold that the member's own agent signs now, and
-//! `proof:<digest>` a fencing device's answer that some agent signs now and freshly. A stop stays true
-//! when its host is switched off, so it need not be fresh: an agent lets its member start again only
-//! after enough coordinators hold its word that the stop is over. `apply` verifies no signature; a
-//! cosigner judges the same rule by the signatures.
+//! `stop:<digest>` must be the hold that the member's own agent currently signs, and
+//! `proof:<digest>` a fencing device's answer in some agent's fresh observation. A stop need not be
+//! fresh, because it outlasts a power-off: the agent restarts its member only after enough
+//! coordinators have its statement that the stop ended. `apply` verifies no signature; cosigners
+//! repeat this rule with signatures.
 //!
-//! It is never overridden: two operators who know better attest, in the text they vote on.
+//! It cannot be overridden. Instead, two operators attest in the proposal they vote on.
 
 use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::id::{Digest, MemberId};
@@ -36,7 +37,7 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     Ok(())
 }
 
-/// Nobody saw it alive of late: the stop would be somebody's error or lie.
+/// Refuses if the member was seen alive recently, which contradicts the stop.
 fn unseen(scene: &Scene<'_>, member: &MemberId) -> Result<(), Refused> {
     let window = scene.freshness();
     let mut fresh = scene.observations.fresh(&scene.proposal.cluster, window, scene.now);
@@ -50,7 +51,7 @@ fn unseen(scene: &Scene<'_>, member: &MemberId) -> Result<(), Refused> {
         .until(stale))
 }
 
-/// Nothing if `named` stands; else what stands instead.
+/// Returns `None` if `named` is among the current digests, or else those digests.
 fn unless_among(named: Digest, standing: Vec<Digest>) -> Option<Option<Digest>> {
     (!standing.contains(&named)).then(|| standing.first().copied())
 }
@@ -70,7 +71,7 @@ fn proofs_of(scene: &Scene<'_>, member: &MemberId) -> Vec<Digest> {
         let line = scene.charter().agent(agent);
         line.is_some_and(|line| line.cluster == *cluster && !tombstoned.contains(&line.member))
     };
-    // While nothing is open agents tell changes only: at the door their newest word has to do.
+    // Idle agents report only changes, so at opening their newest observation counts at any age.
     let is_open = scene.circumstances.opened.is_some();
     let window = if is_open { scene.freshness() } else { Span::from_millis(u64::MAX) };
     let said = scene.observations.fresh(cluster, window, scene.now);

@@ -1,5 +1,5 @@
-//! `storm`: when nearly everything is ill, the cause is not a member. Automation stops, and waits
-//! for a quiet period after it looks well again, because reports arrive late.
+//! `storm`: if most members are unhealthy, no single member is the cause. Automation stops, and
+//! also waits after the cluster has recovered, because reports arrive late.
 
 use quorate_attest::id::{ClusterId, Word};
 use quorate_attest::log_time::LogTime;
@@ -29,7 +29,7 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     }
 }
 
-/// Whether more than the charter's share of the roster is known to be ill.
+/// Whether more than the charter's share of the roster is known to be unhealthy.
 pub(crate) fn is_stormy(
     ledger: &Ledger,
     cluster: &ClusterId,

@@ -1,5 +1,4 @@
-//! Is it already so? Asked once more when an approval would become a decision: a good end without
-//! any effect.
+//! Detects that an action is no longer needed, just before its approval would become a decision.
 
 use quorate_attest::remediation::Kind;
 
@@ -7,16 +6,16 @@ use crate::ledger::Outage;
 use crate::observation::Health;
 use crate::rule::Scene;
 
-/// Why an action was asked for.
+/// The purpose of an action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, borsh::BorshSerialize, borsh::BorshDeserialize)]
 pub(crate) enum Need {
-    /// The target did not work when the proposal was opened: if it works again, nothing is needed.
+    /// The target was unhealthy at opening. If it recovers, the action is not needed.
     ToRepair,
-    /// Somebody wants it although the target worked, or nothing was known.
+    /// The target was healthy, or its health unknown.
     Deliberate,
 }
 
-/// Why the action is asked for, by what is known at its opening.
+/// Derives the purpose from the facts at opening.
 pub(crate) fn need(scene: &Scene<'_>) -> Need {
     let Some(target) = scene.proposal.target_member() else { return Need::Deliberate };
     match scene.health(&target) {
@@ -25,22 +24,22 @@ pub(crate) fn need(scene: &Scene<'_>) -> Need {
     }
 }
 
-/// What makes the action needless now, if anything does.
+/// Returns the reason why the action is no longer needed, if there is one.
 pub(crate) fn already_so(scene: &Scene<'_>, need: Need) -> Option<String> {
     let (kind, target) = (scene.proposal.kind, &scene.proposal.target);
     let mut outages = scene.outages.of(&scene.proposal.cluster, scene.now);
-    // What is in doubt may be tried again; not what has a TTL, whose undo would be dropped.
+    // An uncertain outage may be retried, unless it has a TTL, whose undo would be dropped.
     if outages.any(|(out, by, outage)| out == target && by == kind && outage != Outage::InDoubt) {
         return Some(format!("{target} is already out"));
     }
-    // Bringing back is idempotent and never needless by the count alone: that ends with the TTL,
-    // the outage only when an agent has taken it back.
+    // Restoring is idempotent, and the count never makes it needless: the count ends with the TTL,
+    // but the outage only when an agent has undone it.
     let member = scene.proposal.target_member()?;
     let works_again = need == Need::ToRepair && scene.health(&member) == Health::Healthy;
     (works_again && is_for_the_broken(kind)).then(|| format!("{target} works again"))
 }
 
-/// Kinds that have no aim left once the target works: they repair it, or give it up.
+/// Returns whether this kind repairs or gives up its target, and so is needless once it works.
 const fn is_for_the_broken(kind: Kind) -> bool {
     matches!(
         kind,

@@ -1,5 +1,5 @@
-//! `veto-window`: an irreversible decision waits for objections (*veto-final*). It is over early
-//! once every operator who may object has approved.
+//! `veto-window`: an irreversible decision waits for vetoes (*veto-final*). The window ends early
+//! once every operator who may veto has approved.
 
 use quorate_attest::history::excludes;
 

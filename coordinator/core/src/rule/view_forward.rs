@@ -1,7 +1,7 @@
-//! `view-forward`: a view change goes ahead of every view that was reported, never back.
+//! `view-forward`: a view change must exceed every reported view.
 //!
-//! Not every system shows its view. Where no agent ever reported one, the proposal is bound to the
-//! height at which the cluster stands instead, and whoever executes it checks that before it acts.
+//! If no agent has ever reported a view, the proposal is bound to the cluster's height instead,
+//! which the executor checks before it acts.
 
 use quorate_attest::agent_statement::Observe;
 use quorate_attest::remediation::Kind;
@@ -35,7 +35,7 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     }
 }
 
-/// The views that an observation says the cluster is in.
+/// Returns the views that an observation reports.
 fn views(observe: &Observe) -> impl Iterator<Item = u64> {
     let of_view = observe.fact.iter().filter(|fact| fact.key.as_str() == "view");
     of_view.filter_map(|fact| fact.value.as_str().parse().ok())

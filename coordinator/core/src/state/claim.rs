@@ -1,12 +1,11 @@
-//! Claims: who may start a decision.
+//! Claims: the right to start a decision (*no-double-execution*).
 //!
-//! An agent records (decision, journal instance, journal sequence) here before it starts anything.
-//! A disk that was restored to yesterday has a lower sequence, a cloned one asks twice, a journal
-//! made anew has another instance: all are refused, and nothing starts until an operator enrols the
-//! agent again (*no-double-execution*). A disk copied between the claim and the start has an equal
-//! sequence; the nonce of the process tells it apart. A claim that is found held by anything but the
-//! asking process means that the outcome is unknown: probe, never execute. One action has one
-//! number after the other when it is re-issued: a claim on any of them is a claim on the action.
+//! An agent records its journal's instance and sequence here before it starts an action. A restored
+//! disk has a lower sequence, a cloned one claims twice, and a new journal has another instance.
+//! All are rejected until an operator enrols the agent again. A disk copied between claim and start
+//! has the same sequence, but its process has another nonce. If another process holds the claim,
+//! the outcome is unknown, and the agent only probes. A claim on any number of a re-issued action
+//! is a claim on the action.
 
 use std::collections::BTreeMap;
 
@@ -20,21 +19,21 @@ use quorate_attest::shared::Shared;
 use crate::message::outcome::Novelty;
 use crate::message::rejection::Rejection;
 
-/// What is known of an agent's journal.
+/// The recorded state of an agent's journal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Journal {
     /// Its instance.
     pub instance: JournalInstance,
-    /// The highest sequence it claimed with; nothing before its first claim.
+    /// The highest sequence of its claims, if it has made one.
     pub sequence: Option<Sequence>,
 }
 
-/// A claim that stands.
+/// A recorded claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Taken {
     /// The journal sequence under which it is held.
     pub sequence: Sequence,
-    /// The asking process holds it, and no other.
+    /// Whether only the requesting process holds it.
     pub by_asking: bool,
     /// The process that holds it.
     pub by: Nonce,
@@ -42,7 +41,7 @@ pub(crate) struct Taken {
     pub novelty: Novelty,
 }
 
-/// Under what a claim is held. All of it is equal only for the same question of the same process.
+/// The holder of a claim. Equal only for the same request from the same process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Claimant {
     pub instance: JournalInstance,
@@ -69,11 +68,11 @@ pub struct Claims {
 }
 
 impl Claims {
-    /// Records a claim, or finds the same journal's claim recorded.
+    /// Records a claim, or returns the same journal's existing one.
     ///
-    /// The process that holds it may ask again and is told the same: it cannot have started before
-    /// it was answered. Another process of the same journal, or of a copy of its disk, cannot know
-    /// whether the first one started (*no-double-execution*).
+    /// The holder may repeat its request and gets the same answer, since it cannot have started
+    /// without one. Another process with that journal, or a copy of it, cannot know whether the
+    /// first one started (*no-double-execution*).
     pub(crate) fn take(&mut self, claim: &Claim) -> Result<Taken, Rejection> {
         let journal = self.journals.get(&claim.agent).copied();
         if let Some(journal) = journal
@@ -109,23 +108,23 @@ impl Claims {
         Ok(Taken { sequence, by_asking: true, by, novelty: Novelty::New })
     }
 
-    /// Whether this very claim is recorded: the same question of the same process.
+    /// Returns whether this claim is recorded for the same process.
     pub(crate) fn is_of(&self, claim: &Claim) -> bool {
         let key = (claim.cluster.clone(), claim.number, claim.agent.clone());
         self.held.get(&key) == Some(&Claimant::of(claim))
     }
 
-    /// Whether the agent holds a claim on this very number.
+    /// Returns whether the agent holds a claim on this number.
     pub(crate) fn has(&self, claim: &Claim) -> bool {
         self.held.contains_key(&(claim.cluster.clone(), claim.number, claim.agent.clone()))
     }
 
-    /// The process that holds `number` of the same cluster for the agent of `claim`.
+    /// Returns the process that holds `number` of the same cluster for the agent of `claim`.
     pub(crate) fn holder(&self, claim: &Claim, number: DecisionNumber) -> Option<Claimant> {
         self.held.get(&(claim.cluster.clone(), number, claim.agent.clone())).copied()
     }
 
-    /// An operator enrolled an agent with a new journal: what the old one claimed stays claimed.
+    /// Records an agent's new journal. The old journal's claims remain.
     pub(crate) fn enrol(&mut self, agent: &KeyName, instance: JournalInstance) {
         let known = self.journals.get(agent);
         if known.is_none_or(|journal| journal.instance != instance) {
@@ -133,13 +132,13 @@ impl Claims {
         }
     }
 
-    /// Claims of decisions that hold no slot end. The journals' sequences stay.
+    /// Drops the claims of decisions that hold no slot. The journals' sequences remain.
     pub(crate) fn retain_held(&mut self, holds: impl Fn(&ClusterId, DecisionNumber) -> bool) {
         self.held.keep(|(cluster, number, _), _| holds(cluster, *number));
     }
 
-    /// The charter changed: journals of agents that left are forgotten, once they hold no claim. An
-    /// agent that comes back before its decision has ended may still have started it.
+    /// Drops the journals of agents that left the charter and hold no claim. An agent that returns
+    /// before its decision has ended may have started it.
     pub(crate) fn retain(&mut self, charter: &Charter) {
         let held = &self.held;
         self.journals.keep(|agent, _| {
@@ -147,13 +146,13 @@ impl Claims {
         });
     }
 
-    /// Whether anybody holds a claim on a decision.
+    /// Returns whether any agent holds a claim on a decision.
     #[must_use]
     pub fn is_claimed(&self, cluster: &ClusterId, number: DecisionNumber) -> bool {
         self.holders(cluster, number).next().is_some()
     }
 
-    /// Who holds a claim on a decision, and under which sequence.
+    /// Returns the agents that hold a claim on a decision, with their sequences.
     pub fn holders<'a>(
         &'a self,
         cluster: &'a ClusterId,
@@ -165,13 +164,13 @@ impl Claims {
             .map(|((_, _, agent), claimant)| (agent, claimant.sequence))
     }
 
-    /// What is known of an agent's journal.
+    /// Returns the recorded state of an agent's journal.
     #[must_use]
     pub fn journal(&self, agent: &KeyName) -> Option<Journal> {
         self.journals.get(agent).copied()
     }
 
-    /// What must hold.
+    /// Returns whether the invariant holds.
     pub(crate) fn is_consistent(&self) -> bool {
         self.held.keys().all(|(_, _, agent)| self.journals.contains_key(agent))
     }

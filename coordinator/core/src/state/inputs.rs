@@ -1,9 +1,8 @@
-//! What a decision rested on: the facts as the agents signed them, and what was out at that time.
+//! The inputs of a decision: the signed observations and the outages at the time it was made.
 //!
-//! `apply` verifies no signature, and a leader may deliver behind a decision what it withheld before
-//! it. So what is known *by now* says nothing of how the decision came about. The grounds stay as
-//! they were for as long as the decision runs, and a cosigner judges them by the signatures
-//! (*floor*).
+//! `apply` verifies no signature, and a leader may deliver withheld observations after a decision,
+//! so the current state does not show how it was made. The inputs are kept while the decision runs,
+//! and cosigners check their signatures (*floor*).
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::agent_statement::Observe;
@@ -19,7 +18,7 @@ use crate::ledger::{Ledger, Outages, Setbacks};
 use crate::observation::{Observations, signed_at};
 use crate::rule::Need;
 
-/// What one decision rested on.
+/// The inputs of one decision.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Grounds {
     number: DecisionNumber,
@@ -30,13 +29,13 @@ pub struct Grounds {
     setbacks: Setbacks,
 }
 
-/// The decision does not run any more, or what it rested on is not known here: nobody can say whether it was contradicted.
+/// The decision no longer runs, or its inputs are unknown, so it cannot be checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("what the decision rested on is not known here")]
+#[error("this coordinator does not have the decision's inputs")]
 pub struct NoGrounds;
 
 impl Grounds {
-    /// Takes what is known of a cluster, before the decision becomes a leaf and changes it.
+    /// Captures a cluster's state before the decision's leaf changes it.
     pub(crate) fn take(
         (cluster, number, time): (&ClusterId, DecisionNumber, LogTime),
         ledger: &Ledger,
@@ -49,48 +48,48 @@ impl Grounds {
         Self { number, time, need, observations, outages, setbacks }
     }
 
-    /// The decision; its continuations rest on the same.
+    /// Returns the decision's number. Its continuations have the same inputs.
     #[must_use]
     pub fn number(&self) -> DecisionNumber {
         self.number
     }
 
-    /// When it was made: by this time its facts are judged.
+    /// Returns the time of the decision, at which its facts are evaluated.
     #[must_use]
     pub fn time(&self) -> LogTime {
         self.time
     }
 
-    /// The newest observation of every agent of the cluster, with its signature, which `apply` did
-    /// not verify.
+    /// Returns the newest observation of every agent of the cluster, with its signature, which
+    /// `apply` did not verify.
     pub fn facts(&self) -> impl Iterator<Item = &Signed<Observe>> {
         self.observations.signed()
     }
 
-    /// Why it was asked for, as it was known at its opening.
+    /// Returns the purpose, as known at opening.
     pub(crate) fn need(&self) -> Need {
         self.need
     }
 
-    /// What was observed, believing every entry of the Raft log.
+    /// Returns the observations as the Raft log has them, unverified.
     pub(crate) fn observations(&self) -> &Observations {
         &self.observations
     }
 
-    /// What was out.
+    /// Returns the outages.
     pub(crate) fn outages(&self) -> &Outages {
         &self.outages
     }
 
-    /// What had ended badly.
+    /// Returns the recent failures.
     pub(crate) fn setbacks(&self) -> &Setbacks {
         &self.setbacks
     }
 
-    /// What was observed, believing signatures only: the facts whose agent signed them, and those
-    /// `held` that are newer by the agent's own clock. Not by its counter, which a false fact may
-    /// have pushed up. Of an older one its signs of life count: somebody may have left it out. What lies
-    /// ahead of `latest` is no observation.
+    /// Returns the observations with valid signatures, updated by those in `held` that are newer by
+    /// the agent's clock. Sequences are ignored, because a forged fact may have raised them. An
+    /// older observation still contributes its signs of life, since the leader may have omitted it.
+    /// Observations dated after `latest` are ignored.
     pub(crate) fn verified(
         &self,
         history: &History,
@@ -116,8 +115,7 @@ impl Grounds {
     }
 }
 
-/// Whether the agent it names signed it, by its key of the charter in force or of the one before:
-/// an observation outlives an amendment.
+/// Returns whether the named agent signed it with its key of the current or previous charter.
 fn is_genuine(history: &History, signed: &Signed<Observe>) -> bool {
     let by = |charter: &Charter| {
         let own = |line: &SignatureLine| {

@@ -1,7 +1,7 @@
-//! The whole replicated state: the ledger, and what comes before a leaf.
+//! The replicated state: the ledger, and everything that is not yet a leaf.
 //!
-//! Ordered maps only, no float, no clock. Two replicas that applied the same entries have the same
-//! bytes here, and [`State::validate`] says what must hold after every entry.
+//! It has only ordered maps, and no floats or clocks, so replicas that applied the same entries
+//! have the same bytes. [`State::validate`] checks its invariants.
 
 pub(crate) mod claim;
 pub(crate) mod inputs;
@@ -40,7 +40,7 @@ use crate::state::version::Versions;
 /// conflict leaves evidence.
 pub(crate) const REPORTS_KEPT: usize = 64;
 
-/// A report that was taken.
+/// An accepted report.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct TakenReport {
     /// The report.
@@ -49,7 +49,7 @@ pub struct TakenReport {
     pub index: Option<LeafIndex>,
 }
 
-/// Everything that is replicated.
+/// The replicated state.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct State {
     pub(crate) applied: LogId,
@@ -62,11 +62,12 @@ pub struct State {
     pub(crate) requests: Requests,
     pub(crate) refusals: Refusals,
     pub(crate) reports: Shared<BTreeMap<(ClusterId, DecisionNumber, KeyName), TakenReport>>,
-    /// Operators' texts that made a leaf, until they expire: the same text gets the same answer.
+    /// Operator statements that became leaves, until they expire, so that a repeat gets the same
+    /// answer.
     pub(crate) recorded: Until<Digest, LeafIndex>,
     /// Decisions whose alarm was raised.
     pub(crate) stuck: BTreeSet<(ClusterId, DecisionNumber)>,
-    /// What each running decision rested on: what comes to be known afterwards must not hide it.
+    /// The inputs of each running decision, unaffected by later observations.
     pub(crate) decided_on: Shared<BTreeMap<ClusterId, Grounds>>,
     pub(crate) v2: V2,
 }
@@ -108,13 +109,13 @@ impl Default for State {
     }
 }
 
-/// Something that must hold does not: a defect of this crate, never of an input.
+/// A broken invariant. It indicates a bug in this crate, never bad input.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{invariant} does not hold: {found}")]
 pub struct InvariantBroken {
-    /// What must hold.
+    /// The invariant.
     pub invariant: &'static str,
-    /// What was found.
+    /// The offending value.
     pub found: String,
 }
 
@@ -124,61 +125,61 @@ impl State {
         self.ledger.as_ref().is_some_and(Ledger::is_v2)
     }
 
-    /// The last entry applied.
+    /// Returns the last entry applied.
     #[must_use]
     pub fn applied(&self) -> LogId {
         self.applied
     }
 
-    /// Log time: the highest stamp so far.
+    /// Returns the log time, which is the highest timestamp so far.
     #[must_use]
     pub fn time(&self) -> LogTime {
         self.time
     }
 
-    /// The machine version in force, and who supports what.
+    /// Returns the rules version in force, and those that the coordinators support.
     #[must_use]
     pub fn versions(&self) -> &Versions {
         &self.versions
     }
 
-    /// What the leaves determine; none before the first charter.
+    /// Returns the ledger, or `None` before the first charter.
     #[must_use]
     pub fn ledger(&self) -> Option<&Ledger> {
         self.ledger.as_ref()
     }
 
-    /// The open proposals.
+    /// Returns the open proposals.
     #[must_use]
     pub fn open(&self) -> &SharedMap<ProposalId, Shared<OpenProposal>> {
         &self.open
     }
 
-    /// What agents saw.
+    /// Returns the agents' observations.
     #[must_use]
     pub fn observations(&self) -> &Observations {
         &self.observations
     }
 
-    /// What the running decision of a cluster rested on.
+    /// Returns the inputs of a cluster's running decision.
     #[must_use]
     pub fn decided_on(&self, cluster: &ClusterId) -> Option<&Grounds> {
         self.decided_on.get(cluster)
     }
 
-    /// Who may start what.
+    /// Returns the claims.
     #[must_use]
     pub fn claims(&self) -> &Claims {
         &self.claims
     }
 
-    /// The remembered answers.
+    /// Returns the cached answers.
     #[must_use]
     pub fn requests(&self) -> &Requests {
         &self.requests
     }
 
-    /// The reports on a decision.
+    /// Returns the reports on a decision.
     pub fn reports<'a>(
         &'a self,
         cluster: &'a ClusterId,
@@ -190,10 +191,10 @@ impl State {
             .map(|(_, taken)| taken)
     }
 
-    /// What must hold after every entry.
+    /// Checks the invariants that hold after every entry.
     ///
     /// # Errors
-    /// The first invariant that does not.
+    /// The first broken invariant.
     pub fn validate(&self) -> Result<(), InvariantBroken> {
         let broken = |invariant, found: String| Err(InvariantBroken { invariant, found });
         if !self.requests.is_consistent() {
@@ -227,14 +228,14 @@ impl State {
         }
         for (cluster, grounds) in self.decided_on.iter() {
             if !ledger.running(cluster).is_some_and(|running| running.has(grounds.number())) {
-                return broken("grounds are of what runs", cluster.to_string());
+                return broken("decision inputs belong to a running decision", cluster.to_string());
             }
         }
         for (cluster, running) in ledger.all_running() {
             let slot = ledger.slot(cluster).map(|slot| (slot.token, slot.orders));
             if slot != Some((running.token(), running.orders(running.newest()))) {
                 return broken(
-                    "the slot is held by what runs (single-effect)",
+                    "the running decision holds the slot (single-effect)",
                     cluster.to_string(),
                 );
             }

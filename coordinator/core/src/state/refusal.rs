@@ -1,7 +1,8 @@
-//! Refusals to certify (R14): what coordinators say when they will not cosign a decision.
+//! Coordinators' refusals to cosign a decision (R14).
 //!
-//! Enough of them prove that the decision alone can never be certified, so nobody can have started
-//! it and its slot may be freed by a void: n − k + 1 + f, because f liars may refuse *and* cosign.
+//! n − k + 1 + f refusals prove that the decision can never be certified, even if f Byzantine
+//! coordinators both refuse and cosign. No executor can have started it, so a void may free its
+//! slot.
 
 use std::collections::BTreeMap;
 
@@ -13,14 +14,14 @@ use quorate_attest::shared::Shared;
 
 use crate::message::outcome::Novelty;
 
-/// The refusals of decisions that still hold their slot: leaf → coordinator → why.
+/// The causes of refusals, by leaf and coordinator, for decisions that still hold their slot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Refusals {
     of: Shared<BTreeMap<LeafIndex, BTreeMap<KeyName, Cause>>>,
 }
 
 impl Refusals {
-    /// Notes a coordinator's refusal; its first word stands.
+    /// Records a coordinator's refusal. Only its first one counts.
     pub(crate) fn note(&mut self, leaf: LeafIndex, by: KeyName, cause: Cause) -> Novelty {
         let of_leaf = self.of.entry(leaf).or_default();
         if of_leaf.contains_key(&by) {
@@ -30,13 +31,13 @@ impl Refusals {
         Novelty::New
     }
 
-    /// Whether a coordinator refuses.
+    /// Returns whether a coordinator refuses.
     #[must_use]
     pub fn has(&self, leaf: LeafIndex, by: &KeyName) -> bool {
         self.of.get(&leaf).is_some_and(|of_leaf| of_leaf.contains_key(by))
     }
 
-    /// The cause to put on record: a veto, if anybody holds one.
+    /// Returns the cause to record, preferring a veto.
     pub(crate) fn cause(&self, leaf: LeafIndex) -> Option<Cause> {
         self.of.get(&leaf)?.values().copied().min()
     }

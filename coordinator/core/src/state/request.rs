@@ -1,8 +1,7 @@
-//! Requests: the same question asked again gets the first answer.
+//! The cache of answers, so that a request repeated under the same id gets the first answer.
 //!
-//! A client that lost the answer asks again under the same id. Only successes are remembered: a
-//! refusal leaves nothing behind, so asking again later is a new question. The memory is bounded in
-//! log time and in number; beyond it, the statements themselves still make a repetition harmless.
+//! Only successes are cached, so a rejected request is evaluated again. The cache is bounded in log
+//! time and size; beyond that, the statements themselves are idempotent.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -15,9 +14,9 @@ use crate::message::command::Request;
 use crate::message::outcome::Outcome;
 use crate::message::rejection::Rejection;
 
-/// How long an answer is remembered, in log time.
+/// The time for which an answer is cached, in log time.
 pub(crate) const WINDOW: Span = Span::from_secs(600);
-/// How many answers are remembered; the oldest goes first.
+/// The most cached answers. The oldest is evicted first.
 pub(crate) const MAX: usize = 4_096;
 
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -34,13 +33,13 @@ type Id = (KeyName, [u8; 16]);
 pub struct Requests {
     /// Oldest first. Log time never falls, so only the two ends change.
     answers: SharedMap<(LogTime, Id), Shared<Answer>>,
-    /// When each id was answered, and to how many callers then. Ids are random, so each request copies
-    /// other pieces of this: it holds plain numbers alone.
+    /// The times at which each id was answered, with the number of callers. Ids are random, so each
+    /// request copies a different part of this map; it holds only numbers to keep that cheap.
     times: SharedMap<(u128, LogTime), usize>,
 }
 
 impl Requests {
-    /// The first answer to this request, if it is remembered.
+    /// Returns the first answer to this request, if it is remembered.
     pub(crate) fn answer(&self, request: &Request) -> Result<Option<&Outcome>, Rejection> {
         let id = u128::from_be_bytes(request.id);
         let mut times =
@@ -88,19 +87,19 @@ impl Requests {
         }
     }
 
-    /// How many answers are remembered.
+    /// Returns the number of cached answers.
     #[must_use]
     pub fn len(&self) -> usize {
         self.answers.len()
     }
 
-    /// Whether none is.
+    /// Returns whether the cache is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.answers.is_empty()
     }
 
-    /// What must hold: both maps speak of the same answers.
+    /// Returns whether both maps describe the same answers.
     pub(crate) fn is_consistent(&self) -> bool {
         let has_time = |(time, (_, id)): &(LogTime, Id)| {
             self.times.contains_key(&(u128::from_be_bytes(*id), *time))

@@ -1,4 +1,4 @@
-//! The state to and from bytes, and its hash.
+//! The snapshot encoding of the state.
 
 use borsh::BorshDeserialize;
 use quorate_attest::mutant;
@@ -12,13 +12,13 @@ const FORMAT_V1: u8 = 1;
 /// The first byte of a snapshot under the rules of version 2, which keep more state.
 const FORMAT_V2: u8 = 2;
 
-/// Bytes that are no snapshot.
+/// An error from decoding a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SnapshotError {
-    /// Nothing at all.
+    /// The input is empty.
     #[error("the snapshot is empty")]
     Empty,
-    /// Another format.
+    /// The format is unknown.
     #[error("the snapshot has format {have}, this replica reads up to {want}")]
     Format {
         /// The byte found.
@@ -26,21 +26,22 @@ pub enum SnapshotError {
         /// The newest format that this crate reads.
         want: u8,
     },
-    /// The bytes do not parse, or would be written differently.
+    /// The bytes do not parse, or are not the canonical encoding.
     #[error("the snapshot is not canonical: {why}")]
     NotCanonical {
-        /// What the decoder said.
+        /// The decoder's error.
         why: String,
     },
-    /// A newer machine made it: this replica does not have the rules in force. It must stop.
-    #[error("the snapshot needs machine {have}, this replica supports up to {supported}")]
+    /// The snapshot needs a newer rules version. The replica must stop.
+    #[error("the snapshot needs rules version {have}, but this coordinator supports up to \
+         {supported}; upgrade it")]
     TooNew {
         /// The version in force.
         have: MachineVersion,
         /// The highest this crate can apply.
         supported: MachineVersion,
     },
-    /// The bytes parse, and say what cannot be.
+    /// The decoded state breaks an invariant.
     #[error(transparent)]
     Invariant(#[from] InvariantBroken),
 }
@@ -59,7 +60,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<State, SnapshotError> {
     let mut state = State::try_from_slice(rest)
         .map_err(|error| SnapshotError::NotCanonical { why: error.to_string() })?;
     if write(&state) != bytes {
-        return Err(SnapshotError::NotCanonical { why: "it would be written differently".into() });
+        return Err(SnapshotError::NotCanonical { why: "it re-encodes to different bytes".into() });
     }
     if mutant::is("snapshot-drops-facts") {
         state.observations = Default::default();

@@ -1,4 +1,4 @@
-//! When a new decision may start, and until when.
+//! The start window of a new decision.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The machine version: which rules apply the log.
+//! The version of the rules by which the log is applied.
 //!
 //! It follows the charter's `version` line. An amendment raises it only after every coordinator has
 //! reported support (`step/upgrade.rs`). A replica that meets a higher version than it knows stops.
@@ -25,13 +25,13 @@ impl Default for Versions {
 }
 
 impl Versions {
-    /// The rules that apply the next entry.
+    /// Returns the version that applies to the next entry.
     #[must_use]
     pub fn in_force(&self) -> MachineVersion {
         self.in_force
     }
 
-    /// What a coordinator said it supports.
+    /// Returns the version that a coordinator has reported.
     #[must_use]
     pub fn supported_by(&self, coordinator: u64) -> Option<MachineVersion> {
         self.supported.get(&coordinator).copied()

@@ -1,4 +1,4 @@
-//! What agents bring besides reports: observations and claims. And what coordinators support.
+//! Applies observations, claims and coordinators' version reports.
 
 use quorate_attest::agent_statement::{Claim, Observe};
 use quorate_attest::id::{ClusterId, Nonce};
@@ -14,7 +14,7 @@ use crate::step::Step;
 use crate::step::decide::stale;
 
 impl Step<'_> {
-    /// Takes note of an agent's facts.
+    /// Records an agent's observation.
     pub(crate) fn observe(&mut self, signed: &Signed<Observe>) -> Result<Outcome, Rejection> {
         let observe = &signed.statement;
         self.check_in_force(&observe.origin, observe.epoch)?;
@@ -35,11 +35,11 @@ impl Step<'_> {
         }
     }
 
-    /// Records who starts a decision, before it is started.
+    /// Records an agent's claim to start a decision.
     ///
-    /// A claim that is held is answered first, whatever the charter, the clock and the pauses say
-    /// now: "declined" tells the agent that no process of it can have started the action, and it
-    /// reports so (*no-double-execution*).
+    /// An existing claim is answered first, regardless of the charter, the time and pauses: the
+    /// agent takes a rejection as proof that none of its processes started the action
+    /// (*no-double-execution*).
     pub(crate) fn claim(&mut self, signed: &Signed<Claim>) -> Result<Outcome, Rejection> {
         let claim = &signed.statement;
         self.check_origin(&claim.origin)?;
@@ -48,7 +48,7 @@ impl Step<'_> {
         self.enrolled(claim);
         let before = self.claimed_before(claim)?;
         let is_first = !self.state.claims.has(claim) || self.state.claims.is_of(claim);
-        // Asked again by the process that holds it, nothing was started yet.
+        // The holder repeats its request, so nothing has started yet.
         if before.is_none() && is_first {
             self.check_start(claim)?;
         }
@@ -67,12 +67,12 @@ impl Step<'_> {
         })
     }
 
-    /// The process that claimed this action, or this rollback, first for this agent under an earlier
-    /// number. It may have started it, and the claim on the new number is not the first.
+    /// Returns the process that first claimed this action or rollback for this agent under an
+    /// earlier number, and so may have started it.
     ///
-    /// A rollback is ordered when everybody has answered for the action, so that nothing of it is
-    /// under way; the journal that answered carries it out. Another journal of that agent cannot know.
-    /// Of the rollback's own earlier numbers a copy of that very journal may not know.
+    /// A rollback is ordered only after all executors have reported, so the journal that reported
+    /// may execute it. Another journal of that agent may not, nor a copy that is unaware of the
+    /// rollback's earlier numbers.
     fn claimed_before(&self, claim: &Claim) -> Result<Option<Nonce>, Rejection> {
         let Some(running) = self.ledger()?.running(&claim.cluster) else { return Ok(None) };
         let orders = running.orders(running.newest());
@@ -85,7 +85,7 @@ impl Step<'_> {
         Ok(first.map(|(_, by)| by.nonce))
     }
 
-    /// The journal an operator enrolled the agent with is the one to claim from.
+    /// Adopts the journal that an operator enrolled for the agent.
     fn enrolled(&mut self, claim: &Claim) {
         let enrolled = self.state.ledger.as_ref().and_then(|ledger| ledger.enrolled(&claim.agent));
         if let Some(instance) = enrolled {
@@ -93,7 +93,7 @@ impl Step<'_> {
         }
     }
 
-    /// The claim is on the decision that holds the slot, by one of its executors.
+    /// Checks that the claim is by an executor of the decision in the slot.
     fn check_claimed(&self, claim: &Claim) -> Result<(), Rejection> {
         let ledger = self.ledger()?;
         let (cluster, number) = (&claim.cluster, claim.number);
@@ -115,14 +115,14 @@ impl Step<'_> {
             let owner = slot.executors.first().map_or_else(String::new, ToString::to_string);
             return Err(Rejection::NotYours { name: claim.agent.to_string(), owner });
         }
-        // The text is of the decision's epoch, which need not be the one in force.
+        // The claim names the decision's epoch, which need not be the current one.
         if claim.epoch != slot.epoch {
             return Err(Rejection::EpochMismatch { have: claim.epoch, want: slot.epoch });
         }
         Ok(())
     }
 
-    /// Whoever is told to start is told in time: a first claim comes in time, by an agent that is not dead, while nothing is paused.
+    /// Checks that a first claim is within the start window, by a live agent, and not paused.
     fn check_start(&self, claim: &Claim) -> Result<(), Rejection> {
         let ledger = self.ledger()?;
         let Some(running) = ledger.running(&claim.cluster) else {
@@ -130,7 +130,7 @@ impl Step<'_> {
         };
         let (head, now) = (running.head(), self.now());
         let charter = ledger.charter();
-        // What was decided under an older charter starts nothing.
+        // A decision of an older charter must not start.
         if head.epoch != charter.epoch {
             return Err(Rejection::EpochMismatch { have: head.epoch, want: charter.epoch });
         }
@@ -146,7 +146,7 @@ impl Step<'_> {
         {
             return Err(rejection);
         }
-        // A pause never stops a continuation: it goes on with what was started.
+        // A pause never stops a continuation.
         let pauses = ledger.pauses(&claim.cluster, now);
         let id = head.proposal.id();
         match pauses.first() {
@@ -164,7 +164,7 @@ impl Step<'_> {
         }
     }
 
-    /// Notes which machine version a coordinator can apply.
+    /// Records the rules version that a coordinator supports.
     pub(crate) fn support(
         &mut self,
         coordinator: u64,

@@ -1,7 +1,7 @@
-//! Charters: the first one, and every amendment.
+//! Applies the first charter and amendments.
 //!
-//! Everything that is open was voted under the old charter and ends with it. A running action goes
-//! on and can report; it can no longer be continued, only abandoned.
+//! An amendment ends all open proposals. A running action goes on and can report, but can no longer
+//! be re-issued, only abandoned.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ProposalId;
@@ -58,7 +58,7 @@ impl Step<'_> {
         for id in open {
             let ended = self.end(id, VoidCause::Epoch, "-", None);
             debug_assert!(ended.is_ok(), "{ended:?}");
-            // Whatever the log says of its end: it cannot be open under a charter it does not name.
+            // Even if its void failed, it cannot stay open under another charter.
             self.state.open.remove(&id);
         }
         let state = &mut *self.state;
@@ -83,7 +83,7 @@ impl Step<'_> {
     }
 }
 
-/// A charter built by hand may hold lists out of order: what is kept is what its text says.
+/// Normalizes a charter by parsing its text, since one built in code may have unsorted lists.
 fn canonical(signed: Signed<Charter>) -> Result<Signed<Charter>, Rejection> {
     let statement = Charter::parse(&signed.statement.text()).map_err(|error| {
         Rejection::Malformed { field: "charter".to_owned(), why: error.to_string() }

@@ -1,7 +1,7 @@
-//! Votes and vetoes.
+//! Applies votes and vetoes.
 //!
-//! A key counts once. A second text by the same key on the same proposal is equivocation: its
-//! evidence becomes a leaf and neither vote counts, in whichever order they came.
+//! A key counts once. A conflicting vote by the same key is equivocation: its evidence becomes a
+//! leaf and neither vote counts, in whichever order they arrived.
 
 use quorate_attest::evidence::{Evidence, EvidenceKind};
 use quorate_attest::history::effect_of_veto;
@@ -25,7 +25,7 @@ use crate::message::rejection::Rejection;
 use crate::proposal::OPEN_FOR_MAX;
 use crate::step::Step;
 
-/// What became of one line of a vote.
+/// The result of counting one signature of a vote.
 enum Counted {
     New,
     Repeated,
@@ -54,7 +54,7 @@ impl Step<'_> {
         }
     }
 
-    /// Who may vote on this proposal, and the keys under a vote: each known, and each with a voice.
+    /// Returns the electorate and the vote's signers, each of which must be known and eligible.
     fn voters(
         &self,
         signed: &Signed<Vote>,
@@ -78,7 +78,7 @@ impl Step<'_> {
                     admits: "the proposal's electorate".to_owned(),
                 });
             }
-            // A first vote must be the proposal's one text. A second one may be evidence instead.
+            // A first vote must match the proposal exactly. A second one may be evidence instead.
             if signed.statement != expected && open.votes().of(key.name()).is_none() {
                 let (have, min) = (signed.statement.expires, self.now());
                 let max = min.saturating_add(OPEN_FOR_MAX);
@@ -137,7 +137,7 @@ impl Step<'_> {
         Ok(Counted::Equivocation(Rejection::Equivocation { key, proposal: id, evidence }))
     }
 
-    /// Puts two conflicting texts of one key on record.
+    /// Records two conflicting statements of one key.
     pub(super) fn evidence(
         &mut self,
         kind: EvidenceKind,
@@ -164,8 +164,8 @@ impl Step<'_> {
         Ok(index)
     }
 
-    /// Counts anew after the votes changed: approved since now, no longer, or lost for good. Votes and
-    /// evidence take nobody's voice away, so the electorate is the one they were judged by.
+    /// Updates the approval, or ends a lost proposal, after its votes changed. Votes and evidence
+    /// do not change the electorate, so the caller's is reused.
     fn recount(&mut self, id: ProposalId, electorate: &Electorate) -> Result<Standing, Rejection> {
         let open = self.state.open.get(&id).ok_or_else(|| self.closed(id))?;
         let count = Count::of(self.ledger()?, open, electorate);
@@ -179,7 +179,7 @@ impl Step<'_> {
         Ok(standing)
     }
 
-    /// Counts the votes anew after somebody lost a voice.
+    /// Recounts the votes after the electorate shrank.
     pub(super) fn note_approval(&mut self, id: ProposalId) {
         let (Some(ledger), Some(open)) = (&self.state.ledger, self.state.open.get(&id)) else {
             return;

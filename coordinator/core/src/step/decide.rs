@@ -1,11 +1,9 @@
-//! From approval to decision.
+//! Turns approvals into decisions.
 //!
-//! An approval is not yet a decision. The oldest one that nothing holds back takes the cluster's
-//! slot, gets the cluster's next number, and becomes one leaf. What it asks for is looked at once
-//! more: if it is already so, it ends as superseded, without any effect.
+//! The oldest unblocked approval takes the cluster's slot and next number, and becomes one leaf. If
+//! its action is no longer needed, it ends as superseded instead.
 //!
-//! A crash here repeats nothing: the entry is applied as a whole or not at all, and applying it
-//! again gives the same leaves.
+//! An entry is applied atomically, and applying it again after a crash gives the same leaves.
 
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
@@ -29,15 +27,14 @@ use crate::rule;
 use crate::state::inputs::Grounds;
 use crate::step::Step;
 
-/// What an approval that nothing holds back comes to.
+/// The result of an unblocked approval.
 enum Ripe {
     Decide,
     Supersede(String),
 }
 
 impl Step<'_> {
-    /// Turns every approval that nothing holds back into a decision, oldest first, and raises what
-    /// has become worth an alarm.
+    /// Decides every unblocked approval, oldest first, and raises the alarms that are due.
     pub(crate) fn settle(&mut self) {
         // A leaf that the ledger refuses is left alone until something changes.
         let mut left_alone = BTreeSet::new();
@@ -53,8 +50,7 @@ impl Step<'_> {
         self.raise_stuck();
     }
 
-    /// The oldest approval that may become a decision now. An abandon goes before everything else:
-    /// it frees a slot.
+    /// Returns the oldest unblocked approval. Abandons go first, because they free a slot.
     fn ripe(&self, left_alone: &BTreeSet<ProposalId>) -> Option<(ProposalId, Ripe)> {
         let ledger = self.state.ledger.as_ref()?;
         let mut approved: Vec<&OpenProposal> =
@@ -68,7 +64,7 @@ impl Step<'_> {
         approved.into_iter().find_map(|open| {
             let scene =
                 evaluate::scene(self.state, ledger, &self.state.observations, open, self.now());
-            // Before anything that only holds it back: a sign of life is the end of a declaration.
+            // Checked before the blockers: a sign of life ends a declaration.
             if let Some((member, at)) = rule::heard_since(&scene, open.opened()) {
                 let why =
                     format!("member:{member}, listed as dead, was seen alive at {}", at.utc());
@@ -123,8 +119,7 @@ impl Step<'_> {
         Ok(index)
     }
 
-    /// A declaration takes voices away: what was approved with them is counted anew. And an opened
-    /// breaker is worth telling.
+    /// Recounts approvals after a declaration shrank the electorate, and reports an opened breaker.
     fn after_decision(&mut self, cluster: &ClusterId) {
         let here: Vec<ProposalId> = self
             .state
@@ -138,8 +133,8 @@ impl Step<'_> {
         }
     }
 
-    /// Re-issues the decision that holds a slot, to the same executors under the next token: the
-    /// same action goes on, or the rollback it planned is ordered.
+    /// Re-issues the decision in a slot to the same executors under the next token, ordering either
+    /// the same action or its planned rollback.
     pub(super) fn continue_running(
         &mut self,
         cluster: &ClusterId,
@@ -150,7 +145,7 @@ impl Step<'_> {
             .running(cluster)
             .ok_or_else(|| Rejection::SlotFree { cluster: cluster.clone() })?;
         let head = running.head();
-        // A re-issued declaration waits again: every gate has to hear of the new token.
+        // A re-issued declaration waits again: every gate has to learn the new token.
         let (not_before, expires) =
             self.state.v2.former_ages.window(ledger.history(), &head.proposal, now);
         let decision = Decision {
@@ -170,7 +165,7 @@ impl Step<'_> {
         Ok((decision, index))
     }
 
-    /// A person asked for a re-issue: only when nobody can start the present token any more.
+    /// Applies an operator's re-issue, allowed only after the current token's start window.
     pub(crate) fn reissue(
         &mut self,
         cluster: &ClusterId,
@@ -217,7 +212,7 @@ impl Step<'_> {
         }
     }
 
-    /// Adds to an answer what the settling made of its proposal.
+    /// Updates the proposal's status in an answer after approvals were decided.
     pub(crate) fn complete_standing(&self, mut outcome: Outcome) -> Outcome {
         if let Outcome::Voted { proposal, standing, .. }
         | Outcome::Opened { proposal, standing, .. } = &mut outcome
@@ -237,7 +232,7 @@ impl Step<'_> {
     }
 }
 
-/// The number asked about is not the newest of its cluster.
+/// Returns the rejection for a number that is not the cluster's newest.
 pub(super) fn stale(
     ledger: &Ledger,
     running: &Running,
@@ -262,8 +257,8 @@ fn next_number(ledger: &Ledger, cluster: &ClusterId) -> Result<DecisionNumber, R
     })
 }
 
-/// The leaf of a proposal that ends without effect: with the votes that were counted, so that it
-/// can be judged alone.
+/// Builds the void leaf of a proposal. It includes the counted votes, so that it can be verified
+/// alone.
 pub(super) fn void(
     ledger: &Ledger,
     time: LogTime,
@@ -287,7 +282,7 @@ pub(super) fn void(
     }
 }
 
-/// The leaf of a decision that enough coordinators refused to certify.
+/// Returns the leaf of a decision that enough coordinators refused to certify.
 pub(super) fn refused_void(
     ledger: &Ledger,
     time: LogTime,

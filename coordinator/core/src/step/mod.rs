@@ -1,8 +1,7 @@
-//! One entry being applied: the parts of `Machine::apply`, a file per command.
+//! The steps of `Machine::apply`, one file per command.
 //!
-//! A step changes the state and collects effects. Every part checks first and changes afterwards,
-//! so a rejection leaves nothing behind; the one exception is equivocation, which is refused *and*
-//! leaves its evidence.
+//! Every step validates before it changes the state, so a rejection leaves nothing behind. The
+//! exception is equivocation, which is rejected *and* leaves evidence.
 
 mod agents;
 mod amend;
@@ -35,7 +34,7 @@ use crate::message::outcome::{Ending, Outcome};
 use crate::message::rejection::Rejection;
 use crate::state::State;
 
-/// An entry on its way.
+/// The entry being applied.
 pub(crate) struct Step<'a> {
     pub(crate) state: &'a mut State,
     pub(crate) effects: Vec<Effect>,
@@ -58,13 +57,13 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// The answer this request got before, if it is remembered.
+    /// Returns the answer this request got before, if it is remembered.
     pub(crate) fn remembered(&mut self, request: &Request) -> Result<Option<Outcome>, Rejection> {
         self.state.requests.forget(self.state.time);
         Ok(self.state.requests.answer(request)?.cloned())
     }
 
-    /// Remembers the answer to a request; a refusal leaves nothing behind.
+    /// Caches a successful answer to a request.
     pub(crate) fn remember(
         &mut self,
         request: Option<Request>,
@@ -89,7 +88,7 @@ impl<'a> Step<'a> {
         self.ledger().map(Ledger::charter)
     }
 
-    /// The text is of this log.
+    /// Checks that a statement is for this log.
     fn check_origin(&self, origin: &Origin) -> Result<(), Rejection> {
         let charter = self.charter()?;
         if *origin == charter.origin {
@@ -99,7 +98,7 @@ impl<'a> Step<'a> {
         Err(Rejection::WrongOrigin { have, want })
     }
 
-    /// The text is of this log, and of the epoch in force.
+    /// Checks that a statement is for this log and the current epoch.
     fn check_in_force(&self, origin: &Origin, epoch: Epoch) -> Result<(), Rejection> {
         self.check_origin(origin)?;
         let charter = self.charter()?;
@@ -109,7 +108,7 @@ impl<'a> Step<'a> {
         Ok(())
     }
 
-    /// Judges and appends a leaf, and hands it to the store.
+    /// Validates and appends a leaf, and emits it as an effect.
     fn append(&mut self, leaf: &Leaf) -> Result<LeafIndex, Rejection> {
         let leaf = CanonicalLeaf::of(leaf).map_err(|error| leaf_refused(&error.into()))?;
         let ledger = self.state.ledger.as_mut().ok_or(Rejection::NotFounded)?;
@@ -132,7 +131,7 @@ impl<'a> Step<'a> {
         Ok(index)
     }
 
-    /// Ends what belonged to decisions that no longer hold a slot.
+    /// Drops the state of decisions that no longer hold a slot.
     fn tidy(&mut self) {
         let Some(ledger) = &self.state.ledger else { return };
         let holds = |cluster: &ClusterId, number| {
@@ -148,7 +147,7 @@ impl<'a> Step<'a> {
         });
     }
 
-    /// How a proposal that is not open ended.
+    /// Returns the rejection for a proposal that is not open.
     fn closed(&self, proposal: ProposalId) -> Rejection {
         let ended = self.state.ledger.as_ref().and_then(|ledger| ledger.history().ended(&proposal));
         match ended {
@@ -166,7 +165,7 @@ impl<'a> Step<'a> {
         }
     }
 
-    /// The one agent that signed, if the text names it and the charter knows it for the cluster.
+    /// Checks that the only signer is the named agent, and that it belongs to the cluster.
     fn agent_signed<S>(
         &self,
         signed: &Signed<S>,
@@ -191,7 +190,7 @@ impl<'a> Step<'a> {
     }
 }
 
-/// The incidents that people are asked about.
+/// Returns the incidents that are escalated to operators.
 fn escalated(ledger: &Ledger) -> BTreeMap<(ClusterId, IncidentId), Severity> {
     let incidents = ledger.history().incidents();
     incidents
@@ -201,7 +200,7 @@ fn escalated(ledger: &Ledger) -> BTreeMap<(ClusterId, IncidentId), Severity> {
         .collect()
 }
 
-/// The incidents whose evidence is missing, with the first decision that lacks it.
+/// Returns the incidents whose evidence is missing, with the first decision that lacks it.
 fn unverified(ledger: &Ledger) -> BTreeMap<(ClusterId, IncidentId), DecisionNumber> {
     let incidents = ledger.history().incidents();
     incidents
@@ -246,7 +245,7 @@ fn ending_of(cause: VoidCause) -> Ending {
     }
 }
 
-/// The rejection of a leaf that the ledger does not take.
+/// Converts the ledger's error to a rejection.
 fn refused(refused: LedgerRefused) -> Rejection {
     match refused {
         LedgerRefused::Leaf(refused) => leaf_refused(&refused),

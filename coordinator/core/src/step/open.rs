@@ -1,7 +1,6 @@
-//! Opening a proposal.
+//! Opens proposals.
 //!
-//! Opening decides nothing: a proposal that a rule holds back opens and waits. What can never
-//! become a decision is refused at the door.
+//! A proposal that a rule blocks opens and waits. One that can never be decided is rejected.
 
 use quorate_attest::charter::{WORK_MAX, WORK_PARAM};
 use quorate_attest::declaration::{Declaration, DeclarationRefused, Readmission};
@@ -24,7 +23,7 @@ use crate::proposal::{
 use crate::rule::{self, Circumstances, Need, Scene, rule_name};
 use crate::step::Step;
 
-/// Who opens a proposal.
+/// The kind of proposer.
 enum Opener {
     Operator,
     Automation,
@@ -67,7 +66,7 @@ impl Step<'_> {
         Ok(Outcome::Opened { proposal, novelty, standing })
     }
 
-    /// What the text alone shows: the charter it names, its cluster, executors and declaration.
+    /// Validates the proposal's charter, cluster, executors and declaration.
     fn check_text(&self, proposal: &Proposal) -> Result<(), Rejection> {
         let ledger = self.ledger()?;
         let charter = ledger.charter();
@@ -94,7 +93,7 @@ impl Step<'_> {
         judge_proposal(charter, want, proposal).map_err(|refused| text_refused(proposal, refused))
     }
 
-    /// Who opens it, and whether they may.
+    /// Identifies and authorizes the proposer.
     fn opener(&self, proposal: &Proposal) -> Result<Opener, Rejection> {
         let charter = self.charter()?;
         let name = &proposal.proposer;
@@ -113,7 +112,7 @@ impl Step<'_> {
         Ok(Opener::Automation)
     }
 
-    /// The automatic proposal of this cluster, kind and target that is open already.
+    /// Returns the automatic proposal of this cluster, kind and target that is open already.
     fn same_question(&self, proposal: &Proposal) -> Option<ProposalId> {
         let asked = question(proposal);
         let charter = self.charter().ok()?;
@@ -127,7 +126,7 @@ impl Step<'_> {
             .map(|(id, _)| *id)
     }
 
-    /// Automation does not ask again what was answered, until an operator has looked.
+    /// Rejects an automatic proposal that is barred.
     fn check_bars(&self, proposal: &Proposal) -> Result<(), Rejection> {
         let bars = self.ledger()?.bars();
         if let Some(answered) = bars.bars(&question(proposal)) {
@@ -171,7 +170,7 @@ impl Step<'_> {
         Err(Rejection::ExpiryOutOfRange { have, min, max })
     }
 
-    /// Nobody in it is dead, and no rule refuses it for good.
+    /// Checks that no party is dead and that no rule refuses permanently.
     fn check_parties(&self, proposal: &Proposal, id: ProposalId) -> Result<(), Rejection> {
         let ledger = self.ledger()?;
         if Declaration::declares(proposal)
@@ -191,8 +190,8 @@ impl Step<'_> {
         }
     }
 
-    /// An attempt that was made already, or whose turn never comes, would only keep the next one of
-    /// its target from being opened. One that waits for its pause may open.
+    /// Rejects an attempt that was already made or can never be due, since it would block the
+    /// target's next one. An attempt that only waits for its pause may open.
     fn check_rung(&self, proposal: &Proposal, id: ProposalId) -> Result<(), Rejection> {
         let why = match self.ledger()?.history().rung_due(proposal, self.now()) {
             Ok(()) | Err(RungNotDue::Pause { .. }) => return Ok(()),
@@ -235,7 +234,7 @@ impl Step<'_> {
         Ok(rule::need(&self.scene_of(proposal, id)?))
     }
 
-    /// The scene of a proposal that is not open yet.
+    /// Returns the rules' context for a proposal that is not open yet.
     fn scene_of<'s>(
         &'s self,
         proposal: &'s Proposal,
@@ -253,7 +252,7 @@ impl Step<'_> {
         })
     }
 
-    /// Ends what has run out of time, before anything else is looked at (*veto-final*).
+    /// Ends expired proposals. Runs before anything else (*veto-final*).
     pub(crate) fn expire(&mut self) {
         for id in self.state.open.expired(self.now()) {
             // A void by expiry needs nothing but the time, which has come.
@@ -262,7 +261,7 @@ impl Step<'_> {
         }
     }
 
-    /// Ends an open proposal without effect: its one leaf is a void.
+    /// Ends an open proposal with a void leaf.
     pub(super) fn end(
         &mut self,
         id: ProposalId,
@@ -294,7 +293,7 @@ fn check_readmission(ledger: &crate::ledger::Ledger, proposal: &Proposal) -> Res
     Err(Rejection::LeafRefused { rule: "NotDead".to_owned(), why })
 }
 
-/// A proposal built by hand may hold lists out of order: what is kept is what its text says.
+/// Normalizes a proposal by parsing its text, since one built in code may have unsorted lists.
 fn canonical(proposal: Proposal) -> Result<Proposal, Rejection> {
     Proposal::parse(&proposal.text()).map_err(|error| Rejection::Malformed {
         field: "proposal".to_owned(),
@@ -302,7 +301,8 @@ fn canonical(proposal: Proposal) -> Result<Proposal, Rejection> {
     })
 }
 
-/// The decision that declared the same members dead, with the same survivor, unless it came to nothing.
+/// The decision that declared the same members dead, with the same survivor, unless it had no
+/// effect.
 fn declared_before(
     ledger: &crate::ledger::Ledger,
     proposal: &Proposal,

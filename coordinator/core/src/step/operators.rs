@@ -1,4 +1,4 @@
-//! Operators' texts that become leaves as they are: overrides, acts, pauses.
+//! Applies operator statements that become leaves unchanged: overrides, acts and pauses.
 
 use quorate_attest::id::{Digest, KeyName, Origin};
 use quorate_attest::leaf::{Leaf, Void, VoidCause};
@@ -17,7 +17,7 @@ use crate::proposal::{OPEN_FOR_MAX, OpenProposal};
 use crate::rule;
 use crate::step::Step;
 
-/// What every operators' text has.
+/// The fields common to all operator statements.
 struct Envelope<'s> {
     origin: &'s Origin,
     epoch: Epoch,
@@ -144,7 +144,7 @@ impl Step<'_> {
         self.record(digest, expires, Leaf::Pause(signed))
     }
 
-    /// A resume that would leave every pause as it is says whose they are instead of doing nothing.
+    /// Rejects a resume that would lift no pause, naming the pauses' holders.
     fn check_lifts(&self, signed: &Signed<Pause>) -> Result<(), Rejection> {
         let history = self.ledger()?.history();
         let holders: Vec<&KeyName> =
@@ -161,7 +161,7 @@ impl Step<'_> {
         })
     }
 
-    /// The leaf that this text made already.
+    /// Returns the leaf that this statement already has.
     fn recorded<S: Statement>(&self, signed: &Signed<S>) -> Option<LeafIndex> {
         self.state.recorded.get(&signed.statement.digest()).copied()
     }
@@ -187,7 +187,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// How many distinct operators signed; nobody else may have.
+    /// Counts the distinct operators that signed, and rejects any other signer.
     fn operators<S>(&self, signed: &Signed<S>) -> Result<u32, Rejection> {
         let charter = self.charter()?;
         let mut names = std::collections::BTreeSet::<&KeyName>::new();
@@ -218,7 +218,7 @@ impl Step<'_> {
     }
 }
 
-/// Without its evidence file on record no incident is closed.
+/// Checks that a close names its evidence file.
 fn check_evidence(act: &Act) -> Result<(), Rejection> {
     let found = act.evidence.len();
     match act.act.evidence_files() {

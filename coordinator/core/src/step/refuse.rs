@@ -1,4 +1,4 @@
-//! Coordinators refuse to certify (R14): with enough of them the decision is void.
+//! Applies refusals to certify (R14). Enough of them void the decision.
 
 use quorate_attest::history::Refusers;
 use quorate_attest::leaf::{Leaf, VoidCause};
@@ -46,8 +46,8 @@ impl Step<'_> {
         Ok(Outcome::Refused { have: tally.have, need: tally.need, index, novelty })
     }
 
-    /// The refusal is of the decision that holds the slot, and nobody has claimed it: a claim is
-    /// made on a certificate, so a claimed decision was certified. Answers whose refusals count.
+    /// Checks that the refusal is for the unclaimed decision in the slot; a claim proves that it
+    /// was certified. Returns the coordinators whose refusals count.
     fn refusers(&self, refusal: &Refusal) -> Result<Refusers, Rejection> {
         let ledger = self.ledger()?;
         let (cluster, number) = (&refusal.cluster, refusal.number);

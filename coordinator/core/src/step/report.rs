@@ -1,8 +1,8 @@
-//! Reports: what executors say came of a decision.
+//! Applies executors' reports.
 //!
-//! A terminal report ends an executor's part, and the last one frees the slot. `inconclusive` and
-//! *unknown* keep it: nobody may act while nobody knows. After harm, and once every executor has
-//! answered, one continuation orders the rollback that the plan named.
+//! The last executor's terminal report frees the slot. `inconclusive` and `unknown` keep it taken,
+//! because the target's state is unknown. After harm, once every executor has reported, one
+//! continuation orders the planned rollback.
 
 use quorate_attest::agent_statement::{Finality, Report, Rollback};
 use quorate_attest::evidence::EvidenceKind;
@@ -23,7 +23,7 @@ use crate::step::decide::stale;
 type Key = (ClusterId, DecisionNumber, KeyName);
 
 impl Step<'_> {
-    /// Takes an executor's report.
+    /// Records an executor's report.
     pub(crate) fn report(&mut self, signed: &Signed<Report>) -> Result<Outcome, Rejection> {
         let report = &signed.statement;
         let charter = self.charter()?;
@@ -53,7 +53,7 @@ impl Step<'_> {
         Ok(Outcome::Reported { token, novelty: Novelty::New, index, slot })
     }
 
-    /// The same report again gets its answer; another terminal one is a conflict, with evidence.
+    /// Answers a repeated report. A different terminal report is a conflict and leaves evidence.
     fn reported_before(
         &mut self,
         signed: &Signed<Report>,
@@ -68,7 +68,7 @@ impl Step<'_> {
             return Ok(Some(Outcome::Reported { token, novelty, index: taken.index, slot }));
         }
         let Some(_) = taken.index else {
-            // The first one was no end: the executor knows more now.
+            // The first report was not terminal, so this one may replace it.
             return Ok(None);
         };
         let is_end = |report: &Report| report.finality(Rollback::ToCome) == Finality::Terminal;
@@ -98,7 +98,7 @@ impl Step<'_> {
         self.evidence(EvidenceKind::Report, &key, note(first), note(second)).ok()
     }
 
-    /// The report is about the decision that holds the slot, by one of its executors.
+    /// Checks that the report is by an executor of the decision in the slot.
     fn check_report(&self, report: &Report) -> Result<Finality, Rejection> {
         let ledger = self.ledger()?;
         let (cluster, number) = (&report.cluster, report.number);

@@ -1,4 +1,4 @@
-//! Agents: facts in, claims before a start, reports after it.
+//! The `Agents` service: observations, claims and reports.
 
 use quorate_attest::{
     agent_statement::{Claim, Observe, Report},
@@ -42,7 +42,7 @@ impl Agents for Context {
         self.signer.hold_observe(observe).await;
         // The leader's loop replicates it if it says something new.
         self.news.notify_one();
-        // What says nothing new is not replicated: the word that stands already is the same.
+        // An unchanged observation is not replicated.
         let replicated = self.machine(move |machine| {
             let known = machine.state().observations().latest(&statement.agent);
             known.is_some_and(|known| {
@@ -50,7 +50,7 @@ impl Agents for Context {
             })
         });
         let mut replicated = replicated?;
-        // Its agent waits for that, and may not reach the leader, which replicates what it holds itself.
+        // The agent waits for replication and may be unable to reach the leader, so forward it.
         if withdraws && !replicated {
             replicated = self.write(body, &caller, "").await.is_ok();
         }
@@ -78,7 +78,7 @@ impl Agents for Context {
         self.hold_claim(cluster).await?;
         let Outcome::Claimed { token, fresh, by, .. } = self.claimed_here(written.index, body)?
         else {
-            return Err(Status::internal("a claim was answered like something else"));
+            return Err(Status::internal("unexpected outcome for a claim"));
         };
         let time = self.machine(|machine| machine.state().time())?;
         Ok(Response::new(ClaimResponse {
@@ -103,7 +103,7 @@ impl Agents for Context {
         let (outcome, written) =
             self.write(Body::Report(report), &caller, &request.request_id).await?;
         let Outcome::Reported { index, slot, .. } = outcome else {
-            return Err(Status::internal("a report was answered like something else"));
+            return Err(Status::internal("unexpected outcome for a report"));
         };
         let cluster = statement.cluster.as_str();
         let decision = self.decision(cluster, statement.number.get(), false).await?;
@@ -172,7 +172,8 @@ impl Agents for Context {
 }
 
 impl Context {
-    /// Tells the signer of a claim on the decision in the slot, before any agent is told.
+    /// Records a claim on the decision in the slot with the signer, before the agent gets its
+    /// answer.
     async fn hold_claim(&self, cluster: ClusterId) -> Result<(), Status> {
         let claimed = self.machine(move |machine| {
             let ledger = machine.state().ledger()?;
@@ -190,16 +191,16 @@ impl Context {
         Ok(())
     }
 
-    /// What this replica's own state says of a claim, once it has come as far as the leader had. What the
-    /// leader itself says is passed on neither way.
+    /// Answers a claim from this replica's own state, once it has caught up with the leader.
     ///
-    /// One that lies could say "recorded" and record nothing, and have the decision voided while the
-    /// agent acts (*single-effect*): nobody voids what is claimed in their own state. Or it could refuse
-    /// what an earlier process of the agent holds, so that this one swears that nothing was done
-    /// (*no-double-execution*).
+    /// The leader's answer is never passed on. A Byzantine leader could confirm a claim without
+    /// recording it, and have the decision voided while the agent acts (*single-effect*). Or it
+    /// could reject a claim that an earlier process of the agent holds, so that the agent reports
+    /// that nothing was done (*no-double-execution*).
     fn claimed_here(&self, index: u64, body: Body) -> Result<Outcome, Status> {
         let is_behind = self.handle.applied_index() < index;
-        // Asked again at the time it was applied: the same answer, from our own state.
+        // Evaluate it again at the time it was applied, which gives the same answer from our own
+        // state.
         let said =
             self.machine(move |machine| machine.consider(machine.state().time(), &body).outcome)?;
         match said {
@@ -209,8 +210,8 @@ impl Context {
         }
     }
 
-    /// A claim that no machine has answered. Only a machine refuses one for good: a leader that does so by
-    /// itself may lie.
+    /// Maps the error of a claim that no state machine answered. It is never a final rejection,
+    /// because the leader may be Byzantine.
     fn unclaimed(&self, error: ProposeError) -> Status {
         if let ProposeError::Leader(status) = &error
             && let Some(problem) = Problem::from_status(status)

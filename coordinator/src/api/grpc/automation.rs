@@ -1,4 +1,5 @@
-//! Automation: operators' acts, pauses and overrides; budgets; the actions under way; incidents.
+//! The `Automation` service: operators' acts, pauses, overrides, budgets, running actions and
+//! incidents.
 
 use quorate_attest::shell;
 use quorate_attest::{
@@ -224,14 +225,14 @@ impl Automation for Context {
 
 fn recorded(outcome: &Outcome) -> Result<u64, Status> {
     let Outcome::Recorded { index, .. } = outcome else {
-        return Err(Status::internal("an operators' text was answered like something else"));
+        return Err(Status::internal("unexpected outcome for an operator statement"));
     };
     Ok(index.get())
 }
 
 fn continued(outcome: &Outcome) -> Result<ReissueActionResponse, Status> {
     let Outcome::Continued { token, index } = outcome else {
-        return Err(Status::internal("a re-issue was answered like something else"));
+        return Err(Status::internal("unexpected outcome for a re-issue"));
     };
     Ok(ReissueActionResponse {
         number: token.number.get(),
@@ -268,7 +269,8 @@ fn in_force(machine: &Machine, wanted: Option<ProposalId>, now: LogTime) -> Vec<
     proposals.iter().flat_map(|id| ledger.history().overrides_for(id, now).cloned()).collect()
 }
 
-/// Looks back for an operators' text; answers its index and what `look` says.
+/// Searches the log backwards for an operator statement. Returns its index and the result of
+/// `look`.
 fn find_note<T>(
     view: &quorate_store::LeavesView,
     kind: Kind,
@@ -303,7 +305,7 @@ impl Context {
         let in_force = self
             .machine(move |machine| {
                 let history = machine.state().ledger()?.history();
-                // Not whoever signed the leaf: some of them may have lifted their part since.
+                // The current holders, not the leaf's signers, some of whom may have resumed since.
                 let held = |pause: &Pause| {
                     let holders = history.holders_of(pause).map(ToString::to_string);
                     (pause.clone(), holders.collect::<Vec<_>>())
@@ -329,7 +331,7 @@ impl Context {
         found.await.map_err(|error| Status::internal(error.to_string()))
     }
 
-    /// What holds each cluster's slot.
+    /// Lists the action in each cluster's slot.
     pub(crate) async fn actions(
         &self,
         wanted: Option<ClusterId>,
@@ -362,7 +364,7 @@ fn held(
         };
         let deadline = ledger.stuck_at(cluster);
         let stuck = deadline.is_some_and(|deadline| deadline <= now);
-        // R8: an action of an older epoch cannot go on, only be given up.
+        // R8: an action of an older epoch can only be abandoned.
         let can_go_on = running.head().epoch == ledger.charter().epoch;
         let decision = format!("{cluster}/{}", slot.token.number);
         let reissue = shell::quorate("action reissue").argument(&decision);

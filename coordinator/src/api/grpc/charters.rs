@@ -1,4 +1,4 @@
-//! Charters: the root of trust, one per epoch.
+//! The `Charters` service: reads and amends the charter, the root of trust.
 
 use quorate_attest::{
     charter::{Charter, Limit},
@@ -116,7 +116,7 @@ impl Charters for Context {
             (outcome, written.index)
         };
         let Outcome::Chartered { index, .. } = outcome else {
-            return Err(Status::internal("an amendment was answered like something else"));
+            return Err(Status::internal("unexpected outcome for an amendment"));
         };
         Ok(Response::new(AmendCharterResponse {
             charter: Some(pb::Charter {
@@ -153,7 +153,7 @@ impl Context {
     }
 }
 
-/// The operators of `charter` among the signers of an amendment.
+/// Returns the operators of `charter` among the signers of an amendment.
 fn tally(charter: &Charter, signed: &Signed<Charter>) -> Option<pb::Tally> {
     let electorate = Electorate::of_charter(charter)?;
     let signers: std::collections::BTreeSet<_> = signed

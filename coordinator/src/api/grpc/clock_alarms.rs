@@ -6,7 +6,7 @@ use tonic::Status;
 
 use super::Context;
 
-/// A smaller lead passes before anybody could act on an alarm.
+/// A smaller lead passes before an operator could react.
 const LEAD_MAX: Span = Span::from_secs(10);
 
 impl Context {

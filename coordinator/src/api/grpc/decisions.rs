@@ -1,4 +1,4 @@
-//! A decision and what became of it, put together from the leaves after it and the live state.
+//! Describes a decision and its outcome, from the later leaves and the live state.
 
 use std::{cmp::Ordering, collections::BTreeMap, ops::Range};
 
@@ -22,7 +22,7 @@ use super::{
     leaves,
 };
 
-/// What only the live state knows of a decision.
+/// The part of a decision that only the live state has.
 #[derive(Debug, Default)]
 struct Live {
     claims: Vec<(String, u64)>,
@@ -32,7 +32,7 @@ struct Live {
 }
 
 impl Context {
-    /// A decision by name; `None` if there is none.
+    /// Looks up a decision by cluster and number.
     pub(crate) async fn decision(
         &self,
         cluster: &str,
@@ -42,7 +42,7 @@ impl Context {
         self.decision_from(self.catalog.near(cluster, number), cluster, number, full).await
     }
 
-    /// The same, for who knows a leaf at or before it.
+    /// Looks up a decision, starting from a leaf at or before it.
     async fn decision_from(
         &self,
         near: u64,
@@ -72,8 +72,7 @@ impl Context {
         found.await.map_err(|error| Status::internal(error.to_string()))
     }
 
-    /// The decision that an entry with these leaves may have brought: it is looked for there first, because the
-    /// catalog may not have read them yet.
+    /// Looks up a decision that was just written, in its entry's leaves first: the catalog may lag.
     pub(crate) async fn decision_written(
         &self,
         leaves: Range<u64>,
@@ -88,7 +87,7 @@ impl Context {
         self.decision(cluster, number, false).await
     }
 
-    /// The last decisions `among` some leaves, at `most` so many, in the log's order.
+    /// Returns at most `most` of the last decisions `among` some leaves, in log order.
     pub(super) async fn last_decisions(
         &self,
         among: Range<u64>,
@@ -107,7 +106,7 @@ impl Context {
         found.await.map_err(|error| Status::internal(error.to_string()))
     }
 
-    /// The leaf of a decision by name.
+    /// Returns the leaf of a decision by name.
     pub(crate) async fn decision_leaf(
         &self,
         cluster: &str,
@@ -119,7 +118,7 @@ impl Context {
         found.await.map_err(|error| Status::internal(error.to_string()))
     }
 
-    /// Joins what the log says with the live state.
+    /// Combines a decision's leaves with the live state.
     pub(crate) async fn show_decision(
         &self,
         placed: Placed,
@@ -141,7 +140,7 @@ impl Context {
     }
 }
 
-/// The leaf of decision `number`, reading on from `near`.
+/// Returns the leaf of decision `number`, reading on from `near`.
 fn find(view: &LeavesView, near: u64, cluster: &str, number: u64) -> Option<u64> {
     leaves::forwards(view, near, leaves::SCAN_MAX, |index, bytes| {
         if Kind::of_entry(bytes) != Some(Kind::Decision) {
@@ -244,7 +243,7 @@ fn state(placed: &Placed, live: &Live, is_certified: bool) -> DecisionState {
     if is_certified { DecisionState::Certified } else { DecisionState::Decided }
 }
 
-/// The state of a decision whose executors all answered: the worst of their effects.
+/// Returns the state of a decision whose executors all answered: the worst of their effects.
 fn worst(effects: impl Iterator<Item = Effect>) -> DecisionState {
     let rank = |effect: Effect| match effect {
         Effect::None => (0, DecisionState::None),

@@ -1,4 +1,4 @@
-//! Executors: check-ins, positions and preflights.
+//! The `Executors` service: check-ins, positions and preflights.
 
 use std::time::Duration;
 

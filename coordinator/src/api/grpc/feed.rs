@@ -1,9 +1,9 @@
-//! The feed: what watchers of the log are told, read and made into messages once for all of them.
+//! The feed, which reads and encodes log updates once for all watchers.
 //!
-//! A thousand agents may watch each coordinator. A leaf waits here for the head that certifies it, so that
-//! both travel together, and whoever decides is answered before everybody hears of it. Each coordinator
-//! tells another share of the watchers at once, and an agent watches them all. The rest have most likely
-//! heard it elsewhere: where they are many, they are told one after the other, and hold nobody up.
+//! A thousand agents may watch each coordinator. A leaf waits briefly for its certified head, so
+//! that both are sent together, after the writer's answer. Agents watch every coordinator, and each
+//! coordinator notifies a different share of them at once. It notifies the others, which probably
+//! have the update already, in waves.
 
 use std::{
     collections::VecDeque,
@@ -32,30 +32,30 @@ use crate::{
     signer::{Certified, SignerHandle},
 };
 
-/// How long a leaf waits for its head.
+/// The longest wait of a leaf for its head.
 const TOGETHER: Duration = Duration::from_millis(50);
-/// Of those who are another coordinator's share, so many are told together,
+/// The watchers per wave, among those of other coordinators' shares.
 const WAVE: u32 = 16;
-/// so long after one another,
+/// The interval between waves.
 const WAVE_EVERY: Duration = Duration::from_millis(12);
-/// in no more waves than this: half a second, which the loss of a coordinator may cost anyway.
+/// The most waves: half a second, which losing a coordinator may cost anyway.
 const WAVES_MAX: u32 = 42;
-/// Leaves kept as messages. Who is further behind reads the store.
+/// The leaves kept as messages. Watchers that lag further read the store.
 const RECENT_MAX: usize = 16;
 
-/// The log as watchers are to know it now.
+/// The newest state of the log for watchers.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Newest {
-    /// How many leaves it has.
+    /// The number of leaves.
     pub(super) size: u64,
-    /// The last of them.
+    /// The last leaves.
     recent: VecDeque<Arc<pb::Leaf>>,
     /// The newest certified head.
     pub(super) head: Option<Arc<pb::Head>>,
 }
 
 impl Newest {
-    /// The leaves from `next` on, with as much as `view` asks for; `None` if some are not kept.
+    /// Returns the leaves from `next` on in the given `view`, or `None` if some are not kept.
     pub(super) fn since(&self, next: u64, view: View) -> Option<Vec<pb::Leaf>> {
         let behind = usize::try_from(self.size.saturating_sub(next)).ok()?;
         let known = self.recent.len().checked_sub(behind)?;
@@ -72,24 +72,24 @@ impl Newest {
     }
 }
 
-/// Where watchers listen. Cheap to clone.
+/// The source of log updates for watchers. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Feed {
     /// For each coordinator's share.
     shares: Arc<[watch::Receiver<Arc<Told>>]>,
-    /// Which of them is ours.
+    /// The index of this coordinator's share.
     place: usize,
 }
 
-/// One piece of news.
+/// One update.
 #[derive(Debug, Default)]
 struct Told {
     newest: Arc<Newest>,
-    /// How many have lined up for it.
+    /// The number of watchers queued for it.
     waiting: AtomicU32,
 }
 
-/// Where one watcher listens.
+/// One watcher's subscription.
 pub(super) struct Listener {
     told: watch::Receiver<Arc<Told>>,
     is_our_share: bool,
@@ -100,7 +100,7 @@ impl Listener {
         Arc::clone(&self.told.borrow_and_update().newest)
     }
 
-    /// Waits for news, and for this watcher's turn; `None` once the feed has ended.
+    /// Waits for an update and for this watcher's wave. Returns `None` once the feed has ended.
     pub(super) async fn changed(&mut self) -> Option<()> {
         self.told.changed().await.ok()?;
         if !self.is_our_share {
@@ -115,7 +115,7 @@ impl Listener {
 }
 
 impl Feed {
-    /// Follows the log until `stop`. With `coordinators` of them, this is the one at `place`.
+    /// Follows the log until `stop`, as number `place` of `coordinators`.
     pub fn start(
         handle: Handle,
         signer: &SignerHandle,
@@ -133,14 +133,14 @@ impl Feed {
             tokio::select! {
                 () = stop.cancelled() => {}
                 ended = teller.run(certified) => if let Err(error) = ended {
-                    tracing::error!(%error, "watchers of the log hear nothing more");
+                    tracing::error!(%error, "the log feed stopped; watchers receive no more updates");
                 },
             }
         });
         Self { shares: hear.into(), place }
     }
 
-    /// Where `watcher` listens: at each coordinator with the same others.
+    /// Subscribes `watcher` to its share, which is the same at every coordinator.
     pub(super) fn of(&self, watcher: &KeyName) -> Listener {
         let sum: usize = watcher.as_str().bytes().map(usize::from).sum();
         let share = sum % self.shares.len();
@@ -150,7 +150,7 @@ impl Feed {
 
 struct Teller {
     handle: Handle,
-    /// Whoever hears first comes first.
+    /// The shares, in the order of notification.
     tell: Vec<watch::Sender<Arc<Told>>>,
     newest: Newest,
     /// Since when a leaf waits for its head.
@@ -190,7 +190,8 @@ impl Teller {
         }
     }
 
-    /// One more signature under a head that was told says nothing new; a fresher one does.
+    /// Returns whether a head is larger or fresher than the last one sent, not merely signed by
+    /// more.
     fn is_news(&self, head: &Certified) -> bool {
         let told = self.newest.head.as_ref().map(|told| (told.size, told.time));
         told != Some((head.size, Some(head.verified.as_of().into())))

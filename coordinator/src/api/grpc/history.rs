@@ -1,4 +1,4 @@
-//! What became of decisions, by the leaves after them. Each leaf is read once for all that are asked about.
+//! The history of decisions, from the leaves after them. Each leaf is read once per batch.
 
 use std::ops::Range;
 
@@ -15,10 +15,10 @@ use quorate_store::LeavesView;
 use super::leaves;
 use crate::storage::catalog::{Catalog, NEARBY};
 
-/// Decisions that a list or a watch places at once: their leaves are in memory together.
+/// The most decisions that a list or watch loads at once.
 pub(super) const TOGETHER_MAX: usize = 256;
 
-/// What the leaves after a decision say of it.
+/// The events that followed a decision in the log.
 #[derive(Debug, Default)]
 pub(super) struct Story {
     pub(super) outcomes: Vec<(u64, Report)>,
@@ -30,7 +30,7 @@ pub(super) struct Story {
     pub(super) acknowledged: Option<(String, String)>,
 }
 
-/// A decision where it stands in the log.
+/// A decision with its leaf index and history.
 pub(crate) struct Placed {
     pub(crate) index: u64,
     pub(crate) decision: Decision,
@@ -38,7 +38,7 @@ pub(crate) struct Placed {
     pub(super) story: Story,
 }
 
-/// The decisions at `indexes`, which rise, with what the leaves after them say.
+/// Loads the decisions at the ascending `indexes`, with their histories.
 pub(super) fn place(view: &LeavesView, catalog: &Catalog, indexes: &[u64]) -> Vec<Placed> {
     let at = |&index: &u64| {
         let bytes = view.get(index).ok()??;
@@ -71,13 +71,13 @@ fn after(index: u64) -> Range<u64> {
     index + 1..index + 1 + NEARBY
 }
 
-/// The same for rising `indexes`, with no leaf twice.
+/// Returns the ranges to scan for ascending `indexes`, without overlap.
 fn stretches(indexes: &[u64]) -> impl Iterator<Item = Range<u64>> {
     let near = indexes.chunk_by(|one, next| after(*one).contains(next));
     near.filter_map(|near| Some(after(*near.first()?).start..after(*near.last()?).end))
 }
 
-/// A leaf, if it is of a kind that can tell of a decision.
+/// Parses a leaf if its kind can refer to a decision.
 fn telling(bytes: &[u8]) -> Option<Leaf> {
     match Kind::of_entry(bytes)? {
         Kind::Decision | Kind::Void | Kind::Outcome | Kind::Act => Leaf::parse(bytes).ok(),

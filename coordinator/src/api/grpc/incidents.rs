@@ -1,4 +1,4 @@
-//! Incidents: what proposals and decisions say they recover from.
+//! Lists the incidents that proposals and decisions name.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ impl Context {
         })
     }
 
-    /// Adds what the leaves say of playbooks: the newest attempt, and whether people are asked.
+    /// Adds each playbook's newest attempt, and whether it was escalated to operators.
     pub(super) async fn with_ladders(
         &self,
         mut incidents: Vec<pb::Incident>,

@@ -1,4 +1,4 @@
-//! Leaves as messages, and finding them: by scanning backwards or forwards, always bounded.
+//! Converts leaves to messages, and finds leaves by bounded scans.
 
 use quorate_attest::{
     id::ProposalId,
@@ -19,13 +19,13 @@ use tonic::Status;
 use super::{Context, show};
 use crate::signer::Certified;
 
-/// Leaves looked at for one answer.
+/// The most leaves scanned for one answer.
 pub(crate) const SCAN_MAX: u64 = 20_000;
 /// Leaves and bytes read in one go.
 const STEP: u64 = 512;
 const STEP_BYTES: usize = 4 << 20;
 
-/// The kind as a message says it.
+/// Converts a leaf's kind.
 pub(crate) fn kind(kind: Kind) -> LeafKind {
     match kind {
         Kind::Charter => LeafKind::Charter,
@@ -40,7 +40,7 @@ pub(crate) fn kind(kind: Kind) -> LeafKind {
     }
 }
 
-/// A leaf with as much as `view` asks for.
+/// Converts a leaf to the detail that `view` requests.
 pub(crate) fn leaf(index: u64, bytes: &[u8], view: pb::View, certified: u64) -> pb::Leaf {
     let parsed = Leaf::parse(bytes).ok();
     let full = matches!(view, pb::View::Full | pb::View::WithProof);
@@ -65,7 +65,7 @@ fn cluster(leaf: &Leaf) -> Option<String> {
     leaf.cluster().map(ToString::to_string)
 }
 
-/// One line for people.
+/// Returns a one-line summary.
 fn summary(leaf: &Leaf) -> String {
     match leaf {
         Leaf::Charter(charter) => format!("charter of epoch {}", charter.statement.epoch),
@@ -86,7 +86,7 @@ fn summary(leaf: &Leaf) -> String {
             let effect = outcome.report.statement.effect;
             format!("outcome of decision {} by {}: {effect}", outcome.number, outcome.agent)
         }
-        Leaf::Evidence(_) => "evidence: two signed texts for one question".to_owned(),
+        Leaf::Evidence(_) => "evidence: two conflicting signed statements".to_owned(),
         Leaf::Override(signed) if quorate_attest::offline_start::is_permit(&signed.statement) => {
             format!("emergency permit: {}", signed.statement.reason)
         }
@@ -99,7 +99,7 @@ fn summary(leaf: &Leaf) -> String {
     }
 }
 
-/// The certificate of a leaf: entry, path and the certified head.
+/// Returns the certificate of a leaf: entry, path and the certified head.
 pub(crate) fn certificate(
     view: &LeavesView,
     index: u64,
@@ -114,7 +114,7 @@ pub(crate) fn certificate(
     proof.map(|proof| proof.to_bytes()).map_err(|error| failed(&error))
 }
 
-/// A leaf that exists but has no k cosignatures yet.
+/// Returns the error for a leaf that has fewer than k cosignatures.
 pub(crate) fn not_certified(context: &Context, index: u64) -> Status {
     let need = context.handle.in_force().map_or(0, |known| known.charter.threshold);
     let state = context.signer.state().borrow().clone();
@@ -127,8 +127,8 @@ pub(crate) fn not_certified(context: &Context, index: u64) -> Status {
         .into()
 }
 
-/// How many leaves are read next, after so many were `looked` at: what is sought is mostly near, and each
-/// leaf that is read is hashed.
+/// Returns the size of the next read after `looked` leaves. It starts small, since matches are
+/// usually near and every leaf read is hashed.
 fn step(looked: u64) -> u64 {
     looked.clamp(4, STEP)
 }
@@ -246,7 +246,7 @@ fn void_state(cause: quorate_attest::leaf::VoidCause) -> ProposalState {
     }
 }
 
-/// The leaf that ended a proposal, looking back from the newest.
+/// Returns the leaf that ended a proposal, looking back from the newest.
 pub(crate) fn find_ended(view: &LeavesView, id: &ProposalId, full: bool) -> Option<pb::Proposal> {
     let text = id.to_string();
     backwards(view, view.size().get(), SCAN_MAX, |index, bytes| match Kind::of_entry(bytes) {
@@ -257,7 +257,7 @@ pub(crate) fn find_ended(view: &LeavesView, id: &ProposalId, full: bool) -> Opti
     })
 }
 
-/// Whether a proposal matches a list's filter.
+/// Returns whether a proposal matches a list's filter.
 pub(crate) fn matches(proposal: &Proposal, cluster: &str, kind: &str, target: &str) -> bool {
     let same = |filter: &str, value: &dyn std::fmt::Display| {
         filter.is_empty() || filter == value.to_string()

@@ -1,4 +1,4 @@
-//! The decision log: heads, leaves, proofs, certificates, decisions, and watches by index.
+//! The `Log` service: heads, leaves, proofs, certificates, decisions and watches.
 
 use futures::stream::BoxStream;
 use quorate_attest::{
@@ -271,7 +271,7 @@ impl Log for Context {
     }
 }
 
-/// What a blocking read answered; nothing means that the store is closed or broken.
+/// Unwraps a blocking read. `None` means that the store is closed or broken.
 pub(super) fn unread<T>(read: Result<Option<T>, tokio::task::JoinError>) -> Result<T, Status> {
     let read = read.map_err(|error| Status::internal(error.to_string()))?;
     read.ok_or_else(|| Status::unavailable("the log cannot be read"))
@@ -341,7 +341,8 @@ impl Context {
         self.certified().map_or(0, |certified| certified.size)
     }
 
-    /// The size asked for, or for 0 the certified one; refused beyond what is applied.
+    /// Returns the requested size, or the certified one for 0. Refuses a size beyond the applied
+    /// leaves.
     fn size_or_certified(&self, size: u64, view: &LeavesView) -> Result<u64, Status> {
         let applied = view.size().get();
         match size {
@@ -354,7 +355,7 @@ impl Context {
         }
     }
 
-    /// One leaf; with its certificate where it is asked for.
+    /// Returns one leaf, with its certificate if requested.
     async fn leaf(&self, index: u64, detail: View) -> Result<pb::Leaf, Status> {
         let view = self.view()?;
         let size = view.size().get();

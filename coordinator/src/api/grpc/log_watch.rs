@@ -1,4 +1,4 @@
-//! One watcher of the log: leaves without a gap, and each certified head behind its leaves.
+//! One watch of the log: leaves without gaps, and each certified head after its leaves.
 
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
@@ -20,22 +20,22 @@ use super::{
 };
 use crate::admission::Watching;
 
-/// What one watcher is still to be told.
+/// The state of one watch.
 pub(super) struct LogWatch {
     context: Context,
-    /// Its place among the caller's watches.
+    /// Counts against the caller's watches.
     _watching: Watching,
     feed: Listener,
     /// The next leaf.
     next: u64,
     view: View,
-    /// The head that was told last.
+    /// The last head sent.
     told: Option<Arc<pb::Head>>,
     ready: VecDeque<Event>,
 }
 
 impl LogWatch {
-    /// A watch of `caller` that begins with the leaf `next`.
+    /// Opens a watch for `caller` that begins with the leaf `next`.
     ///
     /// # Errors
     /// `CALLER_LIMITED`.
@@ -51,7 +51,7 @@ impl LogWatch {
         Ok(Self { context, _watching: watching, feed, next, view, told, ready })
     }
 
-    /// Until the process stops or the watcher leaves.
+    /// Streams until the process stops or the watcher leaves.
     pub(super) fn stream(self) -> BoxStream<'static, Result<WatchLogResponse, Status>> {
         let events = stream::unfold(self, |mut watch| async {
             let event = watch.event().await.transpose()?;
@@ -79,7 +79,7 @@ impl LogWatch {
         Ok(None)
     }
 
-    /// Makes ready what the feed has and this watcher has not.
+    /// Queues the updates that this watcher lacks.
     async fn look(&mut self) -> Result<(), Status> {
         let newest = self.feed.newest();
         if self.next < newest.size {
@@ -102,7 +102,7 @@ impl LogWatch {
         Ok(())
     }
 
-    /// The first of these leaves, from the store.
+    /// Returns the first of these leaves, from the store.
     async fn older(&self, range: Range<u64>) -> Result<Vec<pb::Leaf>, Status> {
         let (log, view) = (self.context.view()?, self.view);
         let certified = self.context.certified_size();

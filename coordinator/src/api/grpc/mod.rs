@@ -1,8 +1,8 @@
-//! The gRPC services: one file each. Parse, check, call the handle, map.
+//! The gRPC services, one file each.
 //!
-//! Order of checks, cheapest first: role, rate and charter (the door), size and shape, origin and epoch,
-//! signatures in a bounded pool, then the Raft log. What reaches the log was verified; what the
-//! machine answers is mapped in `error`, exhaustively.
+//! Checks run cheapest first: role, rate and charter (admission control), size and shape, origin
+//! and epoch, then signatures. Only verified commands reach the Raft log. `replica::error` maps
+//! rejections to statuses.
 
 mod agents;
 pub(crate) mod amendments;
@@ -67,31 +67,31 @@ use crate::{
     tasks::presence::Presence,
 };
 
-/// Signed votes and reports are small.
+/// The largest request of the services that take small messages, such as votes.
 pub(crate) const SMALL_BYTES_MAX: usize = 64 * 1024;
-/// What an agent hands in: a record is the largest.
+/// The largest request of an agent, sized for an execution record.
 pub(crate) const AGENT_BYTES_MAX: usize = RECORD_BYTES_MAX + 4 * 1024;
-/// Everything else.
+/// The largest other request.
 pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024;
-/// Answers.
+/// The largest response.
 pub(crate) const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
 /// Between two updates of the gRPC health service.
 const HEALTH_EVERY: Duration = Duration::from_millis(500);
 
-/// What every service uses. Cheap to clone.
+/// The state shared by all services. Cheap to clone.
 #[derive(Clone)]
 pub struct Context {
     /// The coordinator.
     pub handle: Handle,
     /// Certified heads, held vetoes and observations.
     pub signer: SignerHandle,
-    /// Where decisions stand.
+    /// The index of decisions.
     pub catalog: Catalog,
     /// The pool that verifies signatures.
     pub verifiers: Verifiers,
     /// Open watches per caller.
     pub watches: Watches,
-    /// What watchers of the log are told.
+    /// Log updates for watchers.
     pub feed: Feed,
     /// Bytes used and allowed.
     pub store: StoreWatch,
@@ -101,7 +101,7 @@ pub struct Context {
     pub presence: Presence,
     /// Whether this process serves.
     pub readiness: Readiness,
-    /// Rung when a new observation is held.
+    /// Notified when a new observation is held.
     pub news: Arc<Notify>,
     /// Ends every stream.
     pub stop: CancellationToken,
@@ -192,7 +192,7 @@ async fn report_health(context: Context, reporter: tonic_health::server::HealthR
     }
 }
 
-/// The identity the door admitted.
+/// Returns the identity that admission control accepted.
 pub(crate) fn caller<T>(request: &Request<T>) -> Result<Identity, Status> {
     match request.extensions().get::<Admitted>() {
         Some(Admitted::Identity(identity)) => Ok(identity.clone()),
@@ -203,12 +203,12 @@ pub(crate) fn caller<T>(request: &Request<T>) -> Result<Identity, Status> {
     }
 }
 
-/// A request id as the machine keeps it.
+/// Parses a request id.
 pub(crate) fn request_id(text: &str) -> Result<Option<[u8; 16]>, Status> {
     convert::request_id(text).map_err(|error| Problem::from(error).into())
 }
 
-/// Text of a domain type.
+/// Parses a field into a domain type.
 pub(crate) fn parse<T: std::str::FromStr>(field: &str, text: &str) -> Result<T, Status>
 where
     T::Err: std::fmt::Display,
@@ -216,7 +216,7 @@ where
     text.parse().map_err(|error| malformed(field, error))
 }
 
-/// `None` for empty text.
+/// Parses an optional field. Empty text is `None`.
 pub(crate) fn parse_optional<T: std::str::FromStr>(
     field: &str,
     text: &str,
@@ -228,7 +228,7 @@ where
 }
 
 impl Context {
-    /// Waits until the answer may be given, and labels it.
+    /// Waits for the requested consistency, and describes the state that is read.
     pub(crate) async fn read(&self, consistency: i32) -> Result<ReadState, Status> {
         let consistency = convert::known::<Consistency>("consistency", consistency);
         let consistency = match consistency.map_err(Problem::from)? {
@@ -241,7 +241,7 @@ impl Context {
         self.label(consistency).await
     }
 
-    /// From which state an answer comes.
+    /// Describes the state from which an answer comes.
     pub(crate) async fn label(&self, consistency: Consistency) -> Result<ReadState, Status> {
         let time = self.machine(|machine| machine.state().time())?;
         let age = match consistency {
@@ -278,7 +278,7 @@ impl Context {
         admitted.map_err(|rejection| error::problem(&rejection, now).into())
     }
 
-    /// Has the machine answer; a rejection becomes a status.
+    /// Proposes a command, and converts a rejection to a status.
     pub(crate) async fn write(
         &self,
         body: Body,
@@ -298,7 +298,7 @@ impl Context {
         }
     }
 
-    /// What the machine would answer, by the same code: changes nothing.
+    /// Evaluates a command without applying it.
     pub(crate) async fn consider(&self, body: Body) -> Result<Outcome, Status> {
         self.handle.current().await.map_err(|error| error::read_status(&error))?;
         self.admit(&body)?;
@@ -347,7 +347,7 @@ impl Context {
         self.handle.in_force().map_or(0, |known| known.charter.epoch.get())
     }
 
-    /// The present time, for reading.
+    /// Returns the present time, for reading.
     pub(crate) fn now(&self) -> LogTime {
         self.handle.clock().now()
     }
@@ -371,7 +371,7 @@ fn compare<T: PartialEq + std::fmt::Display>(
     }
 }
 
-/// A span as it travels.
+/// Converts a duration to protobuf.
 pub(crate) fn duration(span: Duration) -> quorate_proto::wkt::Duration {
     quorate_proto::wkt::Duration {
         seconds: i64::try_from(span.as_secs()).unwrap_or(i64::MAX),
@@ -379,16 +379,16 @@ pub(crate) fn duration(span: Duration) -> quorate_proto::wkt::Duration {
     }
 }
 
-/// The name of a signer, refused unless it is the caller's own: an agent speaks for itself only.
+/// Refuses a statement whose signer is not the caller.
 pub(crate) fn own_text(caller: &Identity, signer: &KeyName) -> Result<(), Status> {
     if caller.key_name() == *signer {
         return Ok(());
     }
-    let what = format!("the text is of {signer}, the caller is {caller}");
+    let what = format!("the statement is signed by {signer}, but the caller is {caller}");
     Err(Problem::new(ErrorCode::NotYours, what).with("owner", signer).into())
 }
 
-/// When a PEM file's first certificate expires, in seconds since 1970; `None` if it has none.
+/// Returns the expiry of a PEM file's first certificate, in Unix seconds.
 pub(crate) fn tls_not_after(certificate: &std::path::Path) -> Option<f64> {
     let own = quorate_proto::tls::certificates(certificate).ok()?.into_iter().next()?;
     let (_, own) = X509Certificate::from_der(&own).ok()?;

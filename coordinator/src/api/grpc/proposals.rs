@@ -1,4 +1,4 @@
-//! Proposals: open, get, list, watch, veto.
+//! The `Proposals` service: open, get, list, watch and veto.
 
 use quorate_attest::{
     id::ProposalId, proposal::Proposal, remediation::Kind, signed::Signed, text::Statement as _,
@@ -28,7 +28,7 @@ use crate::replica::{error::malformed, verify};
 /// A proposal's text is at most this long.
 pub(crate) const TEXT_BYTES_MAX: usize = Proposal::BYTES_MAX;
 
-/// Where a page of proposals ended.
+/// The position after a page of proposals.
 enum Cursor {
     Open(ProposalId),
     Leaf(u64),
@@ -50,7 +50,7 @@ impl Proposals for Context {
             return Err(verify::wrong_origin(&proposal.origin, &in_force.charter.origin).into());
         }
         verify::proposal_reason(&self.handle, &proposal)?;
-        // Who gives an action up makes room.
+        // An abandon is accepted even above the quota.
         if proposal.kind != Kind::Abandon {
             self.store.admit_new().map_err(|problem| Status::from(*problem))?;
         }
@@ -63,7 +63,7 @@ impl Proposals for Context {
             (outcome, written.index)
         };
         let Outcome::Opened { proposal: id, novelty, standing } = outcome else {
-            return Err(Status::internal("opening was answered like something else"));
+            return Err(Status::internal("unexpected outcome for a new proposal"));
         };
         let now = self.now();
         let validate_only = request.validate_only;
@@ -216,7 +216,7 @@ fn unknown(id: &ProposalId) -> Status {
 
 fn cursor(page: &Page) -> Result<Option<Cursor>, Status> {
     let foreign =
-        || Status::from(Problem::new(ErrorCode::PageTokenInvalid, "the token is foreign"));
+        || Status::from(Problem::new(ErrorCode::PageTokenInvalid, "the page token does not belong to this list"));
     match page.after().and_then(<[u8]>::split_first) {
         None => Ok(None),
         Some((b'l', index)) => {
@@ -248,7 +248,8 @@ fn token(page: &Page, cursor: &Cursor) -> String {
     page.token(&bytes)
 }
 
-/// Ended proposals below `before`, newest first; and where to go on, if there may be more.
+/// Returns ended proposals below `before`, newest first, and the next position if there may be
+/// more.
 fn ended(
     view: &LeavesView,
     before: u64,
@@ -275,8 +276,8 @@ fn ended(
     (found, (lowest > 0).then_some(lowest))
 }
 
-/// Whether ended proposals are asked for too: only then the log is searched. Agents ask every
-/// second for those that live, whatever the length of the log.
+/// Returns whether the request includes ended proposals, which requires searching the log. Agents
+/// poll for open ones every second.
 fn may_have_ended(request: &ListProposalsRequest) -> bool {
     let lives = |state: &i32| {
         matches!(ProposalState::try_from(*state), Ok(ProposalState::Open | ProposalState::Approved))

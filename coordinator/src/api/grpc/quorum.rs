@@ -1,4 +1,4 @@
-//! The quorum of coordinators: who is there, and handing leadership over.
+//! The `Quorum` service: lists coordinators and transfers leadership.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -81,7 +81,7 @@ impl Quorum for Context {
         };
         let is_voter = view.voters.last().is_some_and(|voters| voters.contains(&to));
         if !is_voter {
-            let what = format!("coordinator {to} is no voter");
+            let what = format!("coordinator {to} is not a voter");
             return Err(Problem::new(ErrorCode::UnknownTarget, what).with("name", to).into());
         }
         if to != self.handle.own() {
@@ -155,7 +155,7 @@ impl Context {
             role: role.into(),
             client_address: self.handle.clients().get(&id).cloned().unwrap_or_default(),
             peer_address: self.peers.get(&id).cloned().unwrap_or_default(),
-            // Whoever has answered the leader follows it in its term.
+            // A peer that has answered the leader is in the leader's term.
             term: if own || heard.is_some() || view.leader == Some(id) { view.term } else { 0 },
             matched_index: matched.unwrap_or(0),
             trails_by: matched.map_or(0, |matched| view.last_index.saturating_sub(matched)),
@@ -169,7 +169,7 @@ impl Context {
     }
 }
 
-/// What this coordinator is to Raft.
+/// Converts a Raft role.
 pub(crate) fn role(role: RaftRole) -> CoordinatorRole {
     match role {
         RaftRole::Leader => CoordinatorRole::Leader,
@@ -179,13 +179,14 @@ pub(crate) fn role(role: RaftRole) -> CoordinatorRole {
     }
 }
 
-/// One sentence of what n, f and k mean.
+/// Describes the fault tolerance of n coordinators with f Byzantine faults.
 pub(crate) fn safety(coordinators: u32, faults: u32) -> String {
     match (coordinators, faults) {
         (_, 0) => "crash-safe; forks are detected, not prevented".to_owned(),
-        (5, 1) => "one lying coordinator is tolerated; with two down Raft applies but nothing is certified"
+        (5, 1) => "one Byzantine coordinator is tolerated; with two down Raft applies but nothing is \
+             certified"
             .to_owned(),
-        (_, 1) => "one lying coordinator is tolerated".to_owned(),
-        (_, faults) => format!("{faults} lying coordinators are tolerated"),
+        (_, 1) => "one Byzantine coordinator is tolerated".to_owned(),
+        (_, faults) => format!("{faults} Byzantine coordinators are tolerated"),
     }
 }

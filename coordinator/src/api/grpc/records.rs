@@ -1,8 +1,8 @@
-//! Records of executed decisions: who may hand one in, and whose host holds one that is not here.
+//! Accepts and serves the records of executed decisions.
 //!
-//! Nothing of a record is believed. It is kept if it is well formed, its agent is the caller, and it
-//! names a decision of this very log that the caller carries out; whoever reads it checks it against
-//! the signed report and the charter.
+//! A record is stored if it is well formed, comes from its own agent, and names a decision of this
+//! log that this agent executes. Its content is unverified: readers check it against the signed
+//! report and the charter.
 
 use quorate_attest::{
     id::Digest,
@@ -19,7 +19,7 @@ use crate::replica::{authority, error::malformed};
 use crate::storage::records::{KeepError, RECORDS_MAX};
 
 impl Context {
-    /// Keeps a record, and answers with its digest.
+    /// Stores a record and returns its digest.
     pub(super) async fn keep_record(
         &self,
         caller: &Identity,
@@ -32,7 +32,7 @@ impl Context {
         let decision = self.decision_of(&record).await?;
         let token = decision.token();
         if !decision.proposal.executor.contains(&record.agent) {
-            let what = format!("{} does not carry out decision {token}", record.agent);
+            let what = format!("{} is not an executor of decision {token}", record.agent);
             return Err(Problem::new(ErrorCode::NotYours, what).with("owner", token).into());
         }
         let digest = Digest::of(&bytes);
@@ -52,13 +52,13 @@ impl Context {
                     .into())
             }
             Err(KeepError::Disk(why)) => {
-                tracing::warn!(%digest, %why, "a record was not kept");
+                tracing::warn!(%digest, %why, "cannot store a record");
                 Err(Status::unavailable(format!("the record cannot be written: {why}")))
             }
         }
     }
 
-    /// The decision whose leaf a record's certificate carries, as it stands in this log.
+    /// Returns the decision whose leaf a record's certificate carries, as it stands in this log.
     async fn decision_of(&self, record: &Record) -> Result<Decision, Status> {
         let field = "record.certificate";
         let proof = TlogProof::parse(record.certificate.as_bytes());
@@ -74,10 +74,10 @@ impl Context {
                 .into());
         };
         if proof.entry().ok() != Some(own.as_slice()) {
-            return Err(malformed(field, format!("leaf {index} of this log is another one")));
+            return Err(malformed(field, format!("leaf {index} of this log differs from the record's")));
         }
         let Ok(Leaf::Decision(decision)) = Leaf::parse(&own) else {
-            return Err(malformed(field, format!("leaf {index} is no decision")));
+            return Err(malformed(field, format!("leaf {index} is not a decision")));
         };
         let proposal = &decision.proposal;
         for (field, same) in [
@@ -90,13 +90,13 @@ impl Context {
             ("record.executors", proposal.executor == record.executors),
         ] {
             if !same {
-                return Err(malformed(field, "the decision in the certificate says another"));
+                return Err(malformed(field, "it does not match the decision in the certificate"));
             }
         }
         Ok(decision)
     }
 
-    /// A record's bytes, or whose host holds it.
+    /// Returns a record, or an error that names the host that holds it.
     pub(super) async fn record(&self, digest: Digest) -> Result<Vec<u8>, Status> {
         let kept = self.records.get(digest).await;
         let kept = kept.map_err(|error| Status::unavailable(error.to_string()))?;
@@ -121,7 +121,7 @@ impl Context {
         .into())
     }
 
-    /// The newest outcome whose report names `digest`.
+    /// Returns the newest outcome whose report names `digest`.
     async fn who_names(&self, digest: Digest) -> Result<Option<Outcome>, Status> {
         let view = self.view()?;
         let found = blocking::run(move || {

@@ -1,4 +1,4 @@
-//! The machine's state as messages: pure functions, no waiting.
+//! Converts the state machine's state to protobuf messages.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +24,7 @@ use super::size_limit;
 use crate::replica::error;
 use crate::signer::Certified;
 
-/// A validator as a tally shows it.
+/// Converts a voter.
 pub(crate) fn voter(charter: &Charter, name: &KeyName, excluded: &str) -> pb::Voter {
     let agent = charter.agent(name);
     let operator = charter.operator(name);
@@ -46,7 +46,7 @@ pub(crate) fn voter(charter: &Charter, name: &KeyName, excluded: &str) -> pb::Vo
     }
 }
 
-/// The votes on a proposal.
+/// Converts the tally of a proposal.
 pub(crate) fn tally(
     charter: &Charter,
     standing: &Standing,
@@ -63,7 +63,7 @@ pub(crate) fn tally(
     }
 }
 
-/// The same without names.
+/// Converts a tally without names.
 pub(crate) fn basic_tally(standing: &Standing) -> pb::Tally {
     pb::Tally {
         state: match standing.tally.result {
@@ -81,7 +81,7 @@ pub(crate) fn basic_tally(standing: &Standing) -> pb::Tally {
     }
 }
 
-/// Everything that holds a decision back.
+/// Converts the blockers of a decision.
 pub(crate) fn refusals(waiting: &[Rejection], now: LogTime) -> Vec<pb::Refusal> {
     waiting.iter().map(|reason| pb::Refusal::from(&error::problem(reason, now))).collect()
 }
@@ -116,7 +116,7 @@ pub(crate) fn fit_commands(
     }
 }
 
-/// What is left of a budget key.
+/// Converts the remainder of a budget.
 pub(crate) fn budget(left: &BudgetLeft, waiting: &[Rejection]) -> pb::Budget {
     let mut shown = pb::Budget {
         key: left.key.to_string(),
@@ -153,7 +153,7 @@ pub(crate) fn narrow(count: u64) -> u32 {
     u32::try_from(count).unwrap_or(u32::MAX)
 }
 
-/// The fields a proposal's text gives, without where it stands.
+/// Converts a proposal's own fields, without its status.
 pub(crate) fn proposal_text(proposal: &Proposal, full: bool) -> pb::Proposal {
     let param = |param: &quorate_attest::proposal::Param| {
         let values = std::iter::once(&param.value).chain(&param.extra);
@@ -220,7 +220,7 @@ pub(crate) fn open_proposal(
     shown
 }
 
-/// What stands between a proposal and a decision.
+/// Converts the tally, blockers and budgets of a proposal.
 pub(crate) fn assessment(
     machine: &Machine,
     proposal: &Proposal,
@@ -261,8 +261,8 @@ pub(crate) fn assessment(
     }
 }
 
-/// The age of the newest fact about a cluster where none is fresh; `None` while any is, and before
-/// the first.
+/// Returns the age of the newest fact about a cluster where none is fresh; `None` while any is, and
+/// before the first.
 fn stale_facts(machine: &Machine, cluster: &ClusterId, now: LogTime) -> Option<Span> {
     let charter = machine.state().ledger()?.charter();
     let seen = machine.state().observations();
@@ -273,8 +273,8 @@ fn stale_facts(machine: &Machine, cluster: &ClusterId, now: LogTime) -> Option<S
     latest.map(|seen| seen.observed).max().map(|newest| now.since(newest))
 }
 
-/// Agents tell facts while a proposal is open; before that a rule judges by old ones. Nobody should
-/// override a rule because of what the next fact changes.
+/// Marks a refusal that rests on stale facts. Agents refresh facts only while a proposal is open,
+/// so operators should not override such a refusal.
 fn judge_by_stale_facts(block: &mut pb::Refusal, age: Span) {
     if block.command.starts_with("quorate override ") {
         block.command.clear();
@@ -284,7 +284,7 @@ fn judge_by_stale_facts(block: &mut pb::Refusal, age: Span) {
     }
 }
 
-/// Members of a cluster that are known to answer, and how many there are.
+/// Counts the members of a cluster that are known to answer, and all members.
 pub(crate) fn answering(machine: &Machine, cluster: &ClusterId, now: LogTime) -> (u32, u32) {
     let Some(ledger) = machine.state().ledger() else { return (0, 0) };
     let members: Vec<_> = ledger.charter().members(cluster).collect();
@@ -294,7 +294,7 @@ pub(crate) fn answering(machine: &Machine, cluster: &ClusterId, now: LogTime) ->
     (narrow(healthy.count() as u64), narrow(members.len() as u64))
 }
 
-/// What is believed of a member now.
+/// Returns a member's current health.
 pub(crate) fn member_health(
     machine: &Machine,
     cluster: &ClusterId,
@@ -313,7 +313,7 @@ pub(crate) fn member_health(
     health(fresh, observers, member)
 }
 
-/// The state of a member, the log's word before what agents say.
+/// Returns a member's state. The log takes precedence over observations.
 pub(crate) fn member_state(
     machine: &Machine,
     cluster: &ClusterId,

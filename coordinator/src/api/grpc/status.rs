@@ -1,4 +1,4 @@
-//! Status: everything a person looks at first, as the asked coordinator sees it.
+//! The `Status` service: an operator's overview, as this coordinator sees it.
 
 use quorate_attest::shell;
 use quorate_attest::{
@@ -35,7 +35,7 @@ impl StatusService for Context {
         let usage = self.store.usage();
         let now = self.now();
         let machine = self.machine(Machine::clone)?;
-        // Its hashes take as long as a snapshot, and no heartbeat must wait for them.
+        // Hashing the state is slow and must not delay heartbeats.
         let status = blocking::run(move || of_machine(&machine, now, request.with_hashes)).await;
         let mut status = status.map_err(|error| Status::internal(error.to_string()))?;
         self.add_presence(&mut status.clusters).await?;
@@ -69,7 +69,7 @@ impl StatusService for Context {
     }
 }
 
-/// The fields that the machine alone answers.
+/// Returns the fields that the machine alone answers.
 fn of_machine(machine: &Machine, now: LogTime, with_hashes: bool) -> GetStatusResponse {
     let mut status = GetStatusResponse {
         machine_version: machine.state().versions().in_force().0,
@@ -132,7 +132,7 @@ fn of_cluster(machine: &Machine, cluster: &ClusterId, now: LogTime) -> Option<pb
     })
 }
 
-/// The incidents whose ladder has ended without success, equal at every coordinator.
+/// Returns an alarm for each incident that is escalated to operators.
 fn escalations(machine: &Machine) -> Vec<pb::Alarm> {
     let Some(ledger) = machine.state().ledger() else { return Vec::new() };
     let alarm = |(cluster, id, incident): (&ClusterId, &IncidentId, &Incident)| {
@@ -168,7 +168,7 @@ fn unable_agents(machine: &Machine) -> Vec<pb::Alarm> {
     ledger.charter().agent.iter().filter_map(alarm).collect()
 }
 
-/// The incidents whose evidence is missing, equal at every coordinator.
+/// Returns an alarm for each incident whose evidence is missing.
 fn unverified(machine: &Machine) -> Vec<pb::Alarm> {
     let Some(ledger) = machine.state().ledger() else { return Vec::new() };
     let alarm = |(cluster, id, incident): (&ClusterId, &IncidentId, &Incident)| {
@@ -187,7 +187,7 @@ fn unverified(machine: &Machine) -> Vec<pb::Alarm> {
     ledger.history().incidents().filter_map(alarm).collect()
 }
 
-/// What was promised to people and missed, equal at every coordinator whose clock is right.
+/// Returns an alarm for each missed incident deadline.
 fn overdue(machine: &Machine, now: LogTime) -> Vec<pb::Alarm> {
     let Some(ledger) = machine.state().ledger() else { return Vec::new() };
     let missed = timers::missed(ledger.history(), now).into_iter().map(|(missed, standing)| {
@@ -210,7 +210,7 @@ fn overdue(machine: &Machine, now: LogTime) -> Vec<pb::Alarm> {
 }
 
 impl Context {
-    /// What a person should look at.
+    /// Collects all alarms.
     async fn alarms(&self, actions: &[pb::Action]) -> Result<Vec<pb::Alarm>, Status> {
         let alarm =
             |name: &str, message: String| pb::Alarm { name: name.to_owned(), message, since: None };

@@ -1,4 +1,4 @@
-//! Votes: verified, replicated, fsynced on a majority, and only then acknowledged.
+//! The `Votes` service. A vote is acknowledged once it is verified and fsynced on a majority.
 
 use quorate_attest::{signed::Signed, vote::Vote};
 use quorate_core::{Body, Novelty, Outcome};
@@ -35,7 +35,7 @@ impl Votes for Context {
             (outcome, written.leaves, written.index)
         };
         let Outcome::Voted { proposal, novelty, standing } = outcome else {
-            return Err(Status::internal("a vote was answered like something else"));
+            return Err(Status::internal("unexpected outcome for a vote"));
         };
         let now = self.now();
         let mut waiting_for = show::refusals(&standing.waiting_for, now);

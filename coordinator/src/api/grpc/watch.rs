@@ -1,7 +1,7 @@
-//! Watches: tasks that follow the state for one caller each, and end with it.
+//! Watches of decisions and proposals, one task per caller.
 //!
-//! A watch resumes by index (leaves, decisions) or starts with a sweep (proposals), so nobody needs
-//! an old one to live: connections may be closed at any age.
+//! A watch resumes by index, or starts with the current proposals, so connections can be closed at
+//! any time.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -33,9 +33,9 @@ use crate::admission::Watching;
 
 /// Without news a watch sends a heartbeat.
 pub(super) const HEARTBEAT: Duration = Duration::from_secs(10);
-/// Decisions a watch keeps an eye on after they were sent: all are looked at before any is let go.
+/// The most sent decisions whose changes a watch follows. All are checked before one is dropped.
 pub(crate) const FOLLOWED_MAX: usize = history::TOGETHER_MAX;
-/// Between two looks of a watch at decisions under way.
+/// The polling interval for running decisions.
 const LOOK_EVERY: Duration = Duration::from_millis(200);
 /// A watch of proposals looks again at most this often, whatever happens.
 const PAUSE: Duration = Duration::from_millis(50);
@@ -63,7 +63,7 @@ pub(super) fn spawn<T: Send + 'static>(
 
 type DecisionEvents = mpsc::Sender<Result<WatchDecisionsResponse, Status>>;
 
-/// Decisions from a leaf index on, each again when it changes.
+/// Streams decisions from a leaf index on, and each again when it changes.
 pub(super) async fn decisions(
     context: Context,
     request: WatchDecisionsRequest,
@@ -95,7 +95,8 @@ pub(super) async fn decisions(
             let (view, catalog, some) = (context.view()?, context.catalog.clone(), some.to_vec());
             let placed = blocking::run(move || history::place(&view, &catalog, &some));
             let placed = placed.await.map_err(|error| Status::internal(error.to_string()))?;
-            // All at once: while a slow watcher is waited for, the live state would outrun the stories.
+            // All at once: while a slow watcher is waited for, the live state would outrun the
+            // histories.
             let shown = placed.into_iter().map(|placed| context.show_decision(placed, full));
             for shown in try_join_all(shown).await? {
                 if !wanted(&shown, &filter) || followed.get(&shown.leaf_index) == Some(&shown) {
@@ -152,7 +153,7 @@ fn decision_leaves(view: &LeavesView, from: u64, to: u64) -> Vec<u64> {
     found
 }
 
-/// Whether the watcher is still there.
+/// Sends a decision. Returns whether the watcher is still connected.
 async fn send_decision(
     events: &DecisionEvents,
     event: watch_decisions_response::Event,
@@ -239,7 +240,7 @@ fn is_ended(proposal: &pb::Proposal) -> bool {
     )
 }
 
-/// Whether the watcher is still there.
+/// Sends a proposal. Returns whether the watcher is still connected.
 async fn send_proposal(events: &ProposalEvents, event: ProposalEvent) -> bool {
     events.send(Ok(WatchProposalsResponse { event: Some(event) })).await.is_ok()
 }

@@ -14,7 +14,7 @@ const TRAILS_MAX: u64 = 1_000;
 
 type Answer = (StatusCode, String);
 
-/// 200 while this process turns and its store takes writes.
+/// Answers 200 while the process responds and its store accepts writes.
 pub(super) async fn livez(State(state): State<HttpState>) -> Answer {
     match state.handle.faulted() {
         None => (StatusCode::OK, "ok\n".to_owned()),

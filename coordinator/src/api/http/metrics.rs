@@ -1,4 +1,4 @@
-//! `/metrics`: what is read from the replicated state is set at the moment it is asked for.
+//! `/metrics`. Gauges of the replicated state are set on each scrape.
 
 use axum::{extract::State, http::header, response::IntoResponse};
 use metrics::{counter, gauge};
@@ -39,7 +39,7 @@ pub(super) async fn metrics(State(state): State<HttpState>) -> impl IntoResponse
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], recorder.render())
 }
 
-/// Counts as Prometheus wants them; exact up to 2^53.
+/// Converts a count for Prometheus; exact up to 2^53.
 #[expect(clippy::cast_precision_loss, reason = "metrics are floating point")]
 fn float(count: u64) -> f64 {
     count as f64
@@ -110,7 +110,7 @@ fn record(machine: &Machine, now: LogTime) {
     }
 }
 
-/// What people are asked about: ladders that have ended, recoveries without evidence, promises missed.
+/// Sets the gauges of escalated, unverified and overdue incidents.
 fn record_incidents(history: &History, cluster: &ClusterId, now: LogTime) {
     let own = || history.incidents().filter(|(of, _, _)| *of == cluster);
     let escalated = own().filter(|(_, _, incident)| incident.escalated.is_some()).count();
@@ -148,7 +148,7 @@ fn seconds_since(now: LogTime, since: LogTime) -> f64 {
     float(now.since(since).get()) / 1_000.0
 }
 
-/// The word of the alert for what an approval waits for.
+/// Returns the label for what an approval waits for.
 fn waits_for(reason: &Rejection) -> &'static str {
     match reason.reason() {
         "SLOT_BUSY" => "slot",

@@ -15,7 +15,7 @@ use crate::{
     storage::{catalog::Catalog, records::Records, store_watch::StoreWatch},
 };
 
-/// What the HTTP side reads.
+/// The state shared by the HTTP routes.
 #[derive(Clone)]
 pub struct HttpState {
     /// The coordinator.
@@ -28,11 +28,11 @@ pub struct HttpState {
     pub store: StoreWatch,
     /// The records of executed decisions.
     pub records: Records,
-    /// Where decisions stand.
+    /// The index of decisions.
     pub catalog: Catalog,
 }
 
-/// Every HTTP path of the public port.
+/// Builds the HTTP routes of the public port.
 pub fn router(state: HttpState) -> Router {
     Router::new()
         .route("/livez", get(health::livez))

@@ -18,7 +18,7 @@ use super::HttpState;
 const FOR_EVER: &str = "public, max-age=31536000, immutable";
 const FOR_A_MOMENT: &str = "no-cache";
 
-/// The newest certified head.
+/// Returns the newest certified head.
 pub(super) async fn checkpoint(State(state): State<HttpState>) -> Response {
     let certified = state.signer.certified().borrow().clone();
     match certified {
@@ -36,7 +36,7 @@ pub(super) async fn checkpoint(State(state): State<HttpState>) -> Response {
 /// A tile of hashes or a bundle of entries, as far as it is certified.
 pub(super) async fn tile(State(state): State<HttpState>, Path(path): Path<String>) -> Response {
     let Ok(tile) = format!("tile/{path}").parse::<Tile>() else {
-        return (StatusCode::BAD_REQUEST, "this is no tile path\n").into_response();
+        return (StatusCode::BAD_REQUEST, "this is not a tile path\n").into_response();
     };
     let certified = state.signer.certified().borrow().as_ref().map_or(0, |head| head.size);
     let size = TreeSize::new(certified).unwrap_or(TreeSize::MIN);

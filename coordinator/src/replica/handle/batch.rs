@@ -1,8 +1,7 @@
-//! Group commit for the whole quorum: what is asked while entries are replicated goes out together.
+//! Batches the commands that arrive while earlier entries are replicated.
 //!
-//! A round costs a transaction and an fsync on every disk and a message to each follower and back,
-//! however many entries it carries. Whoever comes alone waits for nobody. Each command stays an entry
-//! of its own, with an answer of its own.
+//! A round costs one fsync per disk and one round trip per follower, regardless of its size. A
+//! single command does not wait. Each command remains its own entry with its own answer.
 
 use std::time::Duration;
 
@@ -18,23 +17,23 @@ use crate::replica::raft::Raft;
 
 /// The most commands in one batch.
 const BATCH_MAX: usize = 256;
-/// A batch waits no longer for the one before it: over a long way, or on slow disks, several travel.
+/// The longest wait for the previous batch. With slow links or disks, several are in flight.
 const WAIT_MAX: Duration = Duration::from_millis(10);
 
 type Answer = oneshot::Sender<WriteResult<TypeConfig>>;
 
-/// The way into Raft's log.
+/// The queue into Raft's log.
 pub(super) struct Batches(mpsc::Sender<(Proposed, Answer)>);
 
 impl Batches {
-    /// Its task ends when this is dropped.
+    /// Starts the batching task, which ends when this is dropped.
     pub(super) fn start(raft: Raft) -> Self {
         let (commands, queue) = mpsc::channel(BATCH_MAX);
         tokio::spawn(append(raft, queue));
         Self(commands)
     }
 
-    /// Raft's answer to `command`; `None` if Raft has ended.
+    /// Submits `command` and returns Raft's answer, or `None` if Raft has stopped.
     pub(super) async fn write(&self, command: Proposed) -> Option<WriteResult<TypeConfig>> {
         let (answer, answered) = oneshot::channel();
         self.0.send((command, answer)).await.ok()?;

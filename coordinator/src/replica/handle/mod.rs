@@ -1,8 +1,7 @@
-//! The coordinator as its services see it: propose, read, watch.
+//! The services' interface to the replica: propose, read and watch.
 //!
-//! `propose`: a write goes to the leader, once, and there into a `batch`. `read`: a read that must
-//! be current asks the leader first. Here is what both stand on, and what services may know of
-//! Raft.
+//! `propose` sends a write to the leader, which adds it to a `batch`. `read` confirms linearizable
+//! reads with the leader.
 
 mod batch;
 mod lag;
@@ -41,7 +40,7 @@ use crate::{
     transport::peers::Peers,
 };
 
-/// Everything a service needs. Cheap to clone.
+/// A handle to the replica. Cheap to clone.
 #[derive(Clone)]
 pub struct Handle {
     inner: Arc<Inner>,
@@ -53,9 +52,9 @@ struct Inner {
     /// Held while `in_force` is refreshed.
     refreshing: watch::Sender<()>,
     roster: Roster,
-    /// Who led when this replica last took a message of a leader, and when that was.
+    /// The leader whose message was accepted last, and the time of that.
     heard: watch::Sender<Option<(u64, Instant)>>,
-    /// Whether this leader keeps from renewing the leases of its followers.
+    /// Whether this leader has stopped renewing its followers' leases.
     is_quiet: AtomicBool,
     /// The term in which this replica ordered a transfer of its leadership, and when.
     resigned: watch::Sender<Option<(u64, Instant)>>,
@@ -66,11 +65,11 @@ struct Inner {
     batches: batch::Batches,
 }
 
-/// What a [`Handle`] is made of.
+/// The inputs of a [`Handle`].
 pub struct Parts {
     /// The replica.
     pub raft: Raft,
-    /// The machine it applies to.
+    /// The state machine.
     pub machine: MachineHandle,
     /// The decision log.
     pub leaves: Leaves,
@@ -84,14 +83,14 @@ pub struct Parts {
     pub network: NetworkName,
     /// Public addresses by id.
     pub clients: BTreeMap<u64, String>,
-    /// How many calls may be under way at once.
+    /// The concurrency permits.
     pub places: Places,
-    /// How long a silent leader, or a silent majority, is still believed to be there.
+    /// The timeout after which a silent leader or majority counts as gone.
     pub patience: Duration,
 }
 
 impl Handle {
-    /// A handle over `parts`. Call it inside a tokio runtime.
+    /// Creates a handle. Call it inside a tokio runtime.
     pub fn new(parts: Parts) -> Self {
         let inner = Inner {
             in_force: watch::Sender::new(None),
@@ -108,32 +107,32 @@ impl Handle {
         Self { inner: Arc::new(inner) }
     }
 
-    /// The replica.
+    /// Returns the replica.
     pub(crate) fn raft(&self) -> &Raft {
         &self.inner.parts.raft
     }
 
-    /// The other coordinators.
+    /// Returns the other coordinators.
     pub fn peers(&self) -> &Peers {
         &self.inner.parts.peers
     }
 
-    /// The decision log.
+    /// Returns the decision log.
     pub fn leaves(&self) -> &Leaves {
         &self.inner.parts.leaves
     }
 
-    /// How many calls are under way.
+    /// Returns the concurrency permits.
     pub(crate) fn places(&self) -> &Places {
         &self.inner.parts.places
     }
 
-    /// The local clock.
+    /// Returns the local clock.
     pub fn clock(&self) -> &Clock {
         &self.inner.parts.clock
     }
 
-    /// The network's name.
+    /// Returns the network's name.
     pub fn network(&self) -> &NetworkName {
         &self.inner.parts.network
     }
@@ -148,7 +147,7 @@ impl Handle {
         &self.inner.parts.clients
     }
 
-    /// The charter in force with its keys; `None` before the first.
+    /// Returns the charter in force with its keys; `None` before the first.
     pub fn in_force(&self) -> Option<Arc<InForce>> {
         self.inner.in_force.borrow().clone()
     }
@@ -160,7 +159,8 @@ impl Handle {
             let known = self.in_force();
             let read = self.machine(move |machine| {
                 let charter = machine.state().ledger()?.charter();
-                // Not by its epoch: another snapshot may have another charter of the same.
+                // Compare whole charters: another snapshot may have a different one of the same
+                // epoch.
                 known.is_none_or(|known| known.charter != *charter).then(|| charter.clone())
             });
             if let Ok(Some(charter)) = read {
@@ -180,9 +180,9 @@ impl Handle {
         self.inner.parts.patience
     }
 
-    /// How long ago this replica last knew itself to be current: on the leader since a quorum
-    /// confirmed it, elsewhere since the leader was last heard or since it named a committed entry that
-    /// is still not applied here. As long as nothing is known, the longest there is.
+    /// Returns the time since this replica was last known to be current, or the maximum if never.
+    /// The leader counts from its last quorum confirmation. A follower counts from the leader's
+    /// last message, or from a commit that it has not applied yet.
     pub fn age(&self) -> Duration {
         let heard = self.inner.heard.borrow().map(|(_, at)| at.elapsed());
         let heard = heard.map(|age| age.max(self.inner.commit_lag.age(self.applied_index())));
@@ -211,17 +211,17 @@ impl Handle {
         (clock::is_ahead(theirs, ours) || clock::is_ahead(ours, theirs)).then_some(leader)
     }
 
-    /// A message of `leader` has passed every check.
+    /// Records a valid message from `leader`.
     pub(crate) fn hear(&self, leader: u64) {
         self.inner.heard.send_replace(Some((leader, Instant::now())));
     }
 
-    /// Whether this is the vote by which this replica is led: not that of a leader deposed since.
+    /// Returns whether `vote` is that of the current leader.
     pub(crate) fn follows(&self, vote: &Vote) -> bool {
         self.raft().metrics().borrow_watched().vote == *vote
     }
 
-    /// The fault that stopped this replica, if one did.
+    /// Returns the fault that stopped this replica, if one did.
     pub fn faulted(&self) -> Option<String> {
         self.inner.parts.fault.get().map(|fault| fault.to_string())
     }
@@ -232,8 +232,8 @@ impl Handle {
         read.map_err(|error| ReadError::Faulted { fault: error.to_string() })
     }
 
-    /// The leader this replica knows, itself included. With pre-votes Raft goes on naming one that has
-    /// died until another is elected, so who is silent for too long leads nobody here.
+    /// Returns the known leader, which may be this replica. With pre-votes Raft keeps naming a dead
+    /// leader until another is elected, so one that has timed out is not returned.
     pub fn leader(&self) -> Option<u64> {
         let (known, term) = {
             let metrics = self.raft().metrics();
@@ -241,7 +241,7 @@ impl Handle {
             (metrics.current_leader?, metrics.current_term)
         };
         if known == self.own() {
-            // A leader that nobody can connect to never learns that its successor was elected.
+            // An unreachable leader never learns that its successor was elected.
             let resigned = *self.inner.resigned.borrow();
             let has_left =
                 resigned.is_some_and(|(of, at)| of == term && at.elapsed() > self.patience());
@@ -253,24 +253,24 @@ impl Handle {
         is_heard.then_some(known)
     }
 
-    /// A leader that is quiet confirms no reads: that would renew the leases of its followers.
+    /// Stops or resumes confirming reads, which would renew the followers' leases.
     pub(crate) fn set_quiet(&self, is_quiet: bool) {
         self.inner.is_quiet.store(is_quiet, Ordering::Relaxed);
     }
 
-    /// Whether others may know more by now: this replica hears of no leader, or it leads and hears of no
+    /// Returns whether others may be ahead: this replica has lost its leader or, as leader, its
     /// majority.
     pub(crate) fn may_be_behind(&self) -> bool {
         self.leader().is_none() || self.age() > self.inner.parts.patience
     }
 
-    /// Whether this replica leads, as far as it knows.
+    /// Returns whether this replica leads, as far as it knows.
     pub fn leads(&self) -> bool {
         self.leader() == Some(self.own())
     }
 
-    /// The time that a command gets which is written now; `None` if a majority would refuse it, and the
-    /// entry would be in the way of all that follow.
+    /// Returns the timestamp for a new command, or `None` if a majority would refuse it, which
+    /// would block all later entries.
     pub(crate) fn stamp(&self) -> Option<LogTime> {
         let now = self.clock().now();
         let clocks = self.peers().desk().clocks();
@@ -282,17 +282,17 @@ impl Handle {
         (takers > voters / 2).then_some(now)
     }
 
-    /// How often the machine came from a snapshot.
+    /// Returns a watch that counts restores from snapshots.
     pub(crate) fn restored(&self) -> watch::Receiver<u64> {
         self.inner.parts.machine.restored()
     }
 
-    /// What a person should look at, raised from now on.
+    /// Subscribes to new alarms.
     pub(crate) fn alarms(&self) -> broadcast::Receiver<Raised> {
         self.inner.parts.machine.alarms()
     }
 
-    /// The last applied entry; changes after its leaves can be read.
+    /// Returns the last applied entry; changes after its leaves can be read.
     pub fn applied(&self) -> watch::Receiver<Option<LogId>> {
         self.inner.parts.machine.applied()
     }
@@ -302,8 +302,8 @@ impl Handle {
         self.inner.parts.machine.applied().borrow().map_or(0, |log_id| log_id.index)
     }
 
-    /// Whether this disk holds every entry that was applied. `committed` may run ahead of the local
-    /// fsync; what is signed must not.
+    /// Returns whether this disk holds every entry that was applied. `committed` may run ahead of
+    /// the local fsync; what is signed must not.
     pub fn is_flushed(&self) -> bool {
         let applied = *self.inner.parts.machine.applied().borrow();
         let flushed = self.raft().watch_log_progress().get();
@@ -334,7 +334,7 @@ impl Handle {
         self.raft().wait_for_recovery(None).await.is_ok()
     }
 
-    /// The follower that trails least.
+    /// Returns the follower that trails least.
     pub fn most_current_follower(&self) -> Option<u64> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
@@ -344,8 +344,8 @@ impl Handle {
         others.max_by_key(|(_, matched)| matched.map(|log_id| log_id.index)).map(|(id, _)| *id)
     }
 
-    /// The voter after `last`, by id and around, of those that have every committed entry. `None`
-    /// unless this replica leads, or if none has.
+    /// Returns the voter after `last`, by id and around, of those that have every committed entry.
+    /// `None` unless this replica leads, or if none has.
     pub(crate) fn current_follower_after(&self, last: Option<u64>) -> Option<u64> {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
@@ -361,10 +361,9 @@ impl Handle {
         next.or(current.first()).copied()
     }
 
-    /// What this replica knows that `peer` has made durable: the highest committed entry it has
-    /// acknowledged to us as the leader, and the highest term in which it voted for us. 0 if
-    /// nothing is known. Only committed entries count: an uncommitted one may have been truncated
-    /// rightly.
+    /// Returns what `peer` is known to have made durable: the highest committed entry it
+    /// acknowledged to us, and the highest term in which it voted for us, or 0. Uncommitted entries
+    /// do not count, because they may be truncated legitimately.
     pub(crate) fn acknowledged_by(&self, peer: u64) -> (u64, u64) {
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();

@@ -1,7 +1,7 @@
-//! Writes: to the leader, once, and every answer of openraft mapped in one table.
+//! Writes: appended here if this replica leads, or else forwarded once to the leader.
 //!
-//! Here if this replica leads, else by one forwarded call. An unknown outcome is called unknown,
-//! never failed: repeating it under the same request id has one effect at most.
+//! An unknown outcome is reported as unknown, never as failed. A retry with the same request id has
+//! at most one effect.
 
 use std::time::Duration;
 
@@ -27,10 +27,10 @@ pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_millis(4_500);
 /// How long a forwarded write may wait until this replica has applied it too.
 const CATCH_UP: Duration = Duration::from_secs(1);
 
-/// What is asked of the machine, by whom.
+/// A command body with its caller.
 #[derive(Debug, Clone)]
 pub struct Asked {
-    /// What.
+    /// The operation.
     pub body: Body,
     /// The authenticated caller; `None` for the coordinator itself.
     pub caller: Option<KeyName>,
@@ -39,7 +39,7 @@ pub struct Asked {
 }
 
 impl Asked {
-    /// Asked by this coordinator itself.
+    /// Creates a submission by this coordinator itself.
     pub fn internally(body: Body) -> Self {
         Self { body, caller: None, request_id: None }
     }
@@ -50,7 +50,7 @@ impl Asked {
     }
 }
 
-/// The digest of what is asked: an id that comes back with another one is refused.
+/// Returns the body's digest, which detects a reused request id.
 fn body_digest(body: &Body) -> Digest {
     Digest::of(&encode_body(body))
 }
@@ -73,28 +73,28 @@ pub struct Written {
     pub index: u64,
 }
 
-/// Why a write was not answered by the machine.
+/// The reason why a write got no answer from the state machine.
 #[derive(Debug, thiserror::Error)]
 pub enum ProposeError {
-    /// Another coordinator leads and could not be asked. Nothing was appended.
+    /// The leader could not be reached. Nothing was appended.
     #[error("coordinator {leader} leads, and this one could not reach it: {why}")]
     NotLeader {
         /// The leader.
         leader: u64,
-        /// What happened.
+        /// The cause.
         why: String,
     },
-    /// Nobody leads, or the leader cannot reach a majority. Nothing was appended.
+    /// There is no leader with a majority. Nothing was appended.
     #[error("no coordinator leads with a majority")]
     NoQuorum,
-    /// This replica leads, and its clock is so far ahead that a majority would refuse the entry. Nothing
-    /// was appended; somebody else leads soon.
+    /// This leader's clock is so far ahead that a majority would refuse the entry. Nothing was
+    /// appended, and another leader will be elected.
     #[error("this coordinator leads, and its clock is more than 2 s ahead of a majority's")]
     ClockAhead,
     /// Appended, but whether it will be committed is not known.
     #[error("whether the request took effect is not known: {why}")]
     OutcomeUnknown {
-        /// What happened.
+        /// The cause.
         why: String,
     },
     /// The command is larger than an entry may be. Nothing was appended.
@@ -103,7 +103,7 @@ pub enum ProposeError {
     /// This replica has stopped.
     #[error("this replica has stopped: {fault}")]
     Faulted {
-        /// Why.
+        /// The fault.
         fault: String,
     },
     /// The leader refused the forwarded call with a status of its own.
@@ -112,7 +112,7 @@ pub enum ProposeError {
 }
 
 impl Handle {
-    /// Has the machine answer `asked`, through the Raft log.
+    /// Submits a command through the Raft log and returns its result.
     pub async fn propose(&self, asked: Asked) -> Result<Written, ProposeError> {
         let deadline = Instant::now() + WRITE_TIMEOUT;
         let is_amendment = matches!(asked.body, Body::Amend(_));
@@ -158,23 +158,22 @@ impl Handle {
         let response = written
             .map_err(|_| ProposeError::OutcomeUnknown { why: "no answer in time".to_owned() })?
             .ok_or_else(|| ProposeError::Faulted {
-                fault: self.faulted().unwrap_or_else(|| "Raft has ended".to_owned()),
+                fault: self.faulted().unwrap_or_else(|| "Raft has stopped".to_owned()),
             })?
             .map_err(refused)?;
         Failpoint::CommandApplied.reach();
         answer(response.response, response.log_id)
     }
 
-    /// The answer to a client's command that would change nothing: a refusal, or what was said
-    /// before. It needs no entry, so that bad input leaves no trace; but it must be current, so a
-    /// quorum confirms first that this replica leads.
+    /// Answers a rejected or repeated command without a Raft entry, so that bad input leaves no
+    /// trace. A quorum first confirms that this replica leads.
     async fn answer_without_entry(
         &self,
         asked: &Asked,
         request: Option<&Request>,
     ) -> Option<Written> {
         asked.caller.as_ref()?;
-        // Twice: most commands are worth an entry, and only the others wait for the quorum.
+        // Evaluated twice, so that only commands without an entry wait for the quorum.
         let _provisional = self.consider(&asked.body, request)?;
         self.current().await.ok()?;
         let outcome = self.consider(&asked.body, request)?;
@@ -182,7 +181,7 @@ impl Handle {
         Some(Written { outcome, leaves: 0..0, term: view.term, index: view.applied_index })
     }
 
-    /// The answer to a command that is not worth an entry.
+    /// Returns the answer to a command that is not worth an entry.
     fn consider(
         &self,
         body: &Body,
@@ -193,13 +192,14 @@ impl Handle {
             if let Some(answered) = request.and_then(|request| machine.answered(request)) {
                 return Some(answered);
             }
-            // Before the first charter everything is refused, and that says nothing about it.
+            // Before the first charter every command is rejected, which says nothing about this
+            // one.
             machine.state().ledger()?;
             if machine.is_new_vote(body) {
                 return None;
             }
             let considered = machine.consider(now, body);
-            // A wrong clock of ours must refuse nothing alone: log time has to agree.
+            // Our clock may be wrong, so a rejection must also hold at log time.
             let is_worth = considered.is_worth_an_entry()
                 || machine.consider(machine.state().time(), body).is_worth_an_entry();
             (!is_worth).then_some(considered.outcome)
@@ -245,8 +245,8 @@ impl Handle {
         Ok(written)
     }
 
-    /// Waits a moment until this replica has applied `index`, so that who wrote through it also
-    /// reads it here. Not required for safety: a read that must be current asks for it.
+    /// Waits briefly until this replica has applied `index`, so that a client reads its own write.
+    /// Not needed for safety: linearizable reads check for themselves.
     async fn applied_here(&self, index: u64) {
         let wait = self.raft().wait(Some(CATCH_UP));
         if wait.applied_index_at_least(Some(index), "forwarded write").await.is_err() {
@@ -254,8 +254,8 @@ impl Handle {
         }
     }
 
-    /// A command another coordinator forwarded to us, the leader: verified as at our own door,
-    /// since that coordinator may lie. It is not forwarded again.
+    /// Handles a forwarded command on the leader. It is verified again, because the peer may be
+    /// Byzantine, and never forwarded further.
     pub(crate) async fn forwarded(
         &self,
         peer: u64,
@@ -300,7 +300,7 @@ impl Handle {
     }
 }
 
-/// Whose places a forwarded command takes: those it would have taken at our own door.
+/// Returns the lane that the command would have taken if sent here directly.
 fn lane(body: &Body) -> admission::Lane {
     use admission::Lane;
     match body {
@@ -317,7 +317,7 @@ fn lane(body: &Body) -> admission::Lane {
         | Body::Pause(_)
         | Body::Amend(_)
         | Body::Continue { .. } => Lane::Texts,
-        // Coordinators say these for themselves.
+        // Coordinators submit these for themselves.
         Body::Found(_)
         | Body::Refuse(_)
         | Body::Support { .. }
@@ -326,7 +326,7 @@ fn lane(body: &Body) -> admission::Lane {
     }
 }
 
-/// Why an append here failed: forward it, or tell the caller.
+/// The reason why a local append failed.
 enum WriteError {
     ForwardTo(u64),
     Refused(ProposeError),
@@ -338,7 +338,7 @@ impl From<ProposeError> for WriteError {
     }
 }
 
-/// What a failed call to the leader means.
+/// Maps the status of a failed call to the leader.
 fn forward_failed(status: Status) -> ProposeError {
     let is_ours = !status.details().is_empty();
     match status.code() {
@@ -368,7 +368,7 @@ fn forward_failed(status: Status) -> ProposeError {
     }
 }
 
-/// openraft's answers to a write, each with its meaning.
+/// Maps openraft's write errors.
 fn refused(error: ClientWriteError<TypeConfig>) -> WriteError {
     match error {
         ClientWriteError::ForwardToLeader(ForwardToLeader { leader_id: Some(leader), .. }) => {
@@ -396,7 +396,7 @@ fn answer(reply: Reply, log_id: LogId) -> Result<Written, WriteError> {
             Ok(Written { outcome, leaves, term: log_id.leader_id.term, index: log_id.index })
         }
         Reply::Nothing => {
-            let why = "a command was answered like a blank entry".to_owned();
+            let why = "a command was answered as a blank entry".to_owned();
             Err(ProposeError::OutcomeUnknown { why }.into())
         }
     }

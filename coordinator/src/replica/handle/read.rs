@@ -24,7 +24,7 @@ pub(crate) const READ_TIMEOUT: Duration = Duration::from_secs(3);
 /// Of that, a leader waits so long for its majority.
 const CONFIRM_WITHIN: Duration = Duration::from_millis(1_500);
 
-/// Why a read cannot be shown to be current.
+/// The reason why a read could not be confirmed as current.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
     /// No leader with a majority confirmed it in time.
@@ -33,7 +33,7 @@ pub enum ReadError {
     /// This replica has stopped.
     #[error("this replica has stopped: {fault}")]
     Faulted {
-        /// Why.
+        /// The fault.
         fault: String,
     },
 }
@@ -67,7 +67,7 @@ impl Handle {
         }
     }
 
-    /// The leader's read index, for a follower that asks.
+    /// Returns the leader's read index, for a follower that asks.
     pub(crate) async fn leader_read_index(&self) -> Result<ReadLogId, Status> {
         self.read_index().await.map_err(|error| error::read_status(&error))
     }

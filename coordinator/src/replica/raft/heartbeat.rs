@@ -1,8 +1,7 @@
-//! Heartbeats on one open stream for each peer.
+//! Sends heartbeats on one long-lived stream per peer.
 //!
-//! openraft asks for a fresh stream for each heartbeat. Opening one costs several times the message:
-//! headers both ways, routing, trailers, ten times a second for each peer, and that is what an idle
-//! quorum spends its time on. So the stream of the last heartbeat stays open for the next one.
+//! openraft requests a new stream for each heartbeat. Opening one costs several times the message
+//! and would dominate an idle coordinator's CPU time, so the stream is reused.
 
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 use quorate_proto::pb::raft::v1::Message;
@@ -13,17 +12,17 @@ use tonic::{Status, Streaming};
 
 use super::network::{PeerLane, RpcResult};
 
-/// A stream on which no answer is owed.
+/// A stream with no outstanding answer.
 pub(super) struct Line {
     requests: mpsc::Sender<Message>,
     answers: Streaming<Message>,
 }
 
 impl PeerLane {
-    /// One heartbeat and its answer.
+    /// Sends one heartbeat and returns the answer.
     ///
-    /// While the answer is owed nobody holds the line: whoever gives up waiting closes it, so a late
-    /// answer is never taken for that of the next heartbeat.
+    /// The call owns the stream meanwhile, so cancelling it closes the stream, and a late answer is
+    /// never mistaken for the next one.
     pub(super) async fn beat(
         &mut self,
         request: &AppendEntriesRequest<TypeConfig>,
@@ -55,7 +54,7 @@ impl PeerLane {
     }
 }
 
-/// The peer closed the line, as it does when it stops.
+/// Returns the error for a stream that the peer closed, as it does when it stops.
 fn ended() -> Status {
     Status::unavailable("the stream of heartbeats has ended")
 }

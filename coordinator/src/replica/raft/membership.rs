@@ -1,15 +1,12 @@
-//! The charter is the only source of Raft's membership.
+//! Reconciles Raft's membership with the charter, its only source.
 //!
-//! A loop on the leader compares the coordinators of the charter in force with Raft's membership
-//! and takes the next step: new ones as learners, then, once they have caught up, one joint change
-//! to exactly that set, then the removal of those who left. Nothing waits for a coordinator that
-//! does not answer: the loop looks again when the charter or Raft's own state changes. What a crash
-//! interrupts the next leader finishes.
+//! The leader adds new coordinators as learners, makes one joint change once they have caught up,
+//! and then removes those that left. It never blocks on a silent coordinator, but retries when the
+//! charter or Raft's state changes. The next leader finishes an interrupted change.
 //!
-//! A leader takes no step before it has applied an entry of its own term, and with it everything
-//! that earlier leaders committed, and the membership it computes the step from. The step itself
-//! has that leadership and that membership as its precondition, so two leaders cannot interleave
-//! and no leader returns to a charter that was replaced.
+//! A leader acts only after applying an entry of its own term, and so everything committed before.
+//! Each step is conditional on that leadership and membership, so two leaders cannot interleave,
+//! and none returns to a replaced charter.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -32,11 +29,11 @@ use tokio_util::sync::CancellationToken;
 use super::Raft;
 use crate::replica::handle::Handle;
 
-/// Between two looks when nothing announces a change.
+/// The polling interval without notifications.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// After a step that failed or has to be repeated.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// Raft's metrics change several times for each entry: so long they are left to it.
+/// The debounce time for Raft's metrics, which change several times per entry.
 const GATHER: Duration = Duration::from_millis(50);
 /// A learner that trails the leader's log by no more than this holds up no commit as a voter.
 const TRAILS_MAX: u64 = 100;
@@ -66,8 +63,7 @@ pub fn roster(charter: &Charter) -> Roster {
     ids.filter_map(|(id, name)| Some((id?, name.to_string()))).collect()
 }
 
-/// Follows the charter until `stop`; does nothing while this replica does not lead. `charters`
-/// tells that another one may be in force.
+/// Follows the charter while this replica leads, until `stop`. `charters` signals amendments.
 pub async fn reconcile(
     handle: Handle,
     mut charters: watch::Receiver<u64>,
@@ -94,18 +90,18 @@ pub async fn reconcile(
     }
 }
 
-/// What the next step is computed from, besides the charter.
+/// The Raft state from which the next step is computed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Sight {
-    /// As whom this replica leads, once it has applied everything that earlier leaders committed.
+    /// This replica's leader id, once it has applied everything that earlier leaders committed.
     leads: Option<CommittedLeaderId>,
     membership: Arc<StoredMembership>,
-    /// Who holds the leader's log but for a few entries.
+    /// The nodes that have nearly all of the leader's log.
     caught_up: BTreeSet<u64>,
 }
 
 impl Sight {
-    /// Copies no membership: it is asked at every change of Raft's metrics, each heartbeat's too.
+    /// Avoids copying the membership, since it runs on every change of Raft's metrics.
     fn of(metrics: &RaftMetrics<TypeConfig>) -> Self {
         let membership = Arc::clone(&metrics.membership_config);
         let leads = metrics.last_applied.filter(|applied| {
@@ -124,14 +120,14 @@ impl Sight {
     }
 }
 
-/// Whoever never answered has matched nothing and is not caught up, however short the log is.
+/// Returns whether a node has caught up. One that never answered has not, however short the log.
 fn is_caught_up(matched: Option<LogId>, last_index: u64) -> bool {
     matched.is_some_and(|log_id| log_id.index.saturating_add(TRAILS_MAX) >= last_index)
 }
 
-/// Resolves once the replica sees something else than `sight`, or Raft has ended.
+/// Resolves once Raft's state differs from `sight`, or Raft has stopped.
 async fn changes(raft: &Raft, sight: &Sight) {
-    // Only a leader takes steps: nobody else is woken by every heartbeat.
+    // Only a leader takes steps, so followers are not woken by every heartbeat.
     let leads = |now: &RaftServerMetrics<TypeConfig>| now.state == ServerState::Leader;
     drop(raft.server_metrics().wait_until(leads).await);
     let mut metrics = raft.metrics();

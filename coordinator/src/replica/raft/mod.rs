@@ -1,13 +1,8 @@
 //! Raft between coordinators: openraft over tonic.
 //!
-//! This folder, `handle` and the crate `quorate-store` are the only places that name an openraft
-//! type. Reading order: [`peers`] (who is where, one channel per lane), [`envelope`] (who speaks to
-//! whom, in which log), [`network`] (what we send), `heartbeat` (on one open stream), `confirmed`
-//! (whose answer lets a leader serve a read), `piggyback` (commits travel with entries), [`timer`]
-//! (when to beat, when to stand for election), [`server`] (what we accept), `roster` (from which peers),
-//! [`clock_door`] (entries
-//! from the future are lost messages), [`peer_clocks`] (so none is written), [`membership`] (the
-//! charter is the only source), [`rollback`] (what is asked before the first message).
+//! [`network`] sends and [`server`] receives, after `roster` has authorized the peer and
+//! [`skew_check`] has checked the entries' times. [`timer`] drives heartbeats and elections,
+//! [`membership`] follows the charter, and [`rollback`] checks the disk at start.
 
 mod heartbeat;
 pub mod membership;
@@ -35,18 +30,19 @@ pub use self::skew_check as clock_door;
 use crate::runtime::config::RaftConfig;
 pub use crate::transport::{envelope, peer_clocks, peers};
 
-/// What is logged by default. openraft's core would tell of every heartbeat; its engine tells of votes and roles.
+/// The default log filter. openraft's core would log every heartbeat; its engine logs votes and
+/// roles.
 pub const LOG_FILTER: &str = "info,openraft::core::raft_core=warn";
 
 /// The replica.
 pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
-/// What openraft is run with.
+/// Builds openraft's configuration.
 pub fn config(network: &str, raft: &RaftConfig) -> Result<Arc<openraft::Config>, ConfigError> {
     openraft::Config {
         cluster_name: network.to_owned(),
-        // The timers are ours. That leaves three numbers one meaning each: how long the answer to a
-        // heartbeat may take, how long that to a candidate, and the leader's lease.
+        // We run the timers, so these three values only set the heartbeat timeout, the vote timeout
+        // and the leader's lease.
         enable_tick: false,
         heartbeat_interval: raft.election_min_ms / 2,
         election_timeout_min: raft.election_min_ms - 1,
@@ -59,9 +55,8 @@ pub fn config(network: &str, raft: &RaftConfig) -> Result<Arc<openraft::Config>,
         replication_lag_threshold: raft.snapshot_entries * 2,
         install_snapshot_timeout: 10_000,
         allow_log_reversion: Some(false),
-        // Left out it means yes. A leader sends entries while its own disk still writes them: one that
-        // came back as the leader of the same term, without what its disk had lost, would give the
-        // same term and index to another entry (*log-append-only*).
+        // The default is true. A leader sends entries before its own fsync, so one restored in the
+        // same term after losing them could reuse a term and index (*log-append-only*).
         enable_leader_restore: Some(false),
         ..openraft::Config::default()
     }
@@ -69,7 +64,7 @@ pub fn config(network: &str, raft: &RaftConfig) -> Result<Arc<openraft::Config>,
     .map(Arc::new)
 }
 
-/// A Raft core that ended is a fault: otherwise a process without Raft would go on answering.
+/// Raises a fault when the Raft core ends, so that the process does not keep answering without it.
 pub async fn watch_core(raft: Raft, fault: FaultCell, stop: CancellationToken) {
     let mut metrics = raft.server_metrics();
     let mut leader = None;

@@ -1,10 +1,9 @@
-//! What Raft sends: openraft's network traits over tonic.
+//! Outgoing Raft messages: openraft's network traits over tonic.
 //!
-//! Two rules of openraft shape this file. It awaits its back-off *inside the request stream*, so
-//! the first request is taken before anything is dialed, or a dead peer is dialed in a hot loop.
-//! And it waits for the next answer of an open stream without any limit, so every answer has a
-//! deadline here. Whatever is not an answer is `Unreachable`: only that makes openraft back off at
-//! once.
+//! openraft awaits its back-off *inside the request stream*, so the first request is taken before
+//! dialing, or a dead peer would be dialed in a hot loop. It also waits without limit on an open
+//! stream, so every answer has a deadline here. Every failure is `Unreachable`, the only error on
+//! which openraft backs off at once.
 
 use std::{
     sync::{
@@ -59,7 +58,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// A network over `peers`.
+    /// Creates a network over `peers`.
     pub fn new(peers: Peers, answer_within: Duration, leaves: watch::Receiver<u64>) -> Self {
         Self { peers, answer_within, leaves }
     }
@@ -135,7 +134,7 @@ fn open<A: Record>(peers: &Peers, from: u64, message: &Message) -> RpcResult<A> 
         // A version clash must be visible and must not become a tight loop.
         let labels = [("peer", from.to_string()), ("reason", refused.label().to_owned())];
         counter!("quorate_raft_messages_refused_total", &labels).increment(1);
-        tracing::error!(peer = from, %refused, "an answer of a peer is refused");
+        tracing::error!(peer = from, %refused, "a peer's answer is invalid");
         RPCError::Unreachable(Unreachable::new(&refused))
     })
 }
@@ -144,10 +143,10 @@ async fn within<T>(ttl: Duration, call: impl Future<Output = T>) -> RpcResult<T>
     timeout(ttl, call).await.map_err(|elapsed| RPCError::Unreachable(Unreachable::new(&elapsed)))
 }
 
-/// Section 6's table: everything that is not an answer makes openraft back off.
+/// Maps every failed call to `Unreachable`, so that openraft backs off.
 fn failed(peer: u64, status: Status) -> RPCError<TypeConfig> {
     match status.code() {
-        // The clock door answers with `Aborted`.
+        // The skew check answers with `Aborted`.
         Code::Unavailable
         | Code::DeadlineExceeded
         | Code::Cancelled
@@ -157,7 +156,7 @@ fn failed(peer: u64, status: Status) -> RPCError<TypeConfig> {
         | Code::PermissionDenied
         | Code::Unauthenticated
         | Code::InvalidArgument => {
-            // Misconfiguration, or a peer of another log: a person has to look.
+            // Misconfiguration, or a peer of another log: this needs an operator.
             tracing::error!(peer, %status, "a peer refuses our messages");
             RPCError::Unreachable(Unreachable::new(&status))
         }

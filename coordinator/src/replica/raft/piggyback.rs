@@ -1,9 +1,8 @@
-//! That an entry is committed travels with the next entries, if they follow at once.
+//! Piggybacks commit notifications on the next entries.
 //!
-//! openraft tells each commit in a message of its own, which doubles the messages of a busy quorum. Such
-//! a message is held for a moment, and left out if another follows, which says the same and more: to
-//! Raft it is lost, and that is always safe. It is not held once the decision log has grown, since
-//! followers have to cosign then.
+//! openraft sends each commit in its own message, which doubles a busy cluster's messages. Such a
+//! message is delayed briefly and dropped if another follows; Raft tolerates lost messages. It is
+//! not delayed once the decision log has grown, because followers then have to cosign.
 
 use std::time::Duration;
 

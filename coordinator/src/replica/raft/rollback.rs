@@ -1,17 +1,14 @@
-//! Asked before the first message and the first signature after a start: was my disk rolled back?
+//! Detects a rolled-back disk at start, before the first Raft message or signature.
 //!
-//! Peers hold this coordinator's own cosigned heads and know which entries it acknowledged. If any
-//! of them knows more than its own disk, the disk was restored from a copy: everything this
-//! coordinator signed or acknowledged since is forgotten, and it must not take part again under
-//! this key and id. One answer is required, or n - k + 1 where liars are tolerated, of the newest
-//! charter that this disk knows; everybody is asked, and those that answer at once are all heard. No
-//! answer: wait. A whole quorum that starts at once answers itself, because this question is served
-//! before Raft runs.
+//! Peers hold this coordinator's cosigned heads and know which entries it acknowledged. If one
+//! knows more than this disk does, the disk was restored from a copy, and this key and id must
+//! never be used again. All peers of the newest known charter are asked, and every prompt answer
+//! counts. The start waits for one answer, or n − k + 1 if f ≥ 1. Peers answer before their Raft
+//! runs, so all coordinators can start at once.
 //!
-//! A disk that was rolled back behind an amendment counts by the charter before it: an answer holds
-//! no charter, and a claim about one could not be believed without the signatures between. Whoever
-//! grows a quorum to tolerate liars puts the new charter into the file too, which no rollback of the
-//! data directory touches.
+//! A disk rolled back behind an amendment uses the older charter's threshold, because answers carry
+//! no charter that could be verified. After raising f, also put the new charter into the configured
+//! file, which a rollback of the data directory does not affect.
 
 use std::{collections::BTreeSet, time::Duration};
 
@@ -31,14 +28,14 @@ use crate::transport::peers::Peers;
 
 /// A peer has to answer within this time, or is asked again later.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
-/// After enough answers the others get this long: more witnesses cost little.
+/// The extra time for the remaining peers after enough have answered.
 const GRACE: Duration = Duration::from_millis(300);
-/// While it waits it says so this often.
+/// The interval between log lines while waiting.
 const TELL_EVERY: Duration = Duration::from_secs(5);
 /// Between two rounds.
 const ROUND_EVERY: Duration = Duration::from_millis(500);
 
-/// What this coordinator's own disk says.
+/// This coordinator's progress according to its own disk.
 #[derive(Debug, Clone, Copy)]
 pub struct OwnRecord {
     /// The size in the sign-once record; 0 if nothing was signed yet.
@@ -52,17 +49,18 @@ pub struct OwnRecord {
 /// A peer knows more about this coordinator than its own disk does.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "coordinator {peer} holds {what} {theirs} of this coordinator, its own disk has {own}: the disk \
-     was rolled back. This key and id are finished; remove this coordinator and add a new one"
+    "coordinator {peer} holds {what} {theirs} of this coordinator, its own disk has {own}: \
+         the disk was rolled back. This key and id must not be used again; remove this \
+         coordinator and add a new one"
 )]
 pub struct RolledBack {
-    /// Who knows.
+    /// The peer.
     pub peer: u64,
-    /// What it knows: a head, an acknowledged index, a vote.
+    /// The kind of proof: a head, an acknowledged index or a vote.
     pub what: &'static str,
-    /// Its number.
+    /// The peer's value.
     pub theirs: u64,
-    /// Ours.
+    /// This disk's value.
     pub own: u64,
 }
 
@@ -77,7 +75,7 @@ pub async fn own_record(store: &mut Store) -> std::io::Result<OwnRecord> {
     })
 }
 
-/// How many peers have to answer: one, or n - k + 1 where f >= 1.
+/// Returns the number of answers required: one, or n − k + 1 if f ≥ 1.
 pub fn answers_needed(charter: &Charter) -> usize {
     let n = charter.coordinator.len();
     match charter.faults {
@@ -203,7 +201,7 @@ fn judge(
     Ok(())
 }
 
-/// The size of a head with our own good line; 0 if it is none. Nobody can make one up.
+/// Returns the size of a head with our own valid signature, which cannot be forged, or else 0.
 fn own_size(note: &[u8], charter: &Charter, own: &VerifierKey) -> u64 {
     let Ok(head) = CosignedHead::parse(note) else { return 0 };
     if head.checkpoint.origin != charter.origin {

@@ -4,11 +4,11 @@
 //! a stream is checked here. A peer is one of:
 //!
 //! * **Listed** in the newest charter that this replica knows, or in a later one whose operator
-//!   signatures it has verified (`service::amendments`). It may call everything.
+//!   signatures it has verified (`api::grpc::amendments`). It may call everything.
 //! * **Leaving**: removed from the charter, but a Raft voter until the membership change commits.
 //!   It may exchange signed statements, and hand over if it leads. It may campaign and lead only
-//!   while the listed coordinators fail to elect one of their own: the change may need its log,
-//!   or no listed coordinator may be a voter yet.
+//!   while the listed coordinators fail to elect one of their own: the change may need its log, or
+//!   no listed coordinator may be a voter yet.
 //! * **Neither**. It is refused.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};

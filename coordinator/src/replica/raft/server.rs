@@ -1,8 +1,9 @@
-//! What Raft accepts: each message is checked before openraft sees it.
+//! Incoming Raft messages, each validated before openraft sees it.
 //!
-//! The charter authorizes the sender (`roster`), `to` is me, `from` is the certificate's coordinator, `origin` is mine (this fences a recovered
-//! quorum from its old peers), numbers are bounded by the codec, and no entry comes from the
-//! future. A stream stops at its first bad message: skipping one would shift every answer after it.
+//! The charter must authorize the sender (`roster`), and the envelope must match this coordinator,
+//! the sender's certificate and this log's origin, which fences a recovered cluster from its old
+//! peers. The codec bounds numbers, and no entry may be dated in the future. A stream ends at its
+//! first bad message, since skipping one would shift all later answers.
 
 use std::{pin::Pin, time::Duration};
 
@@ -47,9 +48,9 @@ pub struct RaftServer {
     handle: Handle,
     door: ClockDoor,
     receiver: SnapshotReceiver,
-    /// Closed until peers have said that this disk was not rolled back.
+    /// False until peers have confirmed that this disk was not rolled back.
     gate: watch::Receiver<bool>,
-    /// The leader's announced transfer: (its term, the target). Its lease binds us otherwise.
+    /// The term and target of the leader's announced transfer. Without one, its lease applies.
     transfer: watch::Sender<(u64, u64)>,
     verifiers: Verifiers,
 }
@@ -76,7 +77,7 @@ impl RaftServer {
         self.handle.authorize_leader(peer)
     }
 
-    /// The coordinator at the other end, from its certificate; nobody else may speak here.
+    /// Returns the calling coordinator, identified by its certificate.
     fn peer<T>(&self, request: &Request<T>) -> Result<u64, Status> {
         if !*self.gate.borrow() {
             return Err(Status::unavailable("this replica does not take part yet"));
@@ -88,8 +89,8 @@ impl RaftServer {
         self.handle.peers().desk().open(peer, message).map_err(|refused| refuse(peer, &refused))
     }
 
-    /// Refuses a term that no elections can have reached since this replica last heard of one. Terms
-    /// never fall: a single message could end elections for ever, also after its sender was removed.
+    /// Refuses a term that elections cannot have reached. Terms never decrease, so one such message
+    /// could end elections for good, even after its sender was removed.
     pub(super) fn check_term(&self, peer: u64, have: u64) -> Result<(), Status> {
         let own = self.raft().metrics().borrow_watched().current_term;
         if have.saturating_sub(own) <= TERMS_AHEAD_MAX {
@@ -114,8 +115,8 @@ impl RaftServer {
         &self.receiver
     }
 
-    /// A transfer overrides leases, so a vote may claim one only if the present leader announced
-    /// it: otherwise it is an ordinary request, judged by the ordinary lease.
+    /// Clears a vote request's transfer flag, which overrides leases, unless the current leader
+    /// announced the transfer.
     async fn judge_transfer(&self, request: &mut VoteRequest<TypeConfig>, peer: u64) {
         if !request.leadership_transfer {
             return;
@@ -142,14 +143,14 @@ pub(crate) fn certified_peer<T>(request: &Request<T>, handle: &Handle) -> Result
         .extensions()
         .get::<Connection>()
         .and_then(|connection| connection.caller.coordinator(handle.network()))
-        .ok_or_else(|| Status::permission_denied("only coordinators of this network speak here"))
+        .ok_or_else(|| Status::permission_denied("only coordinators of this network may use this service"))
 }
 
-/// The status of a refused envelope, counted: misconfiguration has to be visible.
+/// Counts a refused envelope, so that misconfiguration is visible, and returns its status.
 pub(crate) fn refuse(peer: u64, refused: &EnvelopeRefused) -> Status {
     let labels = [("peer", peer.to_string()), ("reason", refused.label().to_owned())];
     counter!("quorate_raft_messages_refused_total", &labels).increment(1);
-    tracing::warn!(peer, %refused, "a message of a peer is refused");
+    tracing::warn!(peer, %refused, "a peer's message is refused");
     let problem = |code| Problem::new(code, refused.to_string());
     match refused {
         EnvelopeRefused::From { want, .. } => problem(ErrorCode::NotYours).with("owner", want),
@@ -189,7 +190,7 @@ impl raft_server::Raft for RaftServer {
             Ok(answer) => Ok(desk.seal(peer, &StreamAppendAnswer(answer))),
             Err(stopped) => Err(fatal(&stopped)),
         });
-        // After the answers to everything before it: why the stream stopped.
+        // The error comes after the answers to all earlier messages.
         let ending = stream::once(first_bad).filter_map(async |bad| bad.ok().map(Err));
         Ok(Response::new(Box::pin(answers.chain(ending))))
     }
@@ -198,7 +199,7 @@ impl raft_server::Raft for RaftServer {
         let peer = self.leading_peer(&request)?;
         let mut vote: VoteRequest<TypeConfig> = self.open(peer, request.get_ref())?;
         if vote.vote.leader_id().voted_for != peer {
-            return Err(Status::permission_denied("a coordinator asks for votes for itself only"));
+            return Err(Status::permission_denied("a coordinator may request votes only for itself"));
         }
         self.check_term(peer, vote.vote.leader_id().term)?;
         self.judge_transfer(&mut vote, peer).await;
@@ -227,7 +228,7 @@ impl raft_server::Raft for RaftServer {
         let transfer: TransferLeaderRequest<TypeConfig> = self.open(peer, request.get_ref())?;
         let leader = transfer.from_leader();
         if !leader.is_committed() || leader.leader_id().voted_for != peer {
-            return Err(Status::permission_denied("only the present leader hands over"));
+            return Err(Status::permission_denied("only the current leader may transfer leadership"));
         }
         self.check_term(peer, leader.leader_id().term)?;
         self.transfer.send_replace((leader.leader_id().term, *transfer.to_node_id()));
@@ -291,7 +292,7 @@ impl Incoming {
             Err(status) => status,
         };
         if let Some(bad) = self.bad.take() {
-            // The caller may have gone; then nobody has to be told.
+            // The caller may have gone.
             drop(bad.send(status));
         }
         None
@@ -302,7 +303,7 @@ impl Incoming {
         self.server.authorize_leader(self.peer)?;
         let request: AppendEntriesRequest<TypeConfig> = self.server.open(self.peer, message)?;
         if request.vote.leader_id().voted_for != self.peer {
-            return Err(Status::permission_denied("a coordinator leads in its own name only"));
+            return Err(Status::permission_denied("the leader in the message is not its sender"));
         }
         self.server.check_term(self.peer, request.vote.leader_id().term)?;
         let applied = self.server.handle.applied_index();

@@ -1,12 +1,13 @@
-//! Entries from the future are lost messages.
+//! The clock-skew check, which drops entries dated in the future.
 //!
-//! Log time never falls, so one leader an hour ahead would move the whole log an hour ahead. A
-//! follower therefore refuses AppendEntries whose newest log time is more than 2 s ahead of its own
-//! clock; to Raft that is a lost message, which is always safe. It refuses that leader's heartbeats
-//! too until its own clock has caught up, or they would keep a lease alive that commits nothing.
+//! Log time never decreases, so a leader whose clock is an hour ahead would advance the whole log
+//! by an hour. A follower therefore refuses AppendEntries dated more than 2 s ahead of its clock,
+//! which Raft treats as a lost message. It also refuses that leader's heartbeats until its clock
+//! has caught up, so that they do not renew a useless lease.
 //!
-//! The other direction cannot be judged here: after a cut, old entries come late and are honest. The
-//! door only notes when the leader had nothing on its way ([`Calm`]); the signer does the rest.
+//! Old timestamps cannot be refused here, because entries legitimately arrive late after a
+//! partition. This module only records when the leader had no uncommitted entries ([`Calm`]), and
+//! the signer does the rest.
 
 use std::sync::{
     Arc,
@@ -28,20 +29,20 @@ pub struct AheadOfClock {
     pub ahead: LogTime,
 }
 
-/// A message of the leader that ended exactly at its commit index: it had sent us all it had.
+/// A leader's message that ended exactly at its commit index, so it had no uncommitted entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Calm {
     /// The leader's term, in which it also committed the entry.
     pub term: u64,
     /// The commit index.
     pub index: u64,
-    /// When it came, by our own clock.
+    /// The time of arrival, by our wall clock.
     pub at: LogTime,
-    /// The same by the steady clock.
+    /// The time of arrival, by the monotonic clock.
     pub heard: Instant,
 }
 
-/// The door of one replica. Cheap to clone.
+/// The skew check of one replica. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct ClockDoor {
     clock: Clock,
@@ -49,8 +50,8 @@ pub struct ClockDoor {
     calm: watch::Sender<Option<Calm>>,
 }
 
-/// The leadership that was refused last, and the entry it was refused for. Plain words are enough: a
-/// torn read refuses or admits one message more, and both are safe.
+/// The last refused leader and entry. Separate atomics suffice: a torn read refuses or admits one
+/// more message, and both are safe.
 #[derive(Debug, Default)]
 struct Refused {
     term: AtomicU64,
@@ -59,18 +60,18 @@ struct Refused {
 }
 
 impl ClockDoor {
-    /// A door that compares with `clock`.
+    /// Creates a check against `clock`.
     pub fn new(clock: Clock) -> Self {
         Self { clock, refused: Arc::default(), calm: watch::Sender::new(None) }
     }
 
-    /// The newest calm message.
+    /// Returns a watch of the newest message without uncommitted entries.
     pub fn calm(&self) -> watch::Receiver<Option<Calm>> {
         self.calm.subscribe()
     }
 
-    /// Notes whether an admitted message of the leader is calm. What it committed in its own term
-    /// only: before that it does not know which entries of its predecessors are committed.
+    /// Records a message without uncommitted entries. Only a commit in the leader's own term
+    /// counts: before that, it does not know which earlier entries are committed.
     pub fn note(&self, request: &AppendEntriesRequest<TypeConfig>) {
         let term = request.vote.leader_id().term;
         let end = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
@@ -83,7 +84,7 @@ impl ClockDoor {
         }
     }
 
-    /// Whether this message may reach Raft.
+    /// Checks whether this message may reach Raft.
     pub fn admit(&self, request: &AppendEntriesRequest<TypeConfig>) -> Result<(), AheadOfClock> {
         self.admit_new(request, |_| false)
     }

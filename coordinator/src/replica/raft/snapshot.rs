@@ -1,9 +1,8 @@
-//! Snapshots between coordinators: vote, header, the receiver's number of leaves, then what it
-//! misses.
+//! Snapshot transfer: the vote and header, the receiver's number of leaves, then the missing data.
 //!
-//! The receiver compares everything with the header, and checks what openraft would panic on,
-//! before anything is installed. Progress has a deadline, not the whole transfer: a large state
-//! over a slow link is allowed, a stalled one is not.
+//! Before installing, the receiver verifies everything against the header and checks openraft's
+//! preconditions. The deadline applies to progress, not to the whole transfer, so a slow link works
+//! and a stalled one fails.
 
 use std::{io, time::Duration};
 
@@ -105,7 +104,7 @@ impl PeerLane {
         match self.next_answer(&mut answers, ttl * INSTALL_FACTOR).await? {
             snapshot_answer::Answer::Response(message) => Ok(self.open(message)?),
             snapshot_answer::Answer::Have(_) => Err(StreamingError::Network(
-                NetworkError::from_string("a second size was answered"),
+                NetworkError::from_string("the receiver sent its size twice"),
             )),
         }
     }
@@ -146,7 +145,7 @@ pub(super) async fn receive(
         other => return Err(out_of_order("vote", other.as_ref())),
     };
     if !vote.is_committed() || vote.leader_id().voted_for != peer {
-        return Err(Status::permission_denied("a coordinator leads in its own name only"));
+        return Err(Status::permission_denied("the leader in the message is not its sender"));
     }
     server.check_term(peer, vote.leader_id().term)?;
     let header: SnapshotHeader = match next(&mut parts).await? {
@@ -184,8 +183,8 @@ async fn install(
     Ok(SnapshotAnswer { answer: Some(snapshot_answer::Answer::Response(message)) })
 }
 
-/// What openraft panics on: a snapshot newer than its leader, or one that contradicts what is
-/// committed here.
+/// Refuses what openraft would panic on: a snapshot newer than its leader, or one that contradicts
+/// committed entries.
 async fn check(server: &RaftServer, vote: &Vote, header: &SnapshotHeader) -> Result<(), Status> {
     let Some(last) = header.meta.last_log_id else {
         return Err(snapshot_invalid("it covers no entry"));
@@ -204,11 +203,11 @@ async fn check(server: &RaftServer, vote: &Vote, header: &SnapshotHeader) -> Res
 }
 
 async fn next(parts: &mut Streaming<SnapshotPart>) -> Result<Option<snapshot_part::Part>, Status> {
-    /// A sender that sends nothing for so long is gone.
+    /// The timeout for the sender's next message.
     const SILENCE: Duration = Duration::from_secs(30);
     let part = timeout(SILENCE, parts.message())
         .await
-        .map_err(|_| Status::deadline_exceeded("the sender of the snapshot is silent"))??;
+        .map_err(|_| Status::deadline_exceeded("the snapshot's sender timed out"))??;
     match part {
         None => Ok(None),
         Some(SnapshotPart { part: Some(part) }) => Ok(Some(part)),
@@ -223,7 +222,7 @@ fn out_of_order(wanted: &str, got: Option<&snapshot_part::Part>) -> Status {
         Some(snapshot_part::Part::Header(_)) => "a header",
         Some(snapshot_part::Part::Data(_)) => "data",
     };
-    snapshot_invalid(&format!("{got} came where {wanted} belongs"))
+    snapshot_invalid(&format!("received {got}, expected {wanted}"))
 }
 
 fn invalid(refused: quorate_store::SnapshotRefused) -> Status {

@@ -1,7 +1,7 @@
 //! Compacts the Raft log after an amendment has reset the log's time.
 //!
 //! The entries before it are dated in the future, so a follower that lacks them refuses them
-//! ([`clock_door`](super::skew_check)). Once they are purged, it is sent a snapshot instead.
+//! ([`skew_check`](super::skew_check)). Once they are purged, it is sent a snapshot instead.
 
 use std::time::Duration;
 

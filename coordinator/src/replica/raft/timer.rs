@@ -1,9 +1,8 @@
-//! Raft's two timers: when a leader sends a heartbeat, and when anybody else stands for election
-//! (Ongaro and Ousterhout 2014, section 5.2).
+//! Raft's heartbeat and election timers (Ongaro and Ousterhout 2014, section 5.2).
 //!
-//! openraft's own tick is off. It wakes five times for each heartbeat, and begins to count an election
-//! timeout only when the leader's lease has ended (ADR 6). Nothing here bears on safety: openraft still
-//! judges every lease, pre-vote and vote.
+//! openraft's own tick is off, because it wakes five times per heartbeat and starts the election
+//! timeout only after the leader's lease (ADR 6). Safety does not depend on these timers: openraft
+//! still checks every lease, pre-vote and vote.
 
 use std::{
     convert::Infallible,
@@ -18,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 use super::Raft;
 use crate::{replica::handle::Handle, runtime::config::RaftConfig};
 
-/// Keeps both timers until `stop`, or until Raft has ended.
+/// Runs both timers until `stop`, or until Raft has stopped.
 pub async fn keep(handle: Handle, config: RaftConfig, stop: CancellationToken) {
     let mut changes = handle.raft().server_metrics();
     let mut timer = Timer { handle, config, is_ahead: false, has_stood: false };
@@ -29,7 +28,7 @@ pub async fn keep(handle: Handle, config: RaftConfig, stop: CancellationToken) {
         let kept = async { if leads { timer.lead().await } else { timer.follow().await } };
         tokio::select! {
             () = stop.cancelled() => return,
-            // Another role, or a vote that was given: both timers begin anew.
+            // A new role or a granted vote restarts both timers.
             changed = changes.changed() => if changed.is_err() { return },
             _ended = kept => return,
         }
@@ -39,9 +38,9 @@ pub async fn keep(handle: Handle, config: RaftConfig, stop: CancellationToken) {
 struct Timer {
     handle: Handle,
     config: RaftConfig,
-    /// What [`Self::heed_other_clocks`] found last.
+    /// The last result of [`Self::heed_other_clocks`].
     is_ahead: bool,
-    /// Whether it has stood for election, and nobody was elected since.
+    /// Whether it has campaigned and no leader was elected since.
     has_stood: bool,
 }
 
@@ -67,7 +66,7 @@ impl Timer {
         let (config, raft) = (self.config, self.handle.raft().clone());
         let (least, greatest) = (config.election_min(), config.election_max());
         loop {
-            // Those who are far apart split the vote again and again if their times lie close together.
+            // Distant coordinators keep splitting the vote if their timeouts are close together.
             let greatest = if self.has_stood { greatest.max(least * 2) } else { greatest };
             silence(runtime::draw(least..greatest), config.heartbeat(), || {
                 self.heed_other_clocks();
@@ -82,12 +81,12 @@ impl Timer {
         }
     }
 
-    /// A leader whose times a majority would refuse goes quiet, so that somebody with a better clock
-    /// is elected. It speaks again once somebody else leads, or its clock is right: its log may be the
-    /// longest, and then nobody else can.
+    /// Stops heartbeats while a majority would refuse this leader's timestamps, so that another is
+    /// elected. They resume once another leads or the clock is right, since this log may be the
+    /// only electable one.
     fn heed_other_clocks(&mut self) {
         let leader = self.handle.leader();
-        // It stays so until it hears of another leader, not only while it still leads.
+        // This lasts until another leader is known, even after stepping down.
         let is_its_turn = leader == Some(self.handle.own()) || (self.is_ahead && leader.is_none());
         let is_ahead = is_its_turn && self.handle.stamp().is_none();
         if is_ahead && !self.is_ahead {
@@ -100,15 +99,15 @@ impl Timer {
     }
 }
 
-/// Whether a leader that no majority has confirmed for so long keeps quiet. One that reaches a single
-/// member of a healthy majority would block its election; but a majority whose disks stall answers
-/// late too, and needs no other leader. So it speaks and keeps quiet in turn.
+/// Returns whether a leader that has lacked a majority for `unconfirmed` pauses its heartbeats.
+/// Reaching one member of a healthy majority would block its election, but a majority with stalled
+/// disks needs no new leader. So heartbeats and pauses alternate.
 fn makes_way(unconfirmed: Duration, config: &RaftConfig) -> bool {
     (unconfirmed.as_millis() / config.patience().as_millis()) % 2 == 1
 }
 
-/// How long ago Raft last heard its leader, or voted. Its core is asked, and so answers only after a vote that
-/// is just being saved: nobody stands against the candidate it is voting for.
+/// Returns the time since Raft last heard its leader or voted. The core answers only after saving a
+/// pending vote, so a node never campaigns against the candidate it is voting for.
 async fn last_heard(raft: &Raft) -> Option<Duration> {
     let heard = raft.with_raft_state(|state| state.vote_last_modified()).await.ok()??;
     Some(heard.elapsed())
@@ -124,7 +123,7 @@ async fn silence<F: Future<Output = Option<Duration>>>(
     while !left.is_zero() {
         let due = Instant::now() + left;
         sleep_until(due).await;
-        // Whoever was held up itself has not read what came meanwhile.
+        // If this task was delayed itself, messages may be waiting unread.
         if due.elapsed() > heartbeat / 8 {
             sleep(heartbeat).await;
         }

@@ -1,4 +1,4 @@
-//! Raft's state in words that the services use: no type of openraft leaves this folder.
+//! Raft's state for the services, without openraft's types.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -7,7 +7,7 @@ use openraft::{Instant, ServerState, async_runtime::WatchReceiver};
 
 use crate::replica::handle::Handle;
 
-/// What a coordinator is to Raft.
+/// A coordinator's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RaftRole {
     /// It leads.
@@ -23,7 +23,7 @@ pub enum RaftRole {
 /// Raft as this replica sees it.
 #[derive(Debug, Clone)]
 pub struct RaftView {
-    /// What this replica is.
+    /// This replica's role.
     pub role: RaftRole,
     /// Its term.
     pub term: u64,
@@ -33,11 +33,11 @@ pub struct RaftView {
     pub last_index: u64,
     /// The last entry it applied.
     pub applied_index: u64,
-    /// Entries up to this one are gone: only snapshots still tell of them.
+    /// The last purged entry.
     pub purged_index: u64,
     /// Voters of the membership in effect; two sets while it changes.
     pub voters: Vec<Vec<u64>>,
-    /// Everybody in it.
+    /// All nodes of the membership.
     pub nodes: BTreeMap<u64, String>,
     /// On the leader: up to where each peer holds the log, and how long ago it last answered.
     pub matched: BTreeMap<u64, (Option<u64>, Option<Duration>)>,

@@ -1,8 +1,7 @@
-//! The local clock: what the leader stamps, what the door and the cosigner compare with.
+//! The local clock, used for timestamps, the skew check and cosignatures.
 //!
-//! It is read here and nowhere else, and handed around as a value, so that a simulation or a test
-//! can give one coordinator a clock of its own. The machine's clock does not follow a forward step at
-//! once: see `holdover`.
+//! It is passed as a value, so that a simulation or test can give each coordinator its own. The
+//! system clock does not follow a forward step at once: see `holdover`.
 
 mod holdover;
 
@@ -24,11 +23,10 @@ use tokio::sync::watch;
 
 use self::holdover::Holdover;
 
-/// How far a log time may lie ahead of a coordinator's own clock: at Raft's door and before a
-/// cosignature.
+/// The most that a log time may be ahead of this clock, in the skew check and before cosigning.
 pub const SKEW_MS_MAX: u64 = 2_000;
 
-/// The smallest log time there is: a clock that stands before it is not set.
+/// The smallest valid log time. A clock before it is not set.
 const LOG_TIME_MS_MIN: u64 = 1_000_000_000_000;
 
 /// A reading of both clocks that took longer than this is repeated.
@@ -61,16 +59,16 @@ pub(crate) struct HeldStep {
     pub(crate) remaining: Span,
 }
 
-/// How much time has passed since 1970.
+/// A source of the time since 1970.
 pub type Since1970 = Arc<dyn Fn() -> Duration + Send + Sync>;
 
 impl Clock {
-    /// The machine's clock.
+    /// Returns the system clock.
     pub fn system() -> Self {
         Self::shifted(Arc::default())
     }
 
-    /// A clock that differs from the machine's by what `shift_ms` holds at each reading.
+    /// Returns the system clock shifted by the current value of `shift_ms`.
     pub fn shifted(shift_ms: Arc<AtomicI64>) -> Self {
         let system = || SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let (started, booted) = (Instant::now(), uptime());
@@ -82,13 +80,13 @@ impl Clock {
             .guarded(Box::new(move || started.elapsed()), Box::new(suspended))
     }
 
-    /// A clock that differs from `since_1970` by what `shift_ms` holds at each reading.
+    /// Returns `since_1970` shifted by the current value of `shift_ms`.
     pub fn of(since_1970: Since1970, shift_ms: Arc<AtomicI64>) -> Self {
         Self { since_1970, shift_ms, guard: None }
     }
 
-    /// Holds back forward steps of `since_1970` against `monotonic`, as the machine's clock does.
-    /// The shift is never held back: it stands for an error that no step reveals.
+    /// Holds back forward steps of `since_1970` against `monotonic`, as the system clock does. The
+    /// shift is never held back: it stands for an error that no step reveals.
     #[must_use]
     pub fn with_holdover(self, monotonic: impl Fn() -> Duration + Send + Sync + 'static) -> Self {
         self.guarded(Box::new(monotonic), Box::new(|| Duration::ZERO))
@@ -136,7 +134,7 @@ impl Clock {
         }
     }
 
-    /// Milliseconds since 1970; never before the smallest log time.
+    /// Returns the milliseconds since 1970, but no less than the smallest log time.
     pub fn now_ms(&self) -> u64 {
         let guard = self.guard.as_ref().filter(|_| !mutant::is("clock-step-followed"));
         let Some(guard) = guard else { return self.wall_ms() };
@@ -150,24 +148,24 @@ impl Clock {
         self.with_shift(now)
     }
 
-    /// The same as log time.
+    /// Returns the time as log time.
     pub fn now(&self) -> LogTime {
         // now_ms() is within the bounds of a log time: at least its floor, far below 2^63.
         LogTime::new(self.now_ms()).unwrap_or(LogTime::MIN)
     }
 
-    /// The same in whole seconds, as cosignatures carry it.
+    /// Returns the time in whole seconds, for cosignatures.
     pub fn cosign_time(&self) -> CosignTime {
         self.now().to_cosign_time()
     }
 
-    /// Whether `time` lies further ahead than two honest clocks can differ.
+    /// Returns whether `time` is further ahead than the allowed skew.
     pub fn is_ahead(&self, time: LogTime) -> bool {
         is_ahead(time, self.now())
     }
 }
 
-/// Whether `time` lies further ahead of a clock that shows `now` than two honest clocks can differ.
+/// Returns whether `time` is further ahead of `now` than the allowed skew.
 pub(crate) fn is_ahead(time: LogTime, now: LogTime) -> bool {
     time.since(now) > Span::from_millis(SKEW_MS_MAX) && !mutant::is("clocks-not-compared")
 }

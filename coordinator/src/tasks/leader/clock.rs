@@ -7,7 +7,7 @@ use tokio::time::Instant;
 
 /// After a jump of the wall clock nothing automatic is proposed for so long.
 const SILENCE_AFTER_JUMP: Duration = Duration::from_secs(30);
-/// A jump forward by more than this, or backwards at all, against the monotonic clock.
+/// The largest forward change against the monotonic clock that is not a jump.
 const JUMP_MS_MAX: i128 = 2_000;
 /// Backwards by less than this is the resolution of reading two clocks, not a jump.
 const JUMP_BACK_MS_MAX: i128 = -5;
@@ -27,9 +27,8 @@ impl Reading {
         Self { before, wall_ms, after: Instant::now() }
     }
 
-    /// By how much the wall clock has jumped since `earlier`, at least; 0 if both clocks agree
-    /// within what these readings can tell. A process that was not scheduled between two reads has
-    /// seen no jump.
+    /// Returns the least amount by which the wall clock jumped since `earlier`, or 0. A scheduling
+    /// delay between two reads is not a jump.
     fn jump_since(&self, earlier: &Self) -> i128 {
         let ms = |span: Duration| i128::try_from(span.as_millis()).unwrap_or(i128::MAX);
         let wall = self.wall_ms - earlier.wall_ms;
@@ -57,7 +56,7 @@ impl ClockGuard {
         self.last = reading;
         if !(JUMP_BACK_MS_MAX..=JUMP_MS_MAX).contains(&jump) {
             counter!("quorate_clock_jumps_total").increment(1);
-            tracing::warn!(jump_ms = %jump, "the wall clock jumped: nothing automatic for 30 s");
+            tracing::warn!(jump_ms = %jump, "the wall clock jumped; automatic commands pause for 30 s");
             self.silent_until = Some(Instant::now() + SILENCE_AFTER_JUMP);
         }
     }

@@ -1,11 +1,9 @@
-//! What only the leader does: found the log, tick when something is due, pass on facts; and when it
-//! must be silent.
+//! The leader's duties: appends the first charter, ticks, and replicates observations.
 //!
-//! The leader stamps log time, so a wrong clock is its fault first. Three fences stand here: after
-//! a jump of the wall clock it proposes nothing automatic for 30 s; while a majority would refuse
-//! its times it writes nothing, and [stops its heartbeats](crate::replica::raft::timer) so that somebody
-//! else leads; and when its clock is far behind the log's time it hands leadership over. (The other
-//! fences are the followers' door and the cosigners.)
+//! The leader stamps log time, so it guards against its own clock. After a jump of the wall clock
+//! it proposes nothing automatic for 30 s. While a majority would refuse its timestamps it writes
+//! nothing and [stops its heartbeats](crate::replica::raft::timer). If its clock is far behind log
+//! time it transfers leadership. Followers and cosigners check timestamps too.
 
 mod cancels;
 mod clock;
@@ -40,32 +38,32 @@ use crate::{
 
 /// The clocks are compared this often.
 const COMPARE_EVERY: Duration = Duration::from_millis(500);
-/// Without an event the leader looks this often.
+/// The polling interval without events.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// Between two ticks, whatever is due; and between two looks, however many entries are applied.
+/// The minimum interval between ticks, and between checks of what is due.
 const TICK_PAUSE: Duration = Duration::from_millis(20);
-/// No further behind the log's time than this. A majority took that time, so their clocks show it,
-/// but for the 2 s that followers allow; the rest is what a decision's date may be behind (ADR 5).
+/// The most that the leader's clock may be behind log time. A majority accepted that time within 2
+/// s; the rest is how far a decision's date may lag (ADR 5).
 const BEHIND_MAX: Span = Span::from_secs(10);
-/// Between two attempts to hand leadership to somebody with a better clock, at first; then twice as long
-/// each time, since where every clock is behind each election only costs.
+/// The first interval between transfers to a better clock. It doubles, because elections do not
+/// help if every clock is behind.
 const HAND_OVER_EVERY: Duration = Duration::from_secs(30);
-/// No longer than this.
+/// The longest such interval.
 const HAND_OVER_MAX: Duration = Duration::from_secs(600);
 /// Observations that are replicated at once.
 const OBSERVATIONS_TOGETHER: usize = 16;
 /// After a proposal of its own that failed.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 
-/// What the leader's loop is made of.
+/// The inputs of the leader's loop.
 pub struct Parts {
     /// The coordinator.
     pub handle: Handle,
-    /// What this coordinator holds itself.
+    /// The signer, which holds vetoes and observations.
     pub signer: SignerHandle,
     /// Leaf 0.
     pub charter: Signed<Charter>,
-    /// Rung when a new observation is held.
+    /// Notified when a new observation is held.
     pub news: Arc<Notify>,
 }
 
@@ -83,7 +81,7 @@ pub async fn lead(parts: Parts, stop: CancellationToken) {
         }
         if !parts.handle.leads() {
             memory.rejected.clear();
-            // Whoever begins to lead while it is behind lets the others' elections settle.
+            // A new leader whose clock is behind first lets the elections settle.
             memory.rest_at_least(HAND_OVER_EVERY);
         } else if let Some(next) = parts.tend(&guard, &mut memory).await {
             wake = wake.min(next);
@@ -103,17 +101,16 @@ pub async fn lead(parts: Parts, stop: CancellationToken) {
     }
 }
 
-/// What the loop remembers of its leading.
+/// The loop's state.
 #[derive(Default)]
 struct Memory {
-    /// The observation of each agent that the machine has rejected: it would again, and a rejection
-    /// is an entry too.
+    /// Each agent's last rejected observation. Resending it would only add another entry.
     rejected: BTreeMap<KeyName, Sequence>,
     /// Kept across elections, or frequent ones would postpone every cancellation for ever.
     cancels: Cancels,
-    /// To whom leadership was last handed over.
+    /// The target of the last transfer.
     handed_over: Option<u64>,
-    /// Not again before this, and how long after the next.
+    /// The earliest next transfer, and the interval after it.
     hand_over: Option<(Instant, Duration)>,
 }
 
@@ -124,7 +121,7 @@ impl Memory {
     }
 }
 
-/// What came of a proposal of our own.
+/// The result of one of the leader's own commands.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Proposed {
     Applied,
@@ -132,7 +129,7 @@ enum Proposed {
     NotAppended,
 }
 
-/// What is due, as the machine says.
+/// The work that is due.
 struct Due {
     founded: bool,
     /// The log's time.
@@ -143,7 +140,7 @@ struct Due {
 }
 
 impl Parts {
-    /// Does what is due; answers when to look again.
+    /// Does what is due, and returns when to check again.
     async fn tend(&self, guard: &ClockGuard, memory: &mut Memory) -> Option<Instant> {
         let held = self.signer.held().await.observations;
         let clock = self.handle.clock().now();
@@ -228,9 +225,9 @@ impl Parts {
         }
     }
 
-    /// A leader whose clock is far behind the log's time would have the log's time stand still: no
-    /// deadline passes and cosigners refuse its decisions. It hands over to one follower after the
-    /// other; it leads on where none takes over, so that what people sign is ordered still.
+    /// Transfers leadership to each follower in turn while this clock is far behind log time, which
+    /// stalls deadlines and makes cosigners refuse decisions. If none takes over, it keeps leading,
+    /// so that signed statements are still ordered.
     async fn heed_log_time(&self, behind: Span, memory: &mut Memory) {
         if behind <= BEHIND_MAX {
             memory.hand_over = None;
@@ -255,14 +252,14 @@ impl Parts {
     }
 }
 
-/// Whether an observation has to be replicated: it says something else than what is known, or a
-/// proposal of its cluster is open or a claim is awaited, and what is known has reached half of its freshness. `stamp` is the
-/// time it would get.
+/// Returns whether an observation must be replicated: it differs from the recorded one, or that has
+/// used half of its freshness while a proposal is open or a claim awaited. `stamp` is the time it
+/// would get.
 fn is_due(machine: &Machine, held: &Signed<Observe>, stamp: LogTime) -> bool {
     let Some(ledger) = machine.state().ledger() else { return false };
     let observe = &held.statement;
     let window = ledger.charter().freshness(&observe.cluster);
-    // Refused anyway: too old, ahead of the log's time, or of a life of this log that is over.
+    // It would be rejected: too old, ahead of log time, or of an earlier incarnation.
     let ahead = stamp.saturating_add(ledger.charter().skew);
     if stamp.since(observe.observed) > window
         || observe.observed > ahead
@@ -284,7 +281,7 @@ fn is_due(machine: &Machine, held: &Signed<Observe>, stamp: LogTime) -> bool {
     is_watched && observe.observed.since(known.observed).get() >= window.get() / 2
 }
 
-/// Tells the machine once which version this coordinator can apply.
+/// Reports once which rules version this coordinator supports.
 pub async fn support(handle: Handle, stop: CancellationToken) {
     let coordinator = handle.own();
     loop {
@@ -297,7 +294,7 @@ pub async fn support(handle: Handle, stop: CancellationToken) {
                 let version = MachineVersion::SUPPORTED;
                 let asked = Asked::internally(Body::Support { coordinator, version });
                 if let Err(error) = handle.propose(asked).await {
-                    tracing::debug!(%error, "the supported version was not told yet");
+                    tracing::debug!(%error, "the supported version is not reported yet");
                 }
             }
             Ok(None) | Err(_) => {}

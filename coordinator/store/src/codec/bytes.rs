@@ -9,49 +9,49 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// An empty buffer.
+    /// Creates an empty buffer.
     pub fn new() -> Self {
         Self::default()
     }
 
-    /// What was written.
+    /// Returns the written bytes.
     pub fn into_bytes(self) -> Vec<u8> {
         self.bytes
     }
 
-    /// One byte.
+    /// Writes one byte.
     pub fn u8(&mut self, value: u8) {
         self.bytes.push(value);
     }
 
-    /// Four bytes, big-endian.
+    /// Writes four bytes, big-endian.
     pub fn u32(&mut self, value: u32) {
         self.bytes.extend_from_slice(&value.to_be_bytes());
     }
 
-    /// Eight bytes, big-endian.
+    /// Writes eight bytes, big-endian.
     pub fn u64(&mut self, value: u64) {
         self.bytes.extend_from_slice(&value.to_be_bytes());
     }
 
-    /// Bytes of a fixed length, without a length in front.
+    /// Writes bytes without a length prefix.
     pub fn fixed(&mut self, value: &[u8]) {
         self.bytes.extend_from_slice(value);
     }
 
-    /// A `u32` length, then the bytes. Callers keep contents far below 4 GiB.
+    /// Writes a `u32` length, then the bytes. Callers keep contents far below 4 GiB.
     pub fn bytes(&mut self, value: &[u8]) {
         self.count(value.len());
         self.bytes.extend_from_slice(value);
     }
 
-    /// A count as `u32`.
+    /// Writes a count as `u32`.
     pub fn count(&mut self, count: usize) {
         let count = u32::try_from(count).expect("records are bounded far below 4 GiB");
         self.u32(count);
     }
 
-    /// `0`, or `1` and the value.
+    /// Writes `0`, or `1` and the value.
     pub fn option<T>(&mut self, value: Option<&T>, write: impl FnOnce(&mut Self, &T)) {
         match value {
             None => self.u8(0),
@@ -75,7 +75,7 @@ impl<'a> Reader<'a> {
         Self { rest: bytes }
     }
 
-    /// The next `length` bytes.
+    /// Reads the next `length` bytes.
     ///
     /// # Errors
     /// [`CodecError::Short`] if fewer are left.
@@ -89,7 +89,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The next `N` bytes as an array.
+    /// Reads the next `N` bytes as an array.
     ///
     /// # Errors
     /// [`CodecError::Short`] if fewer are left.
@@ -99,7 +99,7 @@ impl<'a> Reader<'a> {
         taken.try_into().map_err(|_| CodecError::Short { field, need: N, have })
     }
 
-    /// One byte.
+    /// Reads one byte.
     ///
     /// # Errors
     /// [`CodecError::Short`] at the end.
@@ -107,7 +107,7 @@ impl<'a> Reader<'a> {
         self.array::<1>(field).map(|[byte]| byte)
     }
 
-    /// Four bytes, big-endian.
+    /// Reads four bytes, big-endian.
     ///
     /// # Errors
     /// [`CodecError::Short`] at the end.
@@ -115,7 +115,7 @@ impl<'a> Reader<'a> {
         self.array(field).map(u32::from_be_bytes)
     }
 
-    /// A number of at most 63 bits.
+    /// Reads a number of at most 63 bits.
     ///
     /// # Errors
     /// [`CodecError::Short`], or [`CodecError::Bounds`] above 2^63 - 1.
@@ -127,7 +127,7 @@ impl<'a> Reader<'a> {
         Ok(found)
     }
 
-    /// `0` or `1`.
+    /// Reads `0` or `1`.
     ///
     /// # Errors
     /// [`CodecError::Tag`] for any other byte.
@@ -139,7 +139,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// A count of at most `max`.
+    /// Reads a count of at most `max`.
     ///
     /// # Errors
     /// [`CodecError::Bounds`] above it.
@@ -150,7 +150,7 @@ impl<'a> Reader<'a> {
         Ok(count)
     }
 
-    /// Length-prefixed bytes, at most `max` of them.
+    /// Reads at most `max` length-prefixed bytes.
     ///
     /// # Errors
     /// [`CodecError::Bounds`] above `max`, [`CodecError::Short`] at the end.
@@ -159,10 +159,10 @@ impl<'a> Reader<'a> {
         self.fixed(field, length)
     }
 
-    /// `None` for `0`, the value for `1`.
+    /// Reads `None` for `0`, or the value after `1`.
     ///
     /// # Errors
-    /// [`CodecError::Tag`] for any other byte, or what `read` answers.
+    /// [`CodecError::Tag`] for any other byte, or the error of `read`.
     pub fn option<T>(
         &mut self,
         field: &'static str,

@@ -1,4 +1,4 @@
-//! Messages between coordinators. Each is checked for contradictions before openraft sees it.
+//! Messages between coordinators. Each is validated before openraft sees it.
 
 use openraft::raft::linearizable_read;
 use openraft::raft::{
@@ -45,7 +45,7 @@ impl Record for AppendEntriesRequest<TypeConfig> {
     }
 }
 
-/// What openraft takes for granted about an AppendEntries, and panics without.
+/// Checks the preconditions of an AppendEntries, on whose violation openraft panics.
 fn check_append(request: &AppendEntriesRequest<TypeConfig>) -> Result<(), CodecError> {
     let inconsistent = |field, reason| Err(CodecError::Inconsistent { field, reason });
     if !request.vote.is_committed() {
@@ -164,7 +164,7 @@ impl Record for TransferLeaderRequest<TypeConfig> {
     }
 }
 
-/// The answer to the order to take over leadership.
+/// The response to a leadership transfer.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TransferLeaderAnswer(pub TransferLeaderResponse<TypeConfig>);
 

@@ -1,12 +1,12 @@
-//! One encoding of entries, votes, memberships and messages, for disk and wire.
+//! The encoding of entries, votes, memberships and messages, for disk and wire.
 //!
-//! openraft's structs change between its releases, and a derived positional encoding would break
-//! silently with one new field. So each record here is written by hand: a version byte, a kind
-//! byte, then plain fields, big-endian, lengths before contents. Decoding is strict: every number
-//! is bounded before openraft sees it (openraft panics on input that cannot be), nothing may be
-//! left over, and the decoded value must encode to the very same bytes.
+//! It is written by hand, because openraft's structs change between releases and a derived encoding
+//! would break silently. A record is a version byte, a kind byte and big-endian fields. Decoding is
+//! strict: every number is bounded (openraft panics on impossible input), no bytes may be left
+//! over, and the value must re-encode to the same bytes.
 //!
-//! `design.md` has the layout; `tests/store/upgrade.rs` freezes the bytes of every released version.
+//! `design.md` has the layout; `tests/store/upgrade.rs` freezes the bytes of every released
+//! version.
 
 mod bytes;
 mod message;
@@ -37,7 +37,7 @@ pub const APPEND_ENTRIES_MAX: usize = 4096;
 const _: () = assert!(COMMAND_BYTES_MAX < APPEND_BYTES_BUDGET);
 const _: () = assert!(APPEND_BYTES_BUDGET + COMMAND_BYTES_MAX < MESSAGE_BYTES_MAX);
 
-/// What a record is. Ids are persisted and sent: never reuse one.
+/// The type of a record. Ids are persisted and sent: never reuse one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
@@ -47,7 +47,7 @@ pub enum Kind {
     Vote = 2,
     /// A log entry.
     Entry = 3,
-    /// What a snapshot covers.
+    /// A snapshot's metadata.
     SnapshotMeta = 4,
     /// AppendEntries.
     AppendEntries = 5,
@@ -55,21 +55,21 @@ pub enum Kind {
     StreamAppendAnswer = 6,
     /// A request for a vote, also as pre-vote.
     VoteRequest = 7,
-    /// The answer to it.
+    /// The response to a vote request.
     VoteResponse = 8,
-    /// The order to take over leadership.
+    /// A leadership transfer.
     TransferLeader = 9,
-    /// The answer to it.
+    /// The response to a leadership transfer.
     TransferLeaderResponse = 10,
     /// The answer to a snapshot.
     SnapshotResponse = 11,
     /// The log id a linearizable read has to wait for.
     ReadLogId = 12,
-    /// What a snapshot stream starts with.
+    /// The first message of a snapshot stream.
     SnapshotHeader = 13,
     /// A part of a snapshot stream.
     SnapshotChunk = 14,
-    /// Where a stored snapshot is.
+    /// The location of a stored snapshot.
     StoredSnapshot = 15,
     /// The head this coordinator signed last.
     SignedHead = 16,
@@ -79,7 +79,7 @@ pub enum Kind {
     ForkEvidence = 18,
 }
 
-/// Why bytes were refused.
+/// An error from decoding a record.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
     /// The input ended inside a field.
@@ -95,7 +95,7 @@ pub enum CodecError {
     /// Bytes follow the last field.
     #[error("{extra} bytes follow the last field")]
     Trailing {
-        /// How many.
+        /// Their number.
         extra: usize,
     },
     /// The version is not one this binary reads.
@@ -105,11 +105,11 @@ pub enum CodecError {
         found: u8,
     },
     /// The record is of another kind.
-    #[error("kind {found} where kind {expected} belongs")]
+    #[error("found record kind {found}, expected {expected}")]
     Kind {
         /// The kind byte found.
         found: u8,
-        /// The kind asked for.
+        /// The expected kind.
         expected: u8,
     },
     /// A tag byte has no meaning.
@@ -125,7 +125,7 @@ pub enum CodecError {
     Bounds {
         /// The field being read.
         field: &'static str,
-        /// What was found.
+        /// The value.
         found: u64,
         /// The smallest allowed value.
         min: u64,
@@ -140,30 +140,30 @@ pub enum CodecError {
         /// The rule that is broken.
         reason: &'static str,
     },
-    /// A part with an encoding of its own was refused by its decoder.
+    /// An embedded value failed to decode.
     #[error("the {part} does not decode: {reason}")]
     Part {
-        /// Which part.
+        /// The part.
         part: &'static str,
-        /// What its decoder said.
+        /// Its decoder's error.
         reason: String,
     },
-    /// The command inside an entry is for a newer machine: this replica must stop, not guess.
-    #[error("the command needs machine version {needed}, this binary has {supported}")]
+    /// An entry's command needs a newer rules version. This replica must stop.
+    #[error("the command needs rules version {needed}, but this binary supports {supported}; upgrade it")]
     TooNew {
         /// The version the command asks for.
         needed: u32,
         /// The highest version this binary applies.
         supported: u32,
     },
-    /// The value decodes, but not from its own canonical bytes.
+    /// The bytes decode, but are not the value's canonical encoding.
     #[error("the bytes are not the canonical encoding of what they decode to")]
     NotCanonical,
 }
 
 /// A value with one encoding.
 pub trait Record: Sized {
-    /// What it is, on disk and wire.
+    /// The record's type on disk and wire.
     const KIND: Kind;
 
     /// Writes the fields.
@@ -176,7 +176,7 @@ pub trait Record: Sized {
     fn read(from: &mut Reader<'_>) -> Result<Self, CodecError>;
 }
 
-/// The bytes of a record: version, kind, fields.
+/// Encodes a record as version, kind and fields.
 pub fn encode<T: Record>(record: &T) -> Vec<u8> {
     let mut to = Writer::new();
     to.u8(VERSION);

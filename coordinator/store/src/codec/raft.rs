@@ -1,4 +1,4 @@
-//! openraft's own records: log ids, votes, memberships, entries, what a snapshot covers.
+//! Records for openraft's log ids, votes, memberships, entries and snapshot metadata.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -138,7 +138,7 @@ fn read_stored_membership(from: &mut Reader<'_>) -> Result<StoredMembership, Cod
     Ok(StoredMembership::new(log_id, membership))
 }
 
-/// An estimate of an entry's encoded size, exact for commands: what the byte budget counts.
+/// Estimates an entry's encoded size for the byte budget. Exact for commands.
 pub(crate) fn entry_bytes(entry: &Entry) -> usize {
     const HEADER: usize = 2 + 16 + 1 + 4;
     match &entry.payload {

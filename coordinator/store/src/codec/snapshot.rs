@@ -1,4 +1,4 @@
-//! What a snapshot covers, and the parts it travels in.
+//! The header and chunks of a snapshot.
 
 use quorate_attest::id::Digest;
 use quorate_attest::merkle::Hash;
@@ -9,7 +9,7 @@ use crate::types::SnapshotMeta;
 /// The largest leaf in bytes; a certificate with it still fits its own limit.
 pub const LEAF_BYTES_MAX: usize = 65_535;
 
-/// The size of every row but the last: 1 MiB. Also the size of a chunk on the wire.
+/// The size of a snapshot's stored rows, except the last, and of its chunks on the wire.
 pub const ROW_BYTES: usize = 1 << 20;
 
 /// The largest state a snapshot can carry, in bytes.
@@ -18,7 +18,7 @@ pub const STATE_BYTES_MAX: u64 = 512 << 20;
 /// The most leaves in one chunk: each takes at least its length on the wire.
 const CHUNK_LEAVES_MAX: usize = ROW_BYTES / 4;
 
-/// What a snapshot covers, with everything needed to check it.
+/// A snapshot's metadata, with the digests needed to verify it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct SnapshotHeader {
     /// The last entry it contains, and the membership at that point.

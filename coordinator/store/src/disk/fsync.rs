@@ -1,8 +1,8 @@
-//! How long one fsync takes on this disk.
+//! Measures the disk's fsync latency.
 //!
-//! A voter fsyncs its vote before it answers, so an election needs a timeout well above one fsync:
-//! on a slower disk no leader is ever elected. `run` and `doctor` measure before they believe the
-//! configured timeouts.
+//! A voter fsyncs its vote before it answers, so no leader is elected unless the election timeout
+//! is well above one fsync. `run` and `doctor` check the configured timeouts against this
+//! measurement.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -19,14 +19,14 @@ pub struct FsyncTimes {
 }
 
 impl FsyncTimes {
-    /// The time below which `percent` of the rounds stayed; zero if nothing was measured.
+    /// Returns the time below which `percent` of the rounds stayed; zero if nothing was measured.
     pub fn percentile(&self, percent: usize) -> Duration {
         let last = self.sorted.len().saturating_sub(1);
         let rank = (last * percent.min(100)).div_ceil(100);
         self.sorted.get(rank).copied().unwrap_or_default()
     }
 
-    /// The slowest round.
+    /// Returns the slowest round.
     pub fn max(&self) -> Duration {
         self.percentile(100)
     }

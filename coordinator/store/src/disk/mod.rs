@@ -1,7 +1,7 @@
-//! The three files of a coordinator, and how they are created and opened.
+//! A coordinator's three files, and their creation and opening.
 //!
-//! Each file has one writer of its own. `create` makes a file that must not exist, `open` opens
-//! one that must: a lost data directory must never become an empty replica under an old id.
+//! Each file has its own writer. `create` requires that the file is absent and `open` that it
+//! exists, so a lost data directory never becomes an empty replica under an old id.
 
 pub mod fsync;
 pub mod quota;
@@ -30,7 +30,7 @@ impl StoreFile {
     /// All three, in the order in which they are created.
     pub const ALL: [StoreFile; 3] = [StoreFile::Raft, StoreFile::Leaves, StoreFile::SignOnce];
 
-    /// The name inside the data directory.
+    /// Returns the name inside the data directory.
     pub fn file_name(self) -> &'static str {
         match self {
             StoreFile::Raft => "raft.redb",
@@ -55,15 +55,15 @@ impl fmt::Display for StoreFile {
     }
 }
 
-/// A disk that is not a directory: what crash tests and the simulation put under a store.
+/// A simulated disk for crash tests and the simulation.
 pub trait SimulatedDisk: fmt::Debug + Send + Sync {
     /// Opens the storage behind one file; empty if it was never written.
     fn backend(&self, file: StoreFile) -> Box<dyn StorageBackend>;
-    /// Whether the file was ever created.
+    /// Returns whether the file was ever created.
     fn exists(&self, file: StoreFile) -> bool;
 }
 
-/// Where the files of a store are.
+/// The location of a store's files.
 #[derive(Debug, Clone)]
 pub enum Disk {
     /// A data directory.
@@ -94,7 +94,7 @@ impl fmt::Display for Disk {
 }
 
 impl Disk {
-    /// Whether `file` exists.
+    /// Returns whether `file` exists.
     pub(crate) fn exists(&self, file: StoreFile) -> io::Result<bool> {
         match self {
             Disk::Directory(directory) => directory.join(file.file_name()).try_exists(),
@@ -109,7 +109,7 @@ impl Disk {
         match self {
             Disk::Directory(directory) => {
                 let path = directory.join(file.file_name());
-                // Two `init` at once: only one of them gets past this line.
+                // Only one of two concurrent `init` runs gets past this line.
                 std::fs::OpenOptions::new().write(true).create_new(true).open(&path)?;
                 builder.create(path)
             }
@@ -130,11 +130,11 @@ impl Disk {
         }
     }
 
-    /// Opens `file` and, where nothing else would tell, compares every page with its checksum: redb does
-    /// that only after a crash, and a changed entry or vote still decodes. Leaves are many, and each is
-    /// checked when it is read. `None` if the file is damaged.
+    /// Opens `file` and verifies every page's checksum, which redb does only after a crash: a
+    /// corrupt entry or vote may still decode. Leaves are instead checked when read. Returns `None`
+    /// if the file is damaged.
     pub(crate) fn open_whole(&self, file: StoreFile) -> Result<Option<Database>, DatabaseError> {
-        // Where redb asserts instead of answering, the file is damaged too.
+        // redb panics on some kinds of damage.
         let opened = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             let mut database = self.open(file)?;
             let is_whole = file == StoreFile::Leaves || database.check_integrity()?;
@@ -151,7 +151,7 @@ impl Disk {
         }
     }
 
-    /// The directory, if the store is on a real disk.
+    /// Returns the directory, if the store is on a real disk.
     pub(crate) fn directory(&self) -> Option<&Path> {
         match self {
             Disk::Directory(directory) => Some(directory),

@@ -1,12 +1,9 @@
-//! Refusing early, so that the disk never refuses late.
+//! The disk quota, which rejects new work before the disk is full.
 //!
-//! A full disk is a fault: the replica stops in the middle of an acknowledgement. The quota stops
-//! *new* work before that, at the configured bytes or, without such, at 80 % of the volume, and
-//! leaves the rest as headroom for what must still pass: votes, reports, claims, abandon,
-//! snapshots. A configured size does not make the volume larger: its last [`HEADROOM_BYTES`] stay
-//! free anyway.
-//! Beside the files lies the ballast, 16 MiB that an operator can delete in an emergency to make
-//! room for one start.
+//! A full disk is a fault that stops the replica. The quota rejects *new* work at the configured
+//! size or, without one, at 80 % of the volume. The rest is left for votes, reports, claims,
+//! abandons and snapshots. With a configured size, the volume's last [`HEADROOM_BYTES`] still stay
+//! free. In an emergency an operator can delete the 16 MiB ballast file to make room for one start.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
@@ -18,24 +15,24 @@ use crate::disk::{Disk, StoreFile};
 
 /// The share of the volume that may be in use before new work is refused, in percent.
 pub const VOLUME_PERCENT_MAX: u64 = 80;
-/// What stays free on the volume even where the quota is configured in bytes.
+/// The bytes that stay free on the volume even with a configured quota.
 pub const HEADROOM_BYTES: u64 = 256 << 20;
 /// The size of the ballast file in bytes.
 pub const BALLAST_BYTES: u64 = 16 << 20;
 /// The name of the ballast file inside the data directory.
 pub const BALLAST_FILE: &str = "ballast";
 
-/// Bytes in use, and how many may be.
+/// The store's size and quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct StoreUsage {
     /// Bytes of the three files.
     pub used: u64,
-    /// Bytes they may take: the configured limit, or what the volume still gives.
+    /// The configured limit, or what the volume can still provide.
     pub quota: u64,
 }
 
 impl StoreUsage {
-    /// Whether new proposals are to be refused with `STORE_QUOTA`.
+    /// Returns whether new proposals are to be refused with `STORE_QUOTA`.
     pub fn is_exceeded(&self) -> bool {
         self.used >= self.quota
     }
@@ -57,16 +54,16 @@ pub struct Quota {
 }
 
 impl Quota {
-    /// A quota over `disk`: `configured` bytes, and in any case [`VOLUME_PERCENT_MAX`] of the
-    /// volume. A simulated disk has no volume.
+    /// Creates a quota of `configured` bytes, or else of [`VOLUME_PERCENT_MAX`] of the volume. A
+    /// simulated disk has no volume.
     pub fn new(disk: &Disk, configured: Option<u64>) -> Self {
         Self { directory: disk.directory().map(Path::to_owned), configured }
     }
 
-    /// Reads the present sizes.
+    /// Measures the files.
     ///
     /// # Errors
-    /// The disk's error; a file that is missing is one.
+    /// An I/O error, including a missing file.
     pub fn measure(&self) -> io::Result<StoreUsage> {
         let Some(directory) = &self.directory else {
             return Ok(judge(0, self.configured, None));
@@ -84,10 +81,10 @@ impl Quota {
         Ok(judge(used, self.configured, Some(volume)))
     }
 
-    /// Puts the ballast back unless it is there, or the quota is exceeded: then its room is needed.
+    /// Recreates a missing ballast file, unless the quota is exceeded.
     ///
     /// # Errors
-    /// The disk's error. A start goes on without ballast.
+    /// An I/O error. The coordinator can start without ballast.
     pub fn restore_ballast(&self) -> io::Result<()> {
         let Some(directory) = &self.directory else { return Ok(()) };
         if directory.join(BALLAST_FILE).try_exists()? || self.measure()?.is_exceeded() {
@@ -97,7 +94,7 @@ impl Quota {
     }
 }
 
-/// What the volume gives the files is their present size plus what they may still take of it.
+/// Computes the quota: the files' size plus what they may still take of the volume.
 fn judge(used: u64, configured: Option<u64>, volume: Option<Volume>) -> StoreUsage {
     let given = |left: u64| used.saturating_add(left);
     let quota = match (configured, volume) {

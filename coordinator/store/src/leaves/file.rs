@@ -1,7 +1,7 @@
-//! The jobs of `leaves.redb`: leaves as they are applied, and those of an incoming snapshot.
+//! Writes to `leaves.redb`: applied leaves, and those of an incoming snapshot.
 //!
-//! Applied leaves are written without an fsync (the log can produce them again) and are made
-//! durable before a snapshot is reported, because then the log is purged.
+//! Applied leaves are written without fsync, since the Raft log can reproduce them. They are made
+//! durable before a snapshot is reported, because the log is then purged.
 
 use std::sync::Arc;
 
@@ -35,7 +35,7 @@ impl Operation for LeafOperation {
     const AROUND_COMMIT: [Failpoint; 2] = [Failpoint::LeavesWritten, Failpoint::LeavesCommitted];
     // This file grows for ever: without the saved allocator state every start would scan it.
     const QUICK_REPAIR: bool = true;
-    // Whoever applied them shows them as soon as they can be read.
+    // Applied leaves are published as soon as they can be read.
     const RIDES_ALONG: bool = false;
     type State = Frontier;
 
@@ -133,7 +133,7 @@ fn save_frontier(transaction: &WriteTransaction, frontier: &Frontier) -> Result<
     meta::put(&mut table, StoreFile::Leaves, meta::KEY_FRONTIER, &bytes)
 }
 
-/// The bytes of the row `frontier`.
+/// Returns the bytes of the row `frontier`.
 pub(crate) fn encode_frontier(frontier: &Frontier) -> Vec<u8> {
     borsh::to_vec(frontier).expect("writing to memory does not fail")
 }

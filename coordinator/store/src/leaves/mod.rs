@@ -27,7 +27,7 @@ pub struct Leaves {
     fault: FaultCell,
 }
 
-/// Why leaves cannot be read.
+/// An error from reading leaves.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum LeavesError {
     /// The store was closed.
@@ -39,7 +39,7 @@ pub enum LeavesError {
 }
 
 impl LeavesError {
-    /// Inside the store a closed file is a fault: whoever still writes has been forgotten.
+    /// Converts to a fault: inside the store, a closed file must not be used.
     pub(crate) fn into_fault(self, cell: &FaultCell) -> Arc<Fault> {
         match self {
             LeavesError::Closed => cell.raise(Fault::WriterEnded { file: StoreFile::Leaves }),
@@ -57,17 +57,17 @@ impl Leaves {
         Self { database, applied, fault }
     }
 
-    /// The number of leaves this replica has applied.
+    /// Returns the number of leaves this replica has applied.
     pub fn size(&self) -> TreeSize {
         TreeSize::new(*self.applied.borrow()).unwrap_or(TreeSize::MAX)
     }
 
-    /// Changes whenever leaves were applied. They are readable before the value changes.
+    /// Returns a watch of the number of applied leaves. They are readable before it changes.
     pub fn watch(&self) -> watch::Receiver<u64> {
         self.applied.clone()
     }
 
-    /// One consistent view of everything applied so far.
+    /// Returns a consistent view of everything applied so far.
     ///
     /// # Errors
     /// [`LeavesError::Closed`] after the store was closed, the fault if the disk failed.
@@ -77,7 +77,7 @@ impl Leaves {
         self.view_of(size)
     }
 
-    /// A view of everything stored, applied again since the start or not.
+    /// Returns a view of all stored leaves, including those not yet re-applied since the start.
     ///
     /// # Errors
     /// As [`view`](Self::view).
@@ -85,7 +85,7 @@ impl Leaves {
         self.view_of(self.frontier()?.size().get())
     }
 
-    /// The bytes of one leaf; `None` if it is not applied yet.
+    /// Returns the bytes of one leaf; `None` if it is not applied yet.
     ///
     /// # Errors
     /// As [`view`](Self::view).
@@ -93,7 +93,7 @@ impl Leaves {
         self.view()?.get(index)
     }
 
-    /// The frontier over everything stored, applied again or not.
+    /// Returns the frontier over everything stored, applied again or not.
     pub(crate) fn frontier(&self) -> Result<Frontier, LeavesError> {
         self.fault.check()?;
         let database = self.database.upgrade().ok_or(LeavesError::Closed)?;
@@ -113,7 +113,7 @@ impl Leaves {
     }
 }
 
-/// The stored frontier; that of the empty log if no leaf was ever stored.
+/// Returns the stored frontier; that of the empty log if no leaf was ever stored.
 pub(crate) fn read_frontier(database: &Database) -> Result<Frontier, Fault> {
     let read = |source: redb::Error| Fault::read(StoreFile::Leaves, source);
     let transaction = database.begin_read().map_err(|source| read(source.into()))?;
@@ -139,12 +139,12 @@ impl std::fmt::Debug for LeavesView {
 }
 
 impl LeavesView {
-    /// The number of leaves in this view.
+    /// Returns the number of leaves in this view.
     pub fn size(&self) -> TreeSize {
         TreeSize::new(self.size).unwrap_or(TreeSize::MAX)
     }
 
-    /// The bytes of one leaf; `None` at or beyond the size.
+    /// Returns the bytes of one leaf; `None` at or beyond the size.
     ///
     /// # Errors
     /// The fault if the disk failed or the leaf is missing.
@@ -159,8 +159,8 @@ impl LeavesView {
         }
     }
 
-    /// The leaves of `range` from its start, until `bytes_max` bytes are reached; at least one
-    /// unless the range is empty or beyond the size.
+    /// Returns the leaves of `range` from its start, until `bytes_max` bytes are reached; at least
+    /// one unless the range is empty or beyond the size.
     ///
     /// # Errors
     /// The fault if the disk failed or a leaf is missing.
@@ -191,7 +191,7 @@ impl LeavesView {
         Ok(leaves)
     }
 
-    /// Size and root of this view, from the stored nodes.
+    /// Returns this view's size and root, from the stored nodes.
     ///
     /// # Errors
     /// The fault if a node is missing or cannot be read.
@@ -204,7 +204,7 @@ impl LeavesView {
         Ok(Head { size, root })
     }
 
-    /// The bytes of a leaf, if they are still those under its hash.
+    /// Returns the leaf's bytes after checking them against its stored hash.
     fn whole(&self, index: u64, leaf: &[u8]) -> Result<Vec<u8>, LeavesError> {
         let hash = self.node.get(place(0, index)).map_err(|source| self.failed(source))?;
         if hash.is_some_and(|hash| hash.value() == leaf_hash(leaf).as_bytes()) {
@@ -234,7 +234,7 @@ impl HashReader for LeavesView {
         match self.node.get(place(level, index)) {
             Ok(node) => node.map(|node| Hash::from_bytes(*node.value())),
             Err(source) => {
-                // The caller sees an absent node; whoever watches the fault stops the replica.
+                // The caller sees a missing node, and the fault stops the replica.
                 drop(self.failed(source));
                 None
             }

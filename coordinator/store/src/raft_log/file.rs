@@ -1,4 +1,4 @@
-//! The jobs of `raft.redb`: entries, votes, log bounds and the snapshot, in one stream.
+//! Writes to `raft.redb`: entries, votes, log bounds and the snapshot, in one queue.
 
 use openraft::storage::IOFlushed;
 use quorate_attest::failpoint::Failpoint;
@@ -15,15 +15,15 @@ use crate::writer::{Ack, Operation};
 
 /// A write to `raft.redb`.
 pub(crate) enum RaftOperation {
-    /// Durable before `flushed` is told.
+    /// Durable before `flushed` is notified.
     Append { entries: Vec<Entry>, flushed: IOFlushed<TypeConfig> },
     /// Durable before `ack`: a vote that is forgotten makes two leaders in one term.
     Vote { vote: Vote, ack: Ack },
-    /// Removes entries from `first` on. Rides on the next group: repeated after a crash.
+    /// Removes entries from `first` on. Joins the next commit, and is repeated after a crash.
     Truncate { first: u64 },
-    /// Removes entries up to `upto`. Rides on the next group: repeated after a crash.
+    /// Removes entries up to `upto`. Joins the next commit, and is repeated after a crash.
     Purge { upto: LogId },
-    /// A hint for the next start. Rides on the next group.
+    /// A hint for the next start. Joins the next commit.
     Committed { id: Option<LogId> },
     /// Durable before `ack`: the log is purged right after. Skipped if a newer one is stored.
     Snapshot { header: Box<SnapshotHeader>, state: Arc<Vec<u8>>, ack: Ack },

@@ -1,9 +1,9 @@
-//! The Raft log: all of it in memory, every change queued for `raft.redb`.
+//! The Raft log, held in memory, with every change queued for `raft.redb`.
 //!
-//! openraft's contract: entries are readable when `append` returns, and durable when the callback
-//! is told. So memory changes first and the writer follows; votes go the other way round, because
-//! a vote counts only once it is durable. The log stays small (the snapshot policy purges it), and
-//! a cache that drops entries would have to survive truncation racing with replication.
+//! openraft requires entries to be readable when `append` returns, and durable when the callback
+//! runs, so memory changes first. A vote is written first, because it counts only once durable.
+//! Snapshots keep the log small; an evicting cache would have to handle truncation racing with
+//! replication.
 
 pub(crate) mod file;
 
@@ -23,7 +23,7 @@ use crate::raft_log::file::RaftOperation;
 use crate::types::{Entry, LogId, TypeConfig, Vote};
 use crate::writer::WriterHandle;
 
-/// What Raft may ask for at any moment, without touching the disk.
+/// The in-memory log, from which all of Raft's reads are served.
 #[derive(Debug, Default)]
 pub(crate) struct LogMemory {
     pub(crate) entries: BTreeMap<u64, Entry>,
@@ -52,12 +52,12 @@ impl LogMemory {
         self.bytes -= gone.values().map(|entry| entry_bytes(entry) as u64).sum::<u64>();
     }
 
-    /// The last entry's id, or the purged id if there is no entry.
+    /// Returns the last entry's id, or the purged id if there is no entry.
     pub(crate) fn last_log_id(&self) -> Option<LogId> {
         self.entries.last_key_value().map(|(_, entry)| entry.log_id).or(self.purged)
     }
 
-    /// Neither voted nor holding anything: Raft may be initialised here.
+    /// Returns whether there is no vote and no entry, so that Raft may be initialised.
     pub(crate) fn is_pristine(&self) -> bool {
         self.vote.is_none() && self.last_log_id().is_none()
     }
@@ -77,25 +77,25 @@ impl LogMemory {
     }
 }
 
-/// Which part of the log stays.
+/// The part of the log to keep.
 enum Side {
     Before,
     From,
 }
 
-/// Tells how much memory the log takes, for whoever triggers snapshots. Cheap to clone.
+/// The log's size in memory, which triggers snapshots. Cheap to clone.
 #[derive(Clone)]
 pub struct LogSize {
     memory: watch::Receiver<LogMemory>,
 }
 
 impl LogSize {
-    /// Encoded bytes of all entries in memory; about what they take there.
+    /// Returns the encoded size of all entries, which approximates their memory use.
     pub fn bytes(&self) -> u64 {
         self.memory.borrow().bytes
     }
 
-    /// The number of entries in memory.
+    /// Returns the number of entries in memory.
     pub fn entries(&self) -> u64 {
         self.memory.borrow().entries.len() as u64
     }
@@ -144,10 +144,9 @@ impl RaftLogReader<TypeConfig> for LogReader {
         Ok(self.memory.borrow().vote)
     }
 
-    /// At most [`APPEND_BYTES_BUDGET`] bytes, but always one entry: a message that is too large
-    /// for the follower would be sent again for ever. None if the first of them is not there: a deposed leader
-    /// that got a snapshot asks once more for what it was sending, and openraft then sees that it leads no more.
-    /// An error would stop this replica.
+    /// Returns at most [`APPEND_BYTES_BUDGET`] bytes but at least one entry, since an oversized
+    /// message would be retried for ever. Returns none if the first entry is gone: a deposed leader
+    /// that installed a snapshot asks once more, and an error would stop this replica.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let mut entries: Vec<Entry> = Vec::new();
         let mut bytes = 0_usize;
@@ -245,10 +244,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-/// Puts the rows of `raft.redb` together again.
+/// Rebuilds the log from the rows of `raft.redb`.
 ///
-/// `committed` may name an entry that the disk never got: openraft reads every entry below it, so
-/// the hint is cut back to what is there.
+/// `committed` may name an entry that never reached the disk. openraft reads every entry below it,
+/// so it is lowered to the last one present.
 pub(crate) fn recover(
     entries: Vec<Entry>,
     purged: Option<LogId>,

@@ -30,10 +30,10 @@ const HEAD: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("head");
 const REFUSAL: TableDefinition<'_, (&str, u64), &[u8]> = TableDefinition::new("refusal");
 const EVIDENCE: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("evidence");
 
-/// Either a ruling or a broken disk; never mixed up.
+/// A refusal to sign, or a disk fault.
 #[derive(Debug, thiserror::Error)]
 pub enum SignOnceError {
-    /// The table of cases says no.
+    /// The sign-once rules refuse.
     #[error(transparent)]
     Refused(#[from] SignRefused),
     /// The file failed.
@@ -63,15 +63,15 @@ impl SignOnceFile {
         Self { database, origin, origin_text, signer }
     }
 
-    /// The key of this file.
+    /// Returns the key of this file.
     pub fn key(&self) -> &VerifierKey {
         self.signer.vkey()
     }
 
-    /// Rules over a request and, if it may be signed, signs it durably.
+    /// Checks a request and, if allowed, signs it durably.
     ///
     /// # Errors
-    /// What stands against it, or the fault.
+    /// The refusal, or a fault.
     pub fn cosign(
         &mut self,
         request: &HeadRequest,
@@ -155,8 +155,7 @@ impl SignOnceFile {
         Ok(Signed::new(row.refusal, vec![row.line]))
     }
 
-    /// A replica whose tree contradicts what it signed judges nothing any more, neither a head nor
-    /// a decision: *sign-once*.
+    /// Refuses all signing once this replica's tree contradicts a head it signed (*sign-once*).
     fn check_not_diverged(&self, transaction: &WriteTransaction) -> Result<(), SignOnceError> {
         let met = self.evidence_in(transaction)?;
         let Some(ForkEvidence { signed, own_root, .. }) = met.into_iter().find(|e| e.is_final)
@@ -166,7 +165,7 @@ impl SignOnceFile {
         Err(SignRefused::Diverged { size: signed.size, signed: signed.root, own: own_root }.into())
     }
 
-    /// The head signed last.
+    /// Returns the head signed last.
     ///
     /// # Errors
     /// The fault.
@@ -175,7 +174,7 @@ impl SignOnceFile {
         self.head_of(&table)
     }
 
-    /// Every refusal, by leaf.
+    /// Returns every refusal, by leaf.
     ///
     /// # Errors
     /// The fault.
@@ -184,7 +183,7 @@ impl SignOnceFile {
         self.refusals_of(&table)
     }
 
-    /// Every fork that was met, in order.
+    /// Returns every detected fork, in order.
     ///
     /// # Errors
     /// The fault.

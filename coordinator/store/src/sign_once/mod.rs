@@ -1,14 +1,12 @@
-//! The sign-once store: what this coordinator signed, durable before it is released.
+//! The sign-once store, which makes each signature durable before releasing it.
 //!
-//! Serves *sign-once* and *log-append-only*: never two roots at one size, never a head that is not
-//! an extension of the last one, never both a refusal of a decision and a cosignature under that
-//! decision alone. Whoever holds this file's key signs through here or not at all: the store owns
-//! the signer.
+//! It never signs two roots at one size, a head that does not extend the last one, or both a
+//! refusal of a decision and a head with that decision unresolved (*sign-once*, *log-append-only*).
+//! It owns the signing key, so nothing can sign around it.
 //!
-//! Check and write are one transaction of one owner. A crash between the commit and the release
-//! gives the same signature again; a crash before the commit gives none. The file is in no
-//! snapshot, no backup and no recovery: those would roll it back, and a coordinator that forgot
-//! what it signed is a liar.
+//! Check and write are one transaction. After a crash, a committed signature is returned again and
+//! an uncommitted one was never released. The file is in no snapshot or backup: a coordinator whose
+//! file is rolled back is Byzantine.
 
 mod file;
 mod record;
@@ -87,11 +85,11 @@ enum Request {
 type Answer<T> = oneshot::Sender<Result<T, SignRefused>>;
 
 impl SignOnce {
-    /// Cosigns a head if nothing that was signed before stands against it. `tree` is this
-    /// replica's own tree, of at least the requested size.
+    /// Cosigns a head unless it conflicts with an earlier signature. `tree` is this replica's own
+    /// tree, of at least the requested size.
     ///
     /// # Errors
-    /// [`SignRefused`] names what stands against it; see its variants for what to do.
+    /// [`SignRefused`], whose variants say what to do.
     pub async fn cosign(
         &self,
         request: HeadRequest,
@@ -130,7 +128,7 @@ impl SignOnce {
         self.ask(|answer| Request::Refuse { refusal, time, answer }).await
     }
 
-    /// The head signed last: what peers' answers are compared with after a start.
+    /// Returns the last signed head, which is compared with peers' answers after a start.
     ///
     /// # Errors
     /// The fault, if this replica has stopped.
@@ -138,7 +136,7 @@ impl SignOnce {
         self.ask(|answer| Request::Head { answer }).await
     }
 
-    /// Every refusal signed so far, by leaf.
+    /// Returns every refusal signed so far, by leaf.
     ///
     /// # Errors
     /// The fault, if this replica has stopped.
@@ -146,7 +144,7 @@ impl SignOnce {
         self.ask(|answer| Request::Refusals { answer }).await
     }
 
-    /// Two roots at one size, as they were met. Not empty means: find out who lied.
+    /// Returns the evidence of detected forks. Any entry needs investigation.
     ///
     /// # Errors
     /// The fault, if this replica has stopped.
@@ -154,7 +152,7 @@ impl SignOnce {
         self.ask(|answer| Request::Evidence { answer }).await
     }
 
-    /// The key this store signs with.
+    /// Returns the key this store signs with.
     pub fn key(&self) -> &VerifierKey {
         &self.key
     }
@@ -188,7 +186,7 @@ enum Running {
 impl SignOnceGuard {
     /// Finishes what is queued, then waits until the file is closed and its lock released.
     pub(crate) async fn close(self) {
-        // An owner that is gone already needs no order.
+        // The owner may have stopped already.
         drop(self.requests.send(Request::Stop).await);
         match self.running {
             Running::Thread(thread) => {
@@ -242,7 +240,7 @@ impl Owner {
         match request {
             Request::Cosign { request, dates, tree, answer } => {
                 let signed = self.guarded(|file| file.cosign_dated(&request, dates, &*tree));
-                // A caller that went away has lost nothing: the signature is stored.
+                // The signature is stored, so a caller that went away can ask again.
                 drop(answer.send(signed));
             }
             Request::Refuse { refusal, time, answer } => {
@@ -261,7 +259,7 @@ impl Owner {
         std::ops::ControlFlow::Continue(())
     }
 
-    /// No signature leaves after a fault, and a failing file becomes one.
+    /// Runs `work` unless there is a fault, and raises one if the file fails.
     fn guarded<T>(
         &mut self,
         act: impl FnOnce(&mut SignOnceFile) -> Result<T, SignOnceError>,

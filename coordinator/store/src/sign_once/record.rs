@@ -1,4 +1,4 @@
-//! What is remembered: the newest head, refused leaves, and forks that were met.
+//! The stored records: the newest head, refused leaves and fork evidence.
 
 use quorate_attest::cosignature::Cosignature;
 use quorate_attest::key::KeyId;
@@ -34,7 +34,7 @@ pub struct SignedHead {
 /// A decision this coordinator refused to certify.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct RefusedLeaf {
-    /// What was refused, and why.
+    /// The refusal.
     pub refusal: Refusal,
     /// The signed line under it.
     pub line: SignatureLine,
@@ -42,14 +42,14 @@ pub struct RefusedLeaf {
     pub settled: Option<TreeSize>,
 }
 
-/// Two roots at one size: somebody lied, or this replica's state diverged.
+/// Two roots at one size: a coordinator is Byzantine, or this replica's state diverged.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ForkEvidence {
     /// The head this coordinator had signed, with its signature.
     pub signed: SignedHead,
     /// The root its own tree has at that size now.
     pub own_root: Hash,
-    /// When the two were compared.
+    /// The time of detection.
     pub time: CosignTime,
     /// Whether signing ended for good.
     pub is_final: bool,
@@ -144,7 +144,7 @@ impl Record for ForkEvidence {
 }
 
 impl RefusedLeaf {
-    /// Where the refused decision stands in the log.
+    /// Returns the index of the refused decision.
     pub fn leaf(&self) -> LeafIndex {
         self.refusal.leaf
     }

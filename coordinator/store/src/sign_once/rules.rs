@@ -1,4 +1,4 @@
-//! The table of cases, as one function without a disk.
+//! The sign-once rules as a pure function.
 //!
 //! | request against the record | ruling |
 //! |---|---|
@@ -23,21 +23,21 @@ use super::HeadRequest;
 use super::record::{RefusedLeaf, SignedHead};
 use crate::fault::Fault;
 
-/// Why nothing was signed.
+/// The reason why nothing was signed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum SignRefused {
     /// A smaller head than the one signed last: a late message. Nothing to do.
-    #[error("size {requested} was asked for, size {signed} is signed")]
+    #[error("cannot sign size {requested}: size {signed} is already signed")]
     Behind {
-        /// The size asked for.
+        /// The requested size.
         requested: TreeSize,
         /// The size signed last.
         signed: TreeSize,
     },
     /// The clock fell back behind the signature of the last head: wait until it passes.
-    #[error("the clock says {now}, the last head was signed at {signed}")]
+    #[error("the clock shows {now}, but the last head was signed at {signed}")]
     ClockFellBack {
-        /// The time asked for.
+        /// The requested time.
         now: CosignTime,
         /// The time signed last.
         signed: CosignTime,
@@ -45,7 +45,7 @@ pub enum SignRefused {
     /// The requested head is not one of this replica's own tree, or not applied yet: wait.
     #[error("this replica's own tree does not have the requested root at size {size}")]
     NotOwnTree {
-        /// The size asked for.
+        /// The requested size.
         size: TreeSize,
     },
     /// Another root was signed at this size. The evidence is kept; raise an alarm.
@@ -55,11 +55,11 @@ pub enum SignRefused {
         size: TreeSize,
         /// The root signed before.
         signed: Hash,
-        /// The root asked for.
+        /// The requested root.
         requested: Hash,
     },
     /// This replica's tree contradicts a head it signed. It never signs again; raise `divergence`.
-    #[error("the own tree has the root {own} at size {size}, but {signed} was signed")]
+    #[error("this replica's tree has the root {own} at size {size}, but it signed {signed}")]
     Diverged {
         /// The size of the signed head.
         size: TreeSize,
@@ -71,13 +71,13 @@ pub enum SignRefused {
     /// The head holds a decision this coordinator refused, neither voided nor abandoned in it.
     #[error("the decision at leaf {leaf} was refused by this coordinator")]
     RefusedDecision {
-        /// Where the decision stands.
+        /// The decision's index.
         leaf: LeafIndex,
     },
-    /// A refusal was asked for a decision that was cosigned before.
+    /// The decision to refuse was already cosigned.
     #[error("leaf {leaf} is part of the signed head of size {signed}")]
     AlreadyCosigned {
-        /// Where the decision stands.
+        /// The decision's index.
         leaf: LeafIndex,
         /// The size signed last.
         signed: TreeSize,
@@ -102,7 +102,7 @@ pub(super) enum Dates {
     Any,
 }
 
-/// What follows from a request.
+/// The verdict on a request.
 #[derive(Debug)]
 pub(super) enum Ruling<'r> {
     /// Return the stored signature; nothing new is signed.
@@ -117,7 +117,7 @@ pub(super) enum Ruling<'r> {
     Refuse(SignRefused),
 }
 
-/// Rules over one request. `own_root` gives the root of this replica's own tree at a size it has.
+/// Decides a request. `own_root` returns the root of this replica's tree at a given size.
 pub(super) fn rule<'r>(
     record: Option<&'r SignedHead>,
     refused: &[RefusedLeaf],

@@ -22,7 +22,7 @@ use crate::table::snapshot::SNAPSHOT;
 use crate::types::{SnapshotMeta, TypeConfig};
 use crate::writer::WriterHandle;
 
-/// The machine at one log index; later entries do not touch it.
+/// An immutable copy of the state machine at one log index.
 pub(crate) struct Frozen {
     pub(crate) machine: Machine,
     pub(crate) meta: SnapshotMeta,
@@ -30,7 +30,7 @@ pub(crate) struct Frozen {
 
 /// Encodes a frozen machine and makes it durable, beside `apply`.
 pub struct SnapshotBuilder {
-    /// The fault, if there was one: openraft has no other place for it than the build itself.
+    /// Holds a fault until the build, the only place where openraft accepts one.
     pub(crate) frozen: Result<Frozen, Arc<Fault>>,
     pub(crate) leaves: Leaves,
     pub(crate) leaf_writer: WriterHandle<LeafOperation>,
@@ -92,7 +92,7 @@ impl SnapshotBuilder {
     }
 }
 
-/// The header of the stored snapshot, if there is one.
+/// Returns the header of the stored snapshot, if there is one.
 pub(crate) fn read_stored_header(database: &Database) -> Result<Option<SnapshotHeader>, Fault> {
     let read = |source: redb::Error| Fault::read(StoreFile::Raft, source);
     let transaction = database.begin_read().map_err(|source| read(source.into()))?;
@@ -100,7 +100,7 @@ pub(crate) fn read_stored_header(database: &Database) -> Result<Option<SnapshotH
     meta::get_record(&table, StoreFile::Raft, meta::KEY_SNAPSHOT)
 }
 
-/// The stored snapshot, if there is one. Its state is read row by row, later.
+/// Returns the stored snapshot, if there is one. Its state is read row by row, later.
 pub(crate) fn stored(
     database: &Weak<Database>,
     leaves: &Leaves,

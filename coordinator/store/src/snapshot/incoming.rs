@@ -1,4 +1,4 @@
-//! Receiving a snapshot: leaves to `incoming`, state to memory, everything compared at the end.
+//! Receives a snapshot: leaves go to `incoming` and the state to memory, then both are verified.
 
 use std::sync::Arc;
 
@@ -14,15 +14,15 @@ use crate::leaves::{Leaves, LeavesError};
 use crate::snapshot::head_of;
 use crate::writer::WriterHandle;
 
-/// Why a snapshot from another coordinator was refused. The sender is wrong, not this disk, except
-/// for [`SnapshotRefused::Local`].
+/// The reason why a received snapshot was refused. Except for [`SnapshotRefused::Local`], the
+/// sender is at fault.
 #[derive(Debug, thiserror::Error)]
 pub enum SnapshotRefused {
     /// Another transfer is under way.
     #[error("another snapshot is being received")]
     Busy,
     /// A chunk does not continue what was received.
-    #[error("a chunk starts with leaf {found} where leaf {expected} belongs")]
+    #[error("a chunk starts with leaf {found}, expected leaf {expected}")]
     OutOfOrder {
         /// The leaf that follows what was received.
         expected: u64,
@@ -53,7 +53,7 @@ pub enum SnapshotRefused {
     /// The state machine cannot be restored from the state.
     #[error("the state of the snapshot cannot be restored: {reason}")]
     StateUnusable {
-        /// What the state machine said.
+        /// The state machine's error.
         reason: String,
     },
     /// The leaves, ours and the received ones together, do not have the announced root.
@@ -134,7 +134,7 @@ pub struct Incoming {
 }
 
 impl Incoming {
-    /// The number of leaves this replica holds: the sender starts with this index.
+    /// Returns the number of leaves this replica holds: the sender starts with this index.
     pub fn have(&self) -> u64 {
         self.have
     }
@@ -170,10 +170,10 @@ impl Incoming {
         }
     }
 
-    /// Compares everything with the header. Only what passes can be installed.
+    /// Verifies the snapshot against its header, as required before installing it.
     ///
     /// # Errors
-    /// Names the first thing that differs.
+    /// The first difference.
     pub fn finish(self) -> Result<SnapshotData, SnapshotRefused> {
         let leaves = self.frontier.size().get();
         let state_bytes = self.state.len() as u64;

@@ -1,8 +1,8 @@
-//! Snapshots: the machine's state, and the range of leaves it has produced.
+//! Snapshots: the state machine's state, and a reference to its leaves.
 //!
-//! The state is small and goes whole; the leaves grow for ever and stay in `leaves.redb`. So a
-//! snapshot *names* its leaves by size and root, and a transfer carries only those which the
-//! receiver misses:
+//! The state is small, while the leaves grow without bound and stay in `leaves.redb`. A snapshot
+//! therefore names its leaves by size and root, and a transfer carries only those the receiver
+//! lacks:
 //!
 //! ```text
 //! sender    header { what it covers, bytes and digest of the state, size and root of the leaves }
@@ -11,12 +11,11 @@
 //! receiver  compares the digest of the state and the root over all leaves, then installs
 //! ```
 //!
-//! A sender can lie about everything else in the state. What leaves determine of it (the ledger) is
-//! compared with a fold of the leaves by whoever judges them, before anything is cosigned
-//! ([`MachineHandle::restored`](crate::MachineHandle::restored)): here it would take as long as the
-//! log is. The rest says nothing that its readers do not verify again.
+//! A Byzantine sender can forge the rest of the state. The signer compares its ledger with a replay
+//! of the leaves before cosigning ([`MachineHandle::restored`](crate::MachineHandle::restored)),
+//! which takes too long to do here. Readers verify the remaining state again themselves.
 //!
-//! Nothing of a snapshot is visible before digest and root were compared. A crash during the transfer leaves
+//! A snapshot is invisible until digest and root are verified. A crash during the transfer leaves
 //! rows in `incoming`, which the next transfer discards.
 
 mod build;
@@ -45,7 +44,8 @@ use crate::types::TypeConfig;
 /// A snapshot with its data.
 pub type Snapshot = openraft::alias::SnapshotOf<TypeConfig, SnapshotData>;
 
-/// Size and root of the decision log as the machine knows it; the empty log before its founding.
+/// Returns the size and root of the state machine's decision log, which is empty before the first
+/// charter.
 pub(crate) fn head_of(machine: &Machine) -> Head {
     let ledger = machine.state().ledger();
     ledger.map_or_else(|| Frontier::new().head(), |ledger| ledger.history().head())
@@ -59,7 +59,7 @@ pub struct SnapshotData {
     fault: FaultCell,
 }
 
-/// Where the state's bytes are.
+/// The location of the state.
 enum StateSource {
     /// In `raft.redb`, as of the moment the handle was made.
     Stored(ReadOnlyTable<u32, &'static [u8]>),
@@ -67,7 +67,7 @@ enum StateSource {
     Memory(Arc<Vec<u8>>),
 }
 
-/// Where the leaves are.
+/// The location of the leaves.
 pub(crate) enum LeafSource {
     /// In a log of leaves.
     Applied(Box<LeavesView>),
@@ -85,17 +85,17 @@ impl std::fmt::Debug for SnapshotData {
 }
 
 impl SnapshotData {
-    /// What a transfer starts with.
+    /// Returns the header, which starts a transfer.
     pub fn header(&self) -> &SnapshotHeader {
         &self.header
     }
 
-    /// openraft's form of it.
+    /// Converts to openraft's type.
     pub fn into_snapshot(self) -> Snapshot {
         Snapshot { meta: self.header.meta.clone(), snapshot: self }
     }
 
-    /// One row of the state, at most [`ROW_BYTES`]; `None` behind the last.
+    /// Returns one row of the state, at most [`ROW_BYTES`]; `None` after the last.
     ///
     /// # Errors
     /// The fault if the disk failed or the row is missing.
@@ -121,13 +121,13 @@ impl SnapshotData {
         bytes.map(Some).ok_or_else(|| self.fault.raise(missing()))
     }
 
-    /// The chunks for a receiver that holds `have` leaves, in order. Read as they are asked for:
-    /// no more than one is in memory.
+    /// Returns the chunks for a receiver that holds `have` leaves, in order. Read as they are asked
+    /// for: no more than one is in memory.
     pub fn outgoing(self, have: u64) -> Outgoing {
         Outgoing { next_row: 0, next_leaf: have, data: self }
     }
 
-    /// The whole state; compared with the header's length and digest.
+    /// Returns the whole state; compared with the header's length and digest.
     pub(crate) fn read_state(&self) -> Result<Vec<u8>, Arc<Fault>> {
         let mut state = Vec::new();
         for row in 0..rows(self.header.state_bytes) {
@@ -156,7 +156,7 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
-    /// The next chunk; `None` when everything was taken.
+    /// Returns the next chunk; `None` when everything was taken.
     ///
     /// # Errors
     /// The fault if the disk failed, or the store was closed meanwhile.
@@ -166,7 +166,7 @@ impl Outgoing {
             return Ok(Some(SnapshotChunk::State(row)));
         }
         let LeafSource::Applied(view) = &self.data.leaves else {
-            // Received and not installed yet: not ours to pass on.
+            // A snapshot that is not installed yet is not passed on.
             return Ok(None);
         };
         let leaves = view.range(self.next_leaf..self.data.header.leaves, ROW_BYTES)?;

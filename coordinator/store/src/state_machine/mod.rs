@@ -1,8 +1,7 @@
-//! openraft's state machine: feeds the owner, keeps the waiting replies, installs snapshots.
+//! openraft's state machine: passes entries to the owner, sends replies and installs snapshots.
 //!
-//! The machine itself is transient: after a start openraft installs the stored snapshot and
-//! applies the log again up to what was committed. So `apply` needs no fsync, and everything it
-//! leaves behind (leaves) is written again with the same bytes.
+//! The state is held in memory. After a start openraft installs the stored snapshot and re-applies
+//! the committed log, which rewrites the same leaves, so `apply` needs no fsync.
 
 pub mod owner;
 

@@ -1,11 +1,10 @@
-//! The owner of the decision machine: one task, and handles that read what it shows.
+//! The task that owns the state machine, and handles that read its published copies.
 //!
-//! Nobody else ever holds a reference to the live machine. After each batch of entries the owner shows
-//! a copy, which shares with the machine whatever the next batch does not change. So a read sees a
-//! whole entry or nothing of it, and neither waits for the other.
+//! After each batch the owner publishes a copy-on-write copy, so a read sees whole entries and
+//! never blocks a write.
 //!
-//! Order within one batch: apply, then write the leaves, then show, then answer. Whoever gets an
-//! answer that names a leaf can read that leaf.
+//! A batch is applied, its leaves are written, the copy is published, and then replies are sent. A
+//! leaf named in a reply is therefore readable.
 
 use std::sync::Arc;
 
@@ -52,7 +51,7 @@ pub(crate) struct Restored {
 pub struct Raised {
     /// The entry.
     pub at: LogId,
-    /// What a person should look at.
+    /// The alarm.
     pub alarm: Alarm,
 }
 
@@ -76,7 +75,7 @@ impl MachineHandle {
         self.read_at(|machine, _| read(machine))
     }
 
-    /// Like [`read`](Self::read), with the last applied entry: what the answer is a view of.
+    /// Like [`read`](Self::read), but also passes the last applied entry.
     ///
     /// # Errors
     /// The fault, if this replica has stopped.
@@ -90,18 +89,18 @@ impl MachineHandle {
         Ok(read(&shown.machine, shown.applied))
     }
 
-    /// The last applied entry; changes after its leaves can be read.
+    /// Returns the last applied entry; changes after its leaves can be read.
     pub fn applied(&self) -> watch::Receiver<Option<LogId>> {
         self.applied.clone()
     }
 
-    /// How often the machine was replaced by one from a snapshot, the one stored here included.
-    /// Until its ledger was compared with a fold of the leaves it is only what its sender says.
+    /// Returns a watch that counts restores from snapshots, including the stored one. A restored
+    /// state is unverified until its ledger was compared with a replay of the leaves.
     pub fn restored(&self) -> watch::Receiver<u64> {
         self.restored.clone()
     }
 
-    /// Alarms raised from now on. A listener that falls behind is told how many it missed.
+    /// Subscribes to new alarms. A listener that lags learns how many it missed.
     pub fn alarms(&self) -> broadcast::Receiver<Raised> {
         self.alarms.subscribe()
     }
@@ -187,7 +186,7 @@ struct Owner {
     fault: FaultCell,
 }
 
-/// What a batch of entries leaves behind.
+/// The results of a batch of entries.
 #[derive(Default)]
 struct Batch {
     replies: Vec<Reply>,
@@ -203,7 +202,7 @@ impl Owner {
             match message {
                 Message::Apply { entries, done } => {
                     let replies = self.apply(entries).await;
-                    // Raft that ended no longer waits.
+                    // Raft may have stopped.
                     drop(done.send(replies));
                 }
                 Message::Freeze(done) => {
@@ -237,14 +236,13 @@ impl Owner {
             self.show(batch.last);
         }
         for raised in batch.alarms {
-            // Nobody may be listening.
+            // There may be no listener.
             drop(self.alarms.send(raised));
         }
         Ok(batch.replies)
     }
 
-    /// Shows the machine and as many leaves as it has, in one step: whoever sees one of them new sees
-    /// both.
+    /// Publishes the state machine and its number of leaves atomically.
     fn show(&mut self, applied: Option<LogId>) {
         let shown = Arc::new(Shown { machine: self.machine.clone(), applied });
         let size = head_of(&self.machine).size.get();
@@ -255,7 +253,7 @@ impl Owner {
             *leaves = size;
             grown
         });
-        // Nobody waits while what only it held is given back.
+        // Free the old copy outside the lock.
         drop(before);
         self.size = size;
         self.applied.send_replace(applied);
@@ -317,7 +315,7 @@ impl Owner {
     /// No effects: what the snapshot's entries caused was done when they were applied.
     fn install(&mut self, restored: Restored) {
         self.machine = restored.machine;
-        // Before its leaves are announced: who reads them knows that they are to be compared.
+        // Counted before the leaves are announced, so that their reader knows to verify the state.
         self.restored.send_modify(|count| *count += 1);
         self.membership = restored.meta.last_membership;
         self.show(restored.meta.last_log_id);

@@ -2,8 +2,8 @@
 //!
 //! * `leaf`: leaf index (u64) to the leaf's exact bytes.
 //! * `node`: the [`place`] of a *full* subtree to its root. Level 0 holds leaf hashes.
-//! * `incoming`: like `leaf`, for the leaves of a snapshot that is still being received. Nobody
-//!   reads them before the whole snapshot's root was compared.
+//! * `incoming`: like `leaf`, for the leaves of a snapshot that is still being received. They are
+//!   not read before the snapshot's root is verified.
 
 use quorate_attest::merkle::{Frontier, leaf_hash};
 use redb::{ReadableTable, Table, TableDefinition};
@@ -18,8 +18,8 @@ pub(crate) const INCOMING: TableDefinition<'_, u64, &[u8]> = TableDefinition::ne
 /// Levels of the tree whose nodes lie together.
 const BAND: u8 = 6;
 
-/// Where the root of the full subtree `index` of `level` is kept: beside those that appends complete around it.
-/// So a proof reads a page or two for every six levels, and an append writes to one place.
+/// Returns the key of the full subtree `index` of `level`: its band of six levels, and its position
+/// in order of completion. A proof reads a page or two per band, and an append writes to one place.
 pub(crate) fn place(level: u8, index: u64) -> (u8, u64) {
     let (band, height) = (level / BAND, level % BAND);
     // The node of the band's lowest level that completes it.

@@ -29,8 +29,8 @@ pub(crate) fn purge(table: &mut Table<'_, u64, &[u8]>, last: u64) -> Result<(), 
     table.retain_in(..=last, |_, _| false).map_err(|source| Fault::write(StoreFile::Raft, source))
 }
 
-/// Every stored entry in order. Refuses rows that do not decode, carry another index than their
-/// key, or leave a hole.
+/// Loads every stored entry in order. Refuses rows that do not decode, carry another index than
+/// their key, or leave a hole.
 pub(crate) fn load(table: &impl ReadableTable<u64, &'static [u8]>) -> Result<Vec<Entry>, Fault> {
     let read = |source| Fault::read(StoreFile::Raft, source);
     let mut entries: Vec<Entry> = Vec::new();

@@ -23,7 +23,7 @@ pub(crate) const KEY_ORIGIN: &str = "origin";
 pub(crate) const KEY_NODE: &str = "node";
 /// `raft.redb`: Raft's vote. Correctness depends on it.
 pub(crate) const KEY_VOTE: &str = "vote";
-/// `raft.redb`: the committed log id. A hint: it may be older than the truth.
+/// `raft.redb`: the committed log id. A hint that may be stale.
 pub(crate) const KEY_COMMITTED: &str = "committed";
 /// `raft.redb`: the last purged log id. Correctness depends on it.
 pub(crate) const KEY_PURGED: &str = "purged";
@@ -34,7 +34,7 @@ pub(crate) const KEY_FRONTIER: &str = "frontier";
 /// `sign_once.redb`: the text of the verifier key this file belongs to.
 pub(crate) const KEY_SIGNER: &str = "signer";
 
-/// The bytes of one row, if it exists.
+/// Returns the bytes of one row, if it exists.
 pub(crate) fn get(
     table: &impl ReadableTable<&'static str, &'static [u8]>,
     file: StoreFile,

@@ -11,7 +11,7 @@ use crate::fault::Fault;
 
 pub(crate) const SNAPSHOT: TableDefinition<'_, u32, &[u8]> = TableDefinition::new("snapshot");
 
-/// The number of rows a state of `bytes` takes.
+/// Returns the number of rows a state of `bytes` takes.
 pub(crate) fn rows(bytes: u64) -> u64 {
     bytes.div_ceil(ROW_BYTES as u64)
 }

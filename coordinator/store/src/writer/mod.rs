@@ -1,14 +1,14 @@
-//! The writer: the one owner of a file's write transactions, with group commit.
+//! The single writer of a file, with group commit.
 //!
-//! Everybody else queues jobs and reads from memory. The writer takes whatever is queued, runs it
-//! in queue order inside one transaction, commits, and completes the jobs in the same order. Group
-//! commit comes by itself: what arrives during an fsync goes into the next one. Where a job that needs no
-//! fsync may ride along, it waits for one that does: a transaction of its own would only delay that.
+//! It runs all queued jobs in order in one transaction, commits, and completes them in the same
+//! order. Jobs that arrive during an fsync form the next group. Where the file allows it, a job
+//! that needs no fsync waits for one that does, rather than delaying it with a transaction of its
+//! own.
 //!
-//! Invariants (acknowledged-never-lost):
-//! * a job is completed only after the commit that holds it, and after every job before it;
-//! * votes and entries go through one queue and one stream of transactions, never reordered;
-//! * after the first failure nothing is acknowledged: each later job gets the fault.
+//! Invariants (*acknowledged-never-lost*):
+//! * a job completes only after its commit, and after every earlier job;
+//! * votes and entries share one queue and are never reordered;
+//! * after the first failure, every job gets the fault.
 
 pub(crate) mod stall;
 
@@ -36,16 +36,18 @@ pub(crate) type Ack = oneshot::Sender<Result<(), Arc<Fault>>>;
 pub(crate) trait Operation: Sized + Send + 'static {
     /// The file.
     const FILE: StoreFile;
-    /// Where the program is before a commit of this file, and after it.
+    /// The failpoints before and after a commit of this file.
     const AROUND_COMMIT: [Failpoint; 2];
     /// Whether durable commits also save the allocator's state, so that a large file opens fast.
     const QUICK_REPAIR: bool;
-    /// Whether jobs that need no fsync wait for one that does. Nobody must wait for them, or read what they write.
+    /// Whether jobs that need no fsync wait for one that does. If so, no caller may wait for them
+    /// or read what they write.
     const RIDES_ALONG: bool;
-    /// What the writer remembers between transactions.
+    /// The writer's state between transactions.
     type State: Send + 'static;
 
-    /// Whether the transaction that holds this job must be fsynced before the job completes.
+    /// Returns whether the transaction that holds this job must be fsynced before the job
+    /// completes.
     fn is_durable(&self) -> bool;
 
     /// Runs a group in order inside one transaction.
@@ -55,11 +57,11 @@ pub(crate) trait Operation: Sized + Send + 'static {
         state: &mut Self::State,
     ) -> Result<(), Fault>;
 
-    /// Tells whoever waits.
+    /// Notifies the waiter.
     fn complete(self, result: Result<(), Arc<Fault>>);
 }
 
-/// How a writer runs.
+/// The way in which a writer runs.
 #[derive(Debug, Clone)]
 pub enum WriterMode {
     /// On its own operating-system thread: for every real disk.
@@ -167,7 +169,7 @@ pub(crate) fn start<O: Operation>(
     Ok((handle, WriterGuard { stop, running }))
 }
 
-/// Takes as long as an fsync does now.
+/// Sleeps for the current simulated fsync time.
 pub(crate) async fn simulated_fsync(fsync: &watch::Receiver<Duration>) {
     let now = *fsync.borrow();
     tokio::time::sleep(now).await;
@@ -210,7 +212,7 @@ impl<O: Operation> Writer<O> {
         }
     }
 
-    /// What is queued right now, up to [`GROUP_MAX`] jobs or the order to stop; nothing if all of it may wait.
+    /// Takes up to [`GROUP_MAX`] queued jobs, until a stop. Returns none if all of them may wait.
     fn group(&mut self, first: Job<O>) -> Vec<O> {
         let mut group = std::mem::take(&mut self.riding);
         let mut next = Some(first);
@@ -239,7 +241,7 @@ impl<O: Operation> Writer<O> {
         if group.is_empty() {
             return self.ended;
         }
-        // A fault elsewhere stops this file too: nothing is written that nobody may rely on.
+        // A fault elsewhere stops this file too.
         let result = self
             .fault
             .check()

@@ -1,7 +1,7 @@
-//! A commit that hangs: neither acknowledged nor refused, so somebody has to notice.
+//! Detects a hung commit.
 //!
-//! A disk that stops answering leaves the writer inside one fsync for ever. Raft would wait just as
-//! long, silently: no callback, no error, a leader that accepts and never commits.
+//! If the disk stops answering, the writer blocks in fsync and Raft waits without an error, leaving
+//! a leader that accepts writes and never commits.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use crate::disk::StoreFile;
 use crate::fault::{Fault, FaultCell};
 
-/// A commit that takes longer than this is a fault: whoever waits would wait for ever.
+/// A commit that takes longer than this is a fault.
 pub const STALL_MAX: Duration = Duration::from_secs(30);
 
 /// Notices a commit that neither succeeds nor fails.
@@ -53,7 +53,7 @@ impl StallWatch {
         End(Arc::clone(&self.busy_since_ms))
     }
 
-    /// How long the running commit has been running.
+    /// Returns the duration of the running commit.
     fn waited(&self) -> Option<Duration> {
         match self.busy_since_ms.load(Ordering::Acquire) {
             IDLE | ENDED => None,

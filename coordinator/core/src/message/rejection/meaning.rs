@@ -1,5 +1,5 @@
-//! What a rejection means to whoever gets it: its stable reason, when to ask again, and the command
-//! that would change the answer. Every table is exhaustive: a new variant has to say all three.
+//! The reason code, retry time and remedy of each rejection. The matches are exhaustive, so a new
+//! variant must define all three.
 
 use quorate_attest::id::{ClusterId, ProposalId, RuleName, Sentence};
 use quorate_attest::log_time::LogTime;
@@ -9,8 +9,7 @@ use crate::message::budget_key::BudgetKey;
 use crate::message::rejection::{Lift, PREFLIGHT_RULE, Rejection, RuleRefused};
 
 impl Rejection {
-    /// The stable reason, as clients match on it. Keep it in step with the table of the
-    /// coordinator's errors.
+    /// Returns the stable reason code. Keep it in step with the coordinator's error table.
     #[must_use]
     pub fn reason(&self) -> &'static str {
         match self {
@@ -48,13 +47,13 @@ impl Rejection {
         }
     }
 
-    /// The named rule that refused, if one did.
+    /// Returns the named rule that refused, if one did.
     #[must_use]
     pub fn rule(&self) -> Option<&RuleName> {
         if let Self::Rule(refused) = self { Some(&refused.rule) } else { None }
     }
 
-    /// The first time at which time alone makes the answer another one, if it ever does.
+    /// Returns when the rejection ends by itself, if it does.
     #[must_use]
     pub fn next_allowed(&self) -> Option<LogTime> {
         match self {
@@ -100,7 +99,7 @@ impl Rejection {
         }
     }
 
-    /// The command that would change the answer, as the person who may would type it.
+    /// Returns the command that would lift the rejection.
     #[must_use]
     pub fn remedy(&self) -> Option<String> {
         let command = match self {
@@ -264,7 +263,7 @@ impl RuleRefused {
                 let who = self.fact("who").unwrap_or("its member");
                 return Some(format!("quorate agent release, on the host of {who}"));
             }
-            // They hold back only what no operator has approved.
+            // These block only proposals that no operator has approved.
             "storm" | "hold" if self.lifted_by != Lift::Nothing => {
                 return Some(shell::quorate("vote approve").argument(proposal).into());
             }
@@ -283,7 +282,7 @@ impl RuleRefused {
         self.facts.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
     }
 
-    /// A stop is made on the member's own host; where nobody can, two operators attest.
+    /// Suggests a hold on the member's host or, failing that, an attestation by two operators.
     fn stop_or_attest(&self) -> String {
         let who = self.fact("who").unwrap_or("MEMBER");
         match self.fact("missing") {

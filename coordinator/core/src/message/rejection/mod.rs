@@ -1,8 +1,7 @@
-//! Deterministic refusals.
+//! Deterministic rejections.
 //!
-//! A rejection is part of the replicated answer: the same on every replica, with every fact that
-//! led to it. It says what was refused, why, when it may be asked again and which command would
-//! change it. It is never a broken disk; that is a fault and stops the replica.
+//! A rejection is the same on every replica. It carries its cause, the facts behind it, the time to
+//! retry and the remedy. Disk errors are faults, never rejections.
 
 mod meaning;
 
@@ -22,95 +21,95 @@ use crate::message::outcome::Ending;
 /// The name of the preflight rule in refusals.
 pub(crate) const PREFLIGHT_RULE: &str = "preflight";
 
-/// A named rule says no.
+/// A refusal by a named rule.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct RuleRefused {
     /// The rule.
     pub rule: RuleName,
-    /// The cluster it was asked for.
+    /// The cluster.
     pub cluster: ClusterId,
-    /// The proposal it was asked for.
+    /// The proposal.
     pub proposal: Option<ProposalId>,
-    /// What it saw, as name and value.
+    /// The facts behind the refusal, as names and values.
     pub facts: Vec<(String, String)>,
-    /// When time alone makes it say yes, if nothing else changes.
+    /// The time at which the refusal ends by itself.
     pub next_allowed: Option<LogTime>,
-    /// Operators whose override lifts it.
+    /// The way to lift it.
     pub lifted_by: Lift,
 }
 
-/// What lifts a rule.
+/// The way to lift a rule's refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Lift {
     /// An override signed by this many operators.
     Override(u32),
     /// An operator's acknowledgement.
     Acknowledgement,
-    /// Nothing: only another proposal, or other facts.
+    /// None: it takes another proposal, or other facts.
     Nothing,
 }
 
-/// Why the machine refused. `reason()` is stable; texts may change.
+/// The reason why a command was rejected. `reason()` is stable; messages may change.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize, thiserror::Error)]
 pub enum Rejection {
     /// The log has no first charter yet.
-    #[error("the log has not begun")]
+    #[error("the log has no charter yet")]
     NotFounded,
-    /// The log has begun already.
-    #[error("the log has begun already")]
+    /// The log already has a first charter.
+    #[error("the log already has its first charter")]
     AlreadyFounded,
     /// The entry's machine version is not in force.
-    #[error("machine {have} is not in force, {want} is")]
+    #[error("rules version {have} is not in force; the current one is {want}")]
     VersionNotInForce {
         /// The entry's.
         have: MachineVersion,
         /// The one in force.
         want: MachineVersion,
     },
-    /// The text names another log.
-    #[error("the text is of {have}, this is {want}")]
+    /// The statement names another log.
+    #[error("the statement is for the log {have}, but this is {want}")]
     WrongOrigin {
-        /// The text's.
+        /// The statement's origin.
         have: Origin,
-        /// Ours.
+        /// This log's origin.
         want: Origin,
     },
-    /// The text names another epoch.
-    #[error("the text is of epoch {have}, wanted is {want}")]
+    /// The statement names another epoch.
+    #[error("the statement is for epoch {have}, but epoch {want} is required")]
     EpochMismatch {
-        /// The text's.
+        /// The statement's epoch.
         have: Epoch,
         /// The one in force.
         want: Epoch,
     },
     /// The proposal names another charter of the same epoch.
-    #[error("the proposal names the charter {have}, in force is {want}")]
+    #[error("the proposal names charter {have}, but {want} is in force")]
     CharterMismatch {
         /// The proposal's.
         have: CharterId,
         /// The one in force.
         want: CharterId,
     },
-    /// The text belongs to another proposal than it says, or states another expiry.
-    #[error("the text does not fit {proposal} in `{field}`")]
+    /// The statement does not match its proposal, for example in its expiry.
+    #[error("the statement's `{field}` does not match proposal {proposal}")]
     WrongProposal {
         /// The proposal named.
         proposal: ProposalId,
-        /// What differs.
+        /// The field that differs.
         field: String,
     },
-    /// A field makes no sense.
+    /// A field is invalid.
     #[error("`{field}`: {why}")]
     Malformed {
-        /// Which.
+        /// The field.
         field: String,
-        /// Why not.
+        /// The cause.
         why: String,
     },
     /// An expiry lies outside what is allowed.
     #[error("the expiry {} is not between {} and {}", have.utc(), min.utc(), max.utc())]
     ExpiryOutOfRange {
-        /// The text's.
+        /// The statement's expiry.
         have: LogTime,
         /// The earliest allowed.
         min: LogTime,
@@ -120,47 +119,47 @@ pub enum Rejection {
     /// No such cluster, member or target.
     #[error("there is no {name}{}", maybe("; the nearest name is ", nearest.as_ref()))]
     UnknownTarget {
-        /// What was asked for.
+        /// The requested name.
         name: String,
-        /// The nearest name there is.
+        /// The most similar known name.
         nearest: Option<String>,
     },
-    /// No such proposal is open, and none ended that the log still remembers.
+    /// The proposal is neither open nor among the recently ended ones.
     #[error("no proposal {proposal} is known")]
     UnknownProposal {
         /// Its id.
         proposal: ProposalId,
     },
     /// No such decision.
-    #[error("{cluster} has no decision {number} that this could be about")]
+    #[error("{cluster} has no decision {number} to which this applies")]
     UnknownDecision {
         /// The cluster.
         cluster: ClusterId,
         /// The number.
         number: DecisionNumber,
     },
-    /// The key is not in the charter in force, or not one that votes.
-    #[error("the charter of epoch {epoch} knows no such key of {name}")]
+    /// The key is not a voting key of the charter in force.
+    #[error("the charter of epoch {epoch} does not list this key of {name}")]
     UnknownValidator {
         /// The name on the signature line.
         name: String,
         /// The epoch in force.
         epoch: Epoch,
     },
-    /// The signer's role does not admit this.
-    #[error("{name} may not; admitted: {admits}")]
+    /// The signer's role does not permit this.
+    #[error("{name} is not permitted to do this; allowed: {admits}")]
     RoleNotAllowed {
         /// The signer.
         name: String,
-        /// Who may.
+        /// The permitted signers.
         admits: String,
     },
-    /// The text is another's to sign.
-    #[error("{name} may not answer for {owner}")]
+    /// The statement must be signed by another key.
+    #[error("{name} may not sign for {owner}")]
     NotYours {
         /// The signer.
         name: String,
-        /// Whose it is.
+        /// The key that must sign.
         owner: String,
     },
     /// The proposal has ended.
@@ -168,31 +167,32 @@ pub enum Rejection {
     ProposalClosed {
         /// Its id.
         proposal: ProposalId,
-        /// How it ended.
+        /// The cause.
         ending: Ending,
     },
     /// Too many open proposals by one proposer.
     #[error("{proposer} has {limit} proposals open{}", next(Some(next_allowed)))]
     CallerLimited {
-        /// Who.
+        /// The proposer.
         proposer: KeyName,
         /// The limit.
         limit: u64,
-        /// When the first of them expires.
+        /// The earliest expiry among them.
         next_allowed: LogTime,
     },
     /// Too many open proposals for one cluster.
     #[error("{cluster} has reached its limit of {limit}{}", next(Some(next_allowed)))]
     Overloaded {
-        /// Which.
+        /// The cluster.
         cluster: ClusterId,
         /// The limit.
         limit: u64,
-        /// When the first of them expires.
+        /// The earliest expiry among them.
         next_allowed: LogTime,
     },
-    /// The key signed two texts on one proposal. Evidence is recorded and neither counts.
-    #[error("{key} signed two texts on {proposal}: neither counts, evidence at leaf {evidence}")]
+    /// The key signed two conflicting votes. Evidence is recorded and neither counts.
+    #[error("{key} signed conflicting statements on {proposal}: neither counts, evidence at leaf \
+         {evidence}")]
     Equivocation {
         /// The key's name.
         key: KeyName,
@@ -201,7 +201,7 @@ pub enum Rejection {
         /// The evidence leaf.
         evidence: LeafIndex,
     },
-    /// The agent has reported another end of this decision.
+    /// The agent has already reported a different result of this decision.
     #[error(
         "{agent} reported {token} as {first}, now as {second}{}",
         maybe(", evidence at leaf ", evidence.as_ref())
@@ -211,25 +211,25 @@ pub enum Rejection {
         token: FencingToken,
         /// The agent.
         agent: KeyName,
-        /// What it reported first.
+        /// The first result.
         first: String,
-        /// What it reports now.
+        /// The new result.
         second: String,
         /// The evidence leaf.
         evidence: Option<LeafIndex>,
     },
-    /// The agent's journal is not the one that claimed before, or is older.
-    #[error("the journal of {agent} is {instance} at {have}, on record is {held} at {recorded}")]
+    /// The agent's journal was rolled back or replaced since its last claim.
+    #[error("the journal of {agent} is {instance} at {have}, but the log records {held} at {recorded}")]
     JournalRolledBack {
         /// The agent.
         agent: KeyName,
         /// The instance on record.
         held: JournalInstance,
-        /// The instance that asks.
+        /// The instance in the claim.
         instance: JournalInstance,
         /// The sequence on record.
         recorded: Sequence,
-        /// The sequence that asks.
+        /// The sequence in the claim.
         have: Sequence,
     },
     /// The facts are older than the charter accepts.
@@ -245,7 +245,7 @@ pub enum Rejection {
     StaleObservation {
         /// The agent.
         agent: KeyName,
-        /// The sequence that arrives.
+        /// The received sequence.
         have: Sequence,
         /// The newest known.
         newest: Sequence,
@@ -253,7 +253,7 @@ pub enum Rejection {
     /// The decision is not the newest of its cluster.
     #[error("the token {token} is not the newest, which is {highest}")]
     StaleToken {
-        /// The token asked with.
+        /// The submitted token.
         token: FencingToken,
         /// The newest.
         highest: FencingToken,
@@ -265,9 +265,9 @@ pub enum Rejection {
         cluster: ClusterId,
         /// Its holder.
         by: FencingToken,
-        /// Since when.
+        /// The time at which it was taken.
         since: LogTime,
-        /// Who has still to report.
+        /// The executors that have not reported.
         awaited: Vec<KeyName>,
     },
     /// The slot is free: there is nothing to continue or abandon.
@@ -290,7 +290,7 @@ pub enum Rejection {
         attempts: u64,
         /// Attempts allowed.
         cap: u64,
-        /// When a quiet time clears the count, if it will.
+        /// The time at which the count clears, if it does.
         next_allowed: Option<LogTime>,
     },
     /// The member is declared dead; only `readmit` changes that.
@@ -311,17 +311,17 @@ pub enum Rejection {
         /// The decision that made it.
         decision: DecisionNumber,
     },
-    /// Too early or too late.
+    /// The time is outside the start window.
     #[error("{}{}", window(*now, *not_before, *expires), next(Some(not_before).filter(|from| *from > now)))]
     OutsideWindow {
         /// Log time.
         now: LogTime,
-        /// From when.
+        /// The start of the window.
         not_before: LogTime,
-        /// Until when.
+        /// The end of the window.
         expires: LogTime,
     },
-    /// A named rule says no.
+    /// A named rule refuses.
     #[error("{0}")]
     Rule(Box<RuleRefused>),
     /// The rate limit of a key is used up.
@@ -335,17 +335,17 @@ pub enum Rejection {
         burst: u64,
         /// One unit comes back per this span.
         period: Span,
-        /// When the next unit is there.
+        /// The time of the next unit.
         next_allowed: LogTime,
     },
-    /// The quiet period after an earlier action is not over.
+    /// The cooldown after an earlier action is still running.
     #[error("the cooldown {key} after {by}{}", next(Some(next_allowed)))]
     Cooldown {
         /// The key.
         key: BudgetKey,
-        /// The decision whose completion began it.
+        /// The decision whose completion started it.
         by: FencingToken,
-        /// When it is over.
+        /// Its end.
         next_allowed: LogTime,
     },
     /// A fresher fact shows that the action is not needed any more.
@@ -353,11 +353,11 @@ pub enum Rejection {
     Superseded {
         /// The proposal.
         proposal: ProposalId,
-        /// What is so already.
+        /// The fact.
         why: String,
     },
-    /// A close without the one evidence file of its incident.
-    #[error("closing {incident} names its one evidence file, this names {found}")]
+    /// Closing an incident requires exactly one evidence file.
+    #[error("closing {incident} requires exactly one evidence file, but {found} are named")]
     EvidenceRequired {
         /// The incident.
         incident: Word,
@@ -370,12 +370,12 @@ pub enum Rejection {
         /// The id.
         id: [u8; 16],
     },
-    /// The judge of leaves refused what would have been appended.
+    /// The resulting leaf would break a rule of the log.
     #[error("the log refuses it ({rule}): {why}")]
     LeafRefused {
         /// The rule of the log that is broken.
         rule: String,
-        /// What it said.
+        /// The error message.
         why: String,
     },
 }
@@ -394,7 +394,7 @@ fn window(now: LogTime, from: LogTime, until: LogTime) -> String {
 }
 
 fn next(time: Option<&LogTime>) -> String {
-    // The end of time is no time: it needs a person.
+    // The maximum time means that only an operator can end it.
     let time = time.filter(|time| **time < LogTime::MAX).map(|time| time.utc());
     maybe("; next allowed ", time.as_ref())
 }

@@ -1,11 +1,11 @@
-//! Chance from one seed: enough for choosing what a power loss keeps.
+//! Seeded randomness for choosing what a power loss keeps.
 
 /// A repeatable stream of numbers (xorshift).
 #[derive(Debug, Clone)]
 pub struct Chance(u64);
 
 impl Chance {
-    /// The stream of `seed`.
+    /// Returns the stream of `seed`.
     #[must_use]
     pub const fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)

@@ -1,8 +1,8 @@
-//! One file: what a power loss cannot take, and the writes it can.
+//! One simulated file: its durable bytes and its unsynced writes.
 
 use super::Chance;
 
-/// What a disk writes whole or not at all.
+/// The unit of atomic writes.
 pub(super) const SECTOR: usize = 512;
 
 /// A write that no sync has made durable yet.
@@ -13,7 +13,7 @@ pub(super) enum Pending {
 }
 
 impl Pending {
-    /// Carries all of it out.
+    /// Applies the whole write.
     pub(super) fn apply(&self, bytes: &mut Vec<u8>) {
         match self {
             Pending::Length(length) => bytes.resize(*length, 0),
@@ -21,8 +21,8 @@ impl Pending {
         }
     }
 
-    /// Carries out each sector with `keep_percent`; returns how many were lost. A file that grew keeps
-    /// its length: what was not written there reads as zeros.
+    /// Applies each sector with probability `keep_percent`; returns how many were lost. A file that
+    /// grew keeps its length: what was not written there reads as zeros.
     fn tear(&self, bytes: &mut Vec<u8>, chance: &mut Chance, keep_percent: u64) -> u64 {
         match self {
             Pending::Length(length) => {
@@ -66,14 +66,14 @@ pub(super) struct Image {
 }
 
 impl Image {
-    /// Everything that waited is durable.
+    /// Makes all pending writes durable.
     pub(super) fn sync(&mut self) {
         for pending in std::mem::take(&mut self.pending) {
             pending.apply(&mut self.durable);
         }
     }
 
-    /// A random part of what waited is durable, the rest is gone. Returns the lost sectors.
+    /// Keeps a random part of the pending writes. Returns the number of lost sectors.
     pub(super) fn tear(&mut self, chance: &mut Chance, keep_percent: u64) -> u64 {
         let waiting = std::mem::take(&mut self.pending);
         waiting.iter().map(|pending| pending.tear(&mut self.durable, chance, keep_percent)).sum()

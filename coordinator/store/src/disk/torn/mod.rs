@@ -1,15 +1,13 @@
-//! A disk that loses and tears what was not synced. For tests and the simulation only.
+//! A fake disk that loses and tears unsynced writes. For tests and the simulation only.
 //!
-//! Each file has a durable image and the writes since the last sync. A power loss keeps a random part
-//! of those, sector by sector, and makes every old handle dead: otherwise redb's `Drop` would flush
-//! after it. Files have names, so that whatever keeps its data in redb can lie on it: the three files
-//! of a coordinator (as a [`SimulatedDisk`]) as well as an agent's journal.
+//! A power loss keeps a random subset of the unsynced sectors, and invalidates old handles so that
+//! redb's `Drop` cannot flush. Files have names, so the disk can hold a coordinator's files (as a
+//! [`SimulatedDisk`]) or an agent's journal.
 //!
-//! Failures, besides [`crash`](TornDisk::crash): [`fail_after`](TornDisk::fail_after) takes the power at
-//! one call, [`fail_syncs`](TornDisk::fail_syncs) answers EIO for good,
-//! [`fail_once`](TornDisk::fail_once) one call with any error, after which the disk seems well again:
-//! what a failed sync should have written is then partly lost, as Linux loses it.
-//! [`hold`](TornDisk::hold) makes the volume small; [`mend`](TornDisk::mend) ends what lasts.
+//! Besides [`crash`](TornDisk::crash), [`fail_after`](TornDisk::fail_after) cuts the power at one
+//! call, [`fail_syncs`](TornDisk::fail_syncs) fails every sync, and [`hold`](TornDisk::hold) limits
+//! the volume; [`mend`](TornDisk::mend) ends the last two. [`fail_once`](TornDisk::fail_once) fails
+//! one call; as on Linux, a failed sync loses part of its data.
 //!
 //! A [`Tape`] records every write and sync, to cut the power at each of them afterwards.
 
@@ -42,14 +40,14 @@ pub const ENOSPC: i32 = 28;
 #[derive(Debug, Clone, Default)]
 struct File {
     image: Image,
-    /// What readers see: the page cache.
+    /// The page cache, which readers see.
     live: Vec<u8>,
 }
 
 #[derive(Debug, Default)]
 struct State {
     files: BTreeMap<String, File>,
-    /// Handles of an earlier life fail.
+    /// Incremented at each crash; older handles fail.
     life: u64,
     /// Calls until the power fails; `None` for never.
     calls_left: Option<u64>,
@@ -71,7 +69,7 @@ struct State {
 pub struct TornDisk(Arc<Mutex<State>>);
 
 impl TornDisk {
-    /// The state stays usable if a test panicked while it held it.
+    /// Returns the state stays usable if a test panicked while it held it.
     fn with<T>(&self, act: impl FnOnce(&mut State) -> T) -> T {
         act(&mut self.0.lock().unwrap_or_else(std::sync::PoisonError::into_inner))
     }
@@ -86,39 +84,39 @@ impl TornDisk {
         TornFile { disk: self.clone(), name: name.to_owned(), life }
     }
 
-    /// Everything fails after `calls` more calls, reads included.
+    /// Fails every call, including reads, after `calls` more.
     pub fn fail_after(&self, calls: u64) {
         self.with(|state| state.calls_left = Some(calls));
     }
 
-    /// From now on each sync answers EIO.
+    /// Fails every later sync with EIO.
     pub fn fail_syncs(&self) {
         self.with(|state| state.syncs_fail = true);
     }
 
-    /// After `calls` more writes and syncs one of them answers `errno`; the disk seems well again then.
+    /// Fails one write or sync with `errno`, after `calls` more.
     pub fn fail_once(&self, calls: u64, errno: i32) {
         self.with(|state| state.fails_once = Some((calls, errno)));
     }
 
-    /// Whether the power has gone by [`fail_after`](Self::fail_after), and nobody has noticed yet.
+    /// Returns whether [`fail_after`](Self::fail_after) has cut the power.
     #[must_use]
     pub fn is_dead(&self) -> bool {
         self.with(|state| state.calls_left == Some(0))
     }
 
-    /// Syncs succeed again, and files may grow.
+    /// Lets syncs succeed and files grow again.
     pub fn mend(&self) {
         self.with(|state| (state.syncs_fail, state.volume_bytes) = (false, None));
     }
 
-    /// Whether the failure that [`fail_once`](Self::fail_once) ordered has happened.
+    /// Returns whether the failure that [`fail_once`](Self::fail_once) ordered has happened.
     #[must_use]
     pub fn has_failed(&self) -> bool {
         self.with(|state| state.fails_once.is_none())
     }
 
-    /// The volume holds `bytes`; what would grow a file beyond them answers ENOSPC.
+    /// Limits the volume to `bytes`. Growing beyond that fails with ENOSPC.
     pub fn hold(&self, bytes: Option<usize>) {
         self.with(|state| state.volume_bytes = bytes);
     }
@@ -137,7 +135,7 @@ impl TornDisk {
         });
     }
 
-    /// The process dies, and not its machine: what was written is there, and old handles are dead.
+    /// Simulates a process crash: written data survives, and old handles fail.
     pub fn lose_process(&self) {
         self.with(|state| {
             state.life += 1;
@@ -145,13 +143,13 @@ impl TornDisk {
         });
     }
 
-    /// How often a sync failed or a file could not grow: proof that the fault took effect.
+    /// Returns how often a sync failed or a file could not grow.
     #[must_use]
     pub fn refusals(&self) -> u64 {
         self.with(|state| state.refused)
     }
 
-    /// Syncs that happened, and sectors that were lost: proof that the test did something.
+    /// Returns the numbers of syncs and of lost sectors.
     #[must_use]
     pub fn counts(&self) -> (u64, u64) {
         self.with(|state| (state.syncs, state.lost))
@@ -169,7 +167,7 @@ impl TornDisk {
         });
     }
 
-    /// Another disk with the same bytes.
+    /// Returns an independent copy of the disk.
     #[must_use]
     pub fn copy(&self) -> Self {
         let copy = Self::default();
@@ -178,7 +176,7 @@ impl TornDisk {
         copy
     }
 
-    /// The bytes of one file as a reader sees them.
+    /// Returns the bytes of one file as a reader sees them.
     #[must_use]
     pub fn bytes(&self, name: &str) -> Vec<u8> {
         self.with(|state| state.files.get(name).map(|file| file.live.clone()).unwrap_or_default())
@@ -192,7 +190,7 @@ impl TornDisk {
         });
     }
 
-    /// The number of writes and syncs recorded so far: the moment at which something was acknowledged.
+    /// Returns the number of writes and syncs recorded so far, to mark an acknowledgement.
     #[must_use]
     pub fn moment(&self) -> usize {
         self.with(|state| state.tape.as_ref().map_or(0, Tape::len))
@@ -241,7 +239,7 @@ impl TornFile {
         self.call(|state| act(state.files.get(&self.name).ok_or(io::ErrorKind::NotFound)?))
     }
 
-    /// Something that changes the file: it is recorded, and may be the call that fails once.
+    /// Records and applies a write, which may be the call that fails once.
     fn change(&self, pending: Pending) -> io::Result<()> {
         self.call(|state| {
             state.fail_if_due()?;
@@ -282,8 +280,8 @@ impl State {
         Ok(())
     }
 
-    /// A failed sync has written some of what waited, and nobody will ever write the rest: the cache
-    /// still shows it, and the next sync succeeds.
+    /// Syncs a file. A failed sync loses part of the pending writes for good, although the cache
+    /// still shows them and the next sync succeeds.
     fn sync(&mut self, name: &str) -> io::Result<()> {
         let failed = self.fail_if_due();
         let file = self.files.get_mut(name).ok_or(io::ErrorKind::NotFound)?;

@@ -1,7 +1,7 @@
-//! The power fails at every write: one run is recorded, then cut at each of its writes and syncs.
+//! Records one run, to replay it with a power loss at each write and sync.
 //!
-//! Whoever was told something remembers the [`moment`](super::TornDisk::moment). A disk torn at that
-//! moment or later must still hold it.
+//! A test notes the [`moment`](super::TornDisk::moment) of each acknowledgement. A disk torn at or
+//! after that moment must still hold the data.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -35,13 +35,13 @@ impl Tape {
         self.steps.push(Step::Sync(name.into()));
     }
 
-    /// The number of writes and syncs.
+    /// Returns the number of writes and syncs.
     #[must_use]
     pub fn len(&self) -> usize {
         self.steps.len()
     }
 
-    /// Whether nothing was written.
+    /// Returns whether nothing was written.
     #[must_use]
     pub fn is_empty(&self) -> bool {
         self.steps.is_empty()
@@ -53,7 +53,7 @@ impl Tape {
         Replay { files: self.files, steps: self.steps.into_iter(), keeps_syncs: true }
     }
 
-    /// Plays it on a disk that says "synced" and has not: the control that a loss is found.
+    /// Replays with syncs ignored, as a control that shows that losses are detected.
     #[must_use]
     pub fn replay_without_syncs(self) -> Replay {
         Replay { keeps_syncs: false, ..self.replay() }
@@ -69,7 +69,7 @@ pub struct Replay {
 }
 
 impl Replay {
-    /// Carries out the next write or sync; false at the end.
+    /// Executes the next write or sync. Returns `false` at the end.
     pub fn step(&mut self) -> bool {
         match self.steps.next() {
             Some(Step::Write(name, pending)) => {
@@ -84,8 +84,7 @@ impl Replay {
         true
     }
 
-    /// The disk as it is found if the power fails now: of what was not synced, each sector is there
-    /// with `keep_percent`.
+    /// Returns the disk after a power loss now. Each unsynced sector survives with `keep_percent`.
     #[must_use]
     pub fn power_loss(&self, chance: &mut Chance, keep_percent: u64) -> TornDisk {
         let disk = TornDisk::default();
