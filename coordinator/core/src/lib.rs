@@ -14,21 +14,26 @@ mod step;
 
 pub use evaluate::cancel::Cancellable;
 pub use ledger::{
-    Budgets, Cooldowns, Ledger, LedgerRefused, NumberRefused, Outage, Outages, RateError, Retries,
-    Running, check_numbers,
+    BARS_PER_CLUSTER, Budgets, Cooldowns, Ledger, LedgerRefused, NumberRefused, Outage, Outages,
+    RateError, Retries, Running, check_numbers,
 };
 pub use machine::Machine;
 pub use message::budget_key::BudgetKey;
 pub use message::command::{Body, Command, CommandError, LogId, MachineVersion, Request};
 pub use message::effect::{Alarm, Effect};
-pub use message::outcome::{Applied, BudgetLeft, Ending, Novelty, Outcome, SlotChange, Standing};
+pub use message::outcome::{
+    Applied, BudgetLeft, Ending, Novelty, Outcome, ProposalStatus, SlotChange,
+};
 pub use message::rejection::{Lift, Rejection, RuleRefused};
 pub use observation::{Health, Observations, Observers, Seen, health, seen};
 pub use proposal::{OPEN_FOR_MAX, OPEN_FOR_MIN, OPEN_PER_CLUSTER, OPEN_PER_PROPOSER, OpenProposal};
 pub use state::claim::{Claims, Journal};
-pub use state::inputs::{Grounds, NoGrounds};
+pub use state::inputs::{DecisionInputs, InputsMissing};
 pub use state::refusal::Refusals;
-pub use state::request::Requests;
+pub use state::request::{MAX as REQUEST_IDS_MAX, Requests, WINDOW as REQUEST_ID_WINDOW};
 pub use state::snapshot::SnapshotError;
 pub use state::version::Versions;
 pub use state::{InvariantBroken, State, TakenReport};
+
+// Released names.
+pub use self::{DecisionInputs as Grounds, InputsMissing as NoGrounds, ProposalStatus as Standing};

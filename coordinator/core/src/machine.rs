@@ -10,10 +10,10 @@ use crate::evaluate::cancel::{self, Cancellable};
 use crate::evaluate::deadline;
 use crate::ledger::Ledger;
 use crate::message::command::{Body, Command, LogId, Request};
-use crate::message::outcome::{Applied, Outcome, Standing};
+use crate::message::outcome::{Applied, Outcome, ProposalStatus};
 use crate::message::rejection::Rejection;
 use crate::state::State;
-use crate::state::inputs::{Grounds, NoGrounds};
+use crate::state::inputs::{DecisionInputs, InputsMissing};
 use crate::state::snapshot::{self, SnapshotError};
 use crate::step::Step;
 
@@ -70,7 +70,7 @@ impl Machine {
             Ok(None) => {
                 let outcome = step.answer(body);
                 step.settle();
-                let outcome = outcome.map(|outcome| step.complete_standing(outcome));
+                let outcome = outcome.map(|outcome| step.update_status(outcome));
                 step.remember(request, outcome)
             }
             Ok(Some(first)) => {
@@ -88,7 +88,7 @@ impl Machine {
 
     /// Runs `apply` at `now` on a copy-on-write copy, as for `validate_only`.
     ///
-    /// For a proposal or a vote, the result's [`Standing`] lists the voters, the missing votes, the
+    /// For a proposal or a vote, the result's [`ProposalStatus`] lists the voters, the missing votes, the
     /// blockers and the remaining budget. Check [`Applied::is_worth_an_entry`] before proposing the
     /// command: one that changes nothing needs no Raft entry.
     #[must_use]
@@ -127,14 +127,14 @@ impl Machine {
 
     /// Returns the status of an open proposal at `now`.
     #[must_use]
-    pub fn standing(&self, now: LogTime, proposal: &ProposalId) -> Option<Standing> {
+    pub fn standing(&self, now: LogTime, proposal: &ProposalId) -> Option<ProposalStatus> {
         let open = self.state.open.get(proposal)?;
         evaluate::standing(&self.state, open, now.max(self.state.time))
     }
 
     /// Returns the inputs of decision `number` of `cluster`, while it runs.
     #[must_use]
-    pub fn grounds(&self, cluster: &ClusterId, number: DecisionNumber) -> Option<&Grounds> {
+    pub fn grounds(&self, cluster: &ClusterId, number: DecisionNumber) -> Option<&DecisionInputs> {
         self.state.decided_on(cluster).filter(|grounds| grounds.number() == number)
     }
 
@@ -142,7 +142,7 @@ impl Machine {
     /// A coordinator does not cosign a contradicted decision.
     ///
     /// `held` are verified observations that this coordinator received directly; the leader may
-    /// have withheld them. Observations in the [`Grounds`] count only if their signatures verify,
+    /// have withheld them. Observations in the [`DecisionInputs`] count only if their signatures verify,
     /// since the leader may have forged them. Each agent's newest by `observed` counts. Rules are
     /// evaluated at the time of the decision; `now` only bounds how far ahead an observation may be
     /// dated.
@@ -157,7 +157,7 @@ impl Machine {
         cluster: &ClusterId,
         number: DecisionNumber,
         held: &[Observe],
-    ) -> Result<Option<Rejection>, NoGrounds> {
+    ) -> Result<Option<Rejection>, InputsMissing> {
         evaluate::contradiction(&self.state, now, (cluster, number), held)
     }
 

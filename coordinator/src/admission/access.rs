@@ -60,7 +60,7 @@ impl Caller {
 /// The callers that a path admits.
 #[derive(Debug, Clone, Copy)]
 pub enum Admits {
-    /// Everybody, without a certificate.
+    /// Any caller, without a certificate.
     Anyone,
     /// These roles.
     Roles(&'static [Role]),

@@ -44,17 +44,20 @@ use tower::{Layer, Service};
 
 use crate::runtime::config::LimitsConfig;
 
-pub use self::permits::{Lane, Places};
+pub use self::permits::{Lane, Permits};
 use self::{
     access::{Admitted, Caller},
-    permits::Place,
+    permits::Permit,
 };
+
+// Released names.
+pub use self::{AdmissionLayer as Door, Permits as Places};
 
 type Limiter = RateLimiter<Identity, HashMapStateStore<Identity>, DefaultClock>;
 
 /// The tower layer that admits calls to a port. Cheap to clone.
 #[derive(Clone)]
-pub struct Door {
+pub struct AdmissionLayer {
     inner: Arc<Inner>,
     authorize: Option<Arc<Authorize>>,
 }
@@ -66,12 +69,12 @@ struct Inner {
     network: NetworkName,
     limiter: Limiter,
     per_second: u32,
-    places: Places,
+    places: Permits,
 }
 
-impl Door {
+impl AdmissionLayer {
     /// Creates the layer for `network`.
-    pub fn new(network: NetworkName, limits: &LimitsConfig, places: Places) -> Self {
+    pub fn new(network: NetworkName, limits: &LimitsConfig, places: Permits) -> Self {
         let at_least_one = |count| NonZeroU32::new(count).unwrap_or(NonZeroU32::MIN);
         let quota = Quota::per_second(at_least_one(limits.caller_per_second))
             .allow_burst(at_least_one(limits.caller_burst));
@@ -92,7 +95,7 @@ impl Door {
         &self,
         path: &str,
         connection: Option<&Connection>,
-    ) -> Result<(Admitted, Place), Box<Problem>> {
+    ) -> Result<(Admitted, Permit), Box<Problem>> {
         let caller = connection.map_or(&Caller::Anonymous, |connection| &connection.caller);
         let admitted = access::admit(caller, path, &self.inner.network)?;
         if let Admitted::Identity(identity) = &admitted {
@@ -120,18 +123,18 @@ impl Door {
     }
 }
 
-impl<S> Layer<S> for Door {
+impl<S> Layer<S> for AdmissionLayer {
     type Service = Admitting<S>;
 
     fn layer(&self, inner: S) -> Admitting<S> {
-        Admitting { door: self.clone(), inner }
+        Admitting { layer: self.clone(), inner }
     }
 }
 
 /// A service behind admission control.
 #[derive(Clone)]
 pub struct Admitting<S> {
-    door: Door,
+    layer: AdmissionLayer,
     inner: S,
 }
 
@@ -157,13 +160,13 @@ where
             .get(header::CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
         let path = request.uri().path().to_owned();
-        match self.door.admit(&path, request.extensions().get::<Connection>()) {
+        match self.layer.admit(&path, request.extensions().get::<Connection>()) {
             // axum would answer 404 without a gRPC status.
             Ok((Admitted::Unrouted, _)) if is_grpc => {
                 let status = Status::unimplemented(format!("there is no method {path}"));
                 Box::pin(std::future::ready(Ok(status.into_http())))
             }
-            Ok((admitted, place)) => {
+            Ok((admitted, permit)) => {
                 request.extensions_mut().insert(admitted);
                 let answer = self.inner.call(request);
                 Box::pin(async move {
@@ -172,7 +175,7 @@ where
                     let is_good = answer
                         .as_ref()
                         .is_ok_and(|answer| !answer.headers().contains_key(Status::GRPC_STATUS));
-                    place.leave(is_good);
+                    permit.leave(is_good);
                     answer
                 })
             }

@@ -12,8 +12,8 @@ use quorate_proto::{error_code::ErrorCode, problem::Problem};
 use tokio::{sync::watch, time::Instant};
 
 use super::{
-    retry_delay::{AGAIN, Turns},
-    write_limit::{Pace, SOON},
+    retry_delay::{AGAIN, RetryDelays},
+    write_limit::{SOON, WriteLimit},
 };
 
 /// The most concurrent reads, over all callers.
@@ -36,9 +36,9 @@ pub enum Lane {
 struct Taken {
     writes: u32,
     questions: u32,
-    pace: Pace,
+    write_limit: WriteLimit,
     /// Retry delays for rejected statements.
-    turns: Turns,
+    retry_delays: RetryDelays,
 }
 
 impl Taken {
@@ -53,9 +53,9 @@ impl Taken {
     /// Returns the retry delay for a rejected call.
     fn again(&mut self, lane: Lane) -> Duration {
         match lane {
-            Lane::Texts => self.turns.next(Instant::now(), self.pace.each()),
+            Lane::Texts => self.retry_delays.next(Instant::now(), self.write_limit.each()),
             Lane::Agents | Lane::Questions | Lane::Free => {
-                self.pace.mean().clamp(*AGAIN.start(), *AGAIN.end())
+                self.write_limit.mean().clamp(*AGAIN.start(), *AGAIN.end())
             }
         }
     }
@@ -63,24 +63,25 @@ impl Taken {
 
 /// The concurrency permits of one coordinator. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct Places {
+pub struct Permits {
     taken: Arc<watch::Sender<Taken>>,
     writes_max: u32,
 }
 
 /// A permit, released on drop.
 #[derive(Debug)]
-pub(crate) struct Place {
-    places: Places,
+pub(crate) struct Permit {
+    places: Permits,
     lane: Lane,
     begun: Instant,
 }
 
-impl Places {
+impl Permits {
     /// Allows `writes_max` concurrent writes, of which a quarter are reserved for agents.
     pub fn new(writes_max: u32) -> Self {
-        let pace = Pace::new(writes_max - writes_max / 4);
-        let taken = Taken { writes: 0, questions: 0, pace, turns: Turns::default() };
+        let write_limit = WriteLimit::new(writes_max - writes_max / 4);
+        let taken =
+            Taken { writes: 0, questions: 0, write_limit, retry_delays: RetryDelays::default() };
         Self { taken: Arc::new(watch::Sender::new(taken)), writes_max }
     }
 
@@ -88,14 +89,14 @@ impl Places {
     ///
     /// # Errors
     /// `OVERLOADED`, with a retry delay.
-    pub(crate) fn enter(&self, lane: Lane) -> Result<Place, Box<Problem>> {
+    pub(crate) fn enter(&self, lane: Lane) -> Result<Permit, Box<Problem>> {
         let mut refused = None;
         self.taken.send_if_modified(|taken| {
             let (writes, questions) = (taken.writes, taken.questions);
             let (admitted, limit) = match lane {
                 Lane::Free => return false,
                 Lane::Agents => (writes < self.writes_max, self.writes_max),
-                Lane::Texts => (taken.pace.admits(writes), taken.pace.limit()),
+                Lane::Texts => (taken.write_limit.admits(writes), taken.write_limit.limit()),
                 Lane::Questions => (questions < QUESTIONS_MAX, QUESTIONS_MAX),
             };
             if admitted {
@@ -106,27 +107,27 @@ impl Places {
             false
         });
         match refused {
-            None => Ok(Place { places: self.clone(), lane, begun: Instant::now() }),
+            None => Ok(Permit { places: self.clone(), lane, begun: Instant::now() }),
             Some((limit, again)) => Err(Box::new(overloaded(limit, again))),
         }
     }
 }
 
-impl Place {
+impl Permit {
     /// Releases the permit. Only successful calls count towards the write latency.
     pub(crate) fn leave(self, is_good: bool) {
         let took = self.begun.elapsed();
         if self.lane == Lane::Texts && (is_good || took > SOON) {
             self.places.taken.send_if_modified(|taken| {
-                taken.pace.answered(took);
-                gauge!("quorate_writes_limit").set(taken.pace.limit());
+                taken.write_limit.answered(took);
+                gauge!("quorate_writes_limit").set(taken.write_limit.limit());
                 false
             });
         }
     }
 }
 
-impl Drop for Place {
+impl Drop for Permit {
     fn drop(&mut self) {
         if self.lane == Lane::Free {
             return;
@@ -148,11 +149,11 @@ fn overloaded(limit: u32, again: Duration) -> Problem {
 mod tests {
     use super::*;
 
-    fn fill(places: &Places, lane: Lane) -> (Vec<Place>, Box<Problem>) {
+    fn fill(places: &Permits, lane: Lane) -> (Vec<Permit>, Box<Problem>) {
         let mut held = Vec::new();
         loop {
             match places.enter(lane) {
-                Ok(place) => held.push(place),
+                Ok(permit) => held.push(permit),
                 Err(problem) => return (held, problem),
             }
         }
@@ -160,10 +161,10 @@ mod tests {
 
     #[test]
     fn agents_get_in_when_votes_do_not_and_questions_take_nobodys_place() {
-        let places = Places::new(256);
+        let places = Permits::new(256);
         // A quick disk: people may have as many places as they ever can.
         for _ in 0..100 {
-            fill(&places, Lane::Texts).0.into_iter().for_each(|place| place.leave(true));
+            fill(&places, Lane::Texts).0.into_iter().for_each(|permit| permit.leave(true));
         }
         let (questions, refused) = fill(&places, Lane::Questions);
         assert_eq!(questions.len(), QUESTIONS_MAX as usize);
@@ -178,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_place_is_free_again_when_its_call_has_ended() {
-        let places = Places::new(1);
+        let places = Permits::new(1);
         let (held, _) = fill(&places, Lane::Texts);
         assert_eq!(held.len(), 1);
         drop(held);

@@ -20,7 +20,7 @@ const QUIET: Duration = Duration::from_secs(1);
 
 /// The last scheduled retry.
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(super) struct RetryDelays {
     last: Option<Turn>,
 }
 
@@ -30,7 +30,7 @@ struct Turn {
     at: Instant,
 }
 
-impl Turns {
+impl RetryDelays {
     /// Returns the next retry delay, given that a permit becomes free every `each`.
     pub(super) fn next(&mut self, now: Instant, each: Duration) -> Duration {
         let (soonest, latest) = (now + *AGAIN.start(), now + *AGAIN.end());
@@ -47,14 +47,15 @@ mod tests {
 
     #[test]
     fn everybody_comes_back_at_a_time_of_its_own_and_nobody_too_late() {
-        let (mut turns, now, each) = (Turns::default(), Instant::now(), Duration::from_millis(2));
-        let told: Vec<Duration> = (0..100).map(|_| turns.next(now, each)).collect();
+        let (mut retry_delays, now, each) =
+            (RetryDelays::default(), Instant::now(), Duration::from_millis(2));
+        let told: Vec<Duration> = (0..100).map(|_| retry_delays.next(now, each)).collect();
         assert_eq!(told[0], *AGAIN.start());
         assert!(told.windows(2).all(|pair| pair[1] - pair[0] == each * ONE_IN), "{told:?}");
         for _ in 0..10_000 {
-            assert!(turns.next(now, each) <= *AGAIN.end());
+            assert!(retry_delays.next(now, each) <= *AGAIN.end());
         }
-        assert!(turns.next(now + QUIET / 2, each) > *AGAIN.start(), "the others still wait");
-        assert_eq!(turns.next(now + QUIET * 2, each), *AGAIN.start());
+        assert!(retry_delays.next(now + QUIET / 2, each) > *AGAIN.start(), "the others still wait");
+        assert_eq!(retry_delays.next(now + QUIET * 2, each), *AGAIN.start());
     }
 }

@@ -13,7 +13,7 @@ pub(crate) const LEAST: u32 = 32;
 
 /// The limit's controller. It reads no clock: the caller reports latencies.
 #[derive(Debug, Clone)]
-pub(super) struct Pace {
+pub(super) struct WriteLimit {
     limit: u32,
     most: u32,
     /// The answers since the last adjustment.
@@ -24,7 +24,7 @@ pub(super) struct Pace {
     before: Duration,
 }
 
-impl Pace {
+impl WriteLimit {
     /// Creates a limit that never exceeds `most`.
     pub(super) fn new(most: u32) -> Self {
         let limit = most.min(2 * LEAST);
@@ -79,49 +79,49 @@ mod tests {
     use super::*;
 
     /// A quorum that needs `alone` for a write and does `per_second` at most, asked for far more.
-    fn settle(pace: &mut Pace, alone: Duration, per_second: u32) -> Duration {
+    fn settle(write_limit: &mut WriteLimit, alone: Duration, per_second: u32) -> Duration {
         let mut took = Duration::ZERO;
         for _ in 0..20_000 {
             // Little's law: who is under way waits for the throughput.
-            took = alone.max(Duration::from_secs(1) * pace.limit() / per_second);
-            assert!(!pace.admits(pace.limit()));
-            pace.answered(took);
+            took = alone.max(Duration::from_secs(1) * write_limit.limit() / per_second);
+            assert!(!write_limit.admits(write_limit.limit()));
+            write_limit.answered(took);
         }
         took
     }
 
     #[test]
     fn as_many_get_in_as_are_answered_soon() {
-        let mut pace = Pace::new(4_096);
+        let mut write_limit = WriteLimit::new(4_096);
         let alone = Duration::from_millis(10);
         for per_second in [1_000, 5_000, 300, 2_000] {
-            let took = settle(&mut pace, alone, per_second);
-            assert!(took <= SOON, "{per_second}/s: {took:?} with {}", pace.limit());
+            let took = settle(&mut write_limit, alone, per_second);
+            assert!(took <= SOON, "{per_second}/s: {took:?} with {}", write_limit.limit());
             // No place is wasted: it could not do more with fewer.
-            assert!(took >= SOON / 2, "{per_second}/s: {took:?} with {}", pace.limit());
+            assert!(took >= SOON / 2, "{per_second}/s: {took:?} with {}", write_limit.limit());
         }
     }
 
     #[test]
     fn neither_the_most_nor_the_least_is_passed() {
-        let mut pace = Pace::new(256);
-        settle(&mut pace, Duration::from_millis(1), 1_000_000);
-        assert_eq!(pace.limit(), 256);
-        settle(&mut pace, Duration::from_secs(1), 1_000_000);
-        assert_eq!(pace.limit(), LEAST, "a slow disk commits them together");
-        let mut narrow = Pace::new(4);
+        let mut write_limit = WriteLimit::new(256);
+        settle(&mut write_limit, Duration::from_millis(1), 1_000_000);
+        assert_eq!(write_limit.limit(), 256);
+        settle(&mut write_limit, Duration::from_secs(1), 1_000_000);
+        assert_eq!(write_limit.limit(), LEAST, "a slow disk commits them together");
+        let mut narrow = WriteLimit::new(4);
         settle(&mut narrow, Duration::from_secs(1), 1_000_000);
         assert_eq!(narrow.limit(), 4);
     }
 
     #[test]
     fn a_limit_that_nobody_felt_stays() {
-        let mut pace = Pace::new(256);
-        let before = pace.limit();
+        let mut write_limit = WriteLimit::new(256);
+        let before = write_limit.limit();
         for _ in 0..1_000 {
-            assert!(pace.admits(3));
-            pace.answered(Duration::from_millis(1));
+            assert!(write_limit.admits(3));
+            write_limit.answered(Duration::from_millis(1));
         }
-        assert_eq!(pace.limit(), before);
+        assert_eq!(write_limit.limit(), before);
     }
 }

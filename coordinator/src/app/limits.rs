@@ -4,7 +4,9 @@ use std::{fmt::Write as _, time::Duration};
 
 use quorate_attest::charter::{Limit, Version};
 use quorate_attest::id::Sentence;
-use quorate_core::{OPEN_PER_CLUSTER, OPEN_PER_PROPOSER};
+use quorate_core::{
+    BARS_PER_CLUSTER, OPEN_PER_CLUSTER, OPEN_PER_PROPOSER, REQUEST_ID_WINDOW, REQUEST_IDS_MAX,
+};
 use quorate_proto::{page, resolve};
 use quorate_store::codec;
 
@@ -18,7 +20,8 @@ use crate::{
     app::serve,
     replica::handle::{propose::WRITE_TIMEOUT, read::READ_TIMEOUT},
     runtime::config::LimitsConfig,
-    signer::exchange,
+    signer::{exchange, held},
+    storage::catalog,
     tasks::handover,
     transport::accept::Limits,
 };
@@ -28,9 +31,9 @@ const HEAD: &str = "\
 
 <!-- Generated from coordinator/src/app/limits.rs: UPDATE_REFERENCE=1 cargo test -p quorate-coordinator limits -->
 
-Nothing that arrives from outside is unbounded. Limits with a key are set in the table `[limits]` of
-`coordinator.toml`; the others are constants, some of them by the charter's rules version. What each bad input is answered
-is in [bad-input.md](bad-input.md).
+All input is bounded. Limits with a key are set in the table `[limits]` of
+`coordinator.toml`; the others are constants, some of them by the charter's rules version. [bad-input.md](bad-input.md) lists
+the answer to each bad input.
 ";
 
 struct Section {
@@ -301,6 +304,43 @@ fn work() -> Section {
     Section { title: "Work", rows }
 }
 
+fn memory() -> Section {
+    let window = time(Duration::from_millis(REQUEST_ID_WINDOW.get()));
+    let rows = vec![
+        row(
+            "an operator's vetoes held by a cosigner",
+            held::OF_OPERATOR_MAX,
+            "the oldest is dropped",
+        ),
+        row(
+            "an agent's withdrawals held by a cosigner",
+            held::OF_AGENT_MAX,
+            "the oldest is dropped",
+        ),
+        row(
+            "vetoes, and refusals, in one offer to a peer",
+            exchange::ITEMS_MAX,
+            "the newest vetoes and the most urgent refusals are sent",
+        ),
+        row(
+            "cached answers to request ids",
+            format!("{REQUEST_IDS_MAX}, for {window}"),
+            "a repeated request is evaluated again; a repeated statement changes nothing",
+        ),
+        row(
+            "vetoed, rejected or withdrawn proposals of a cluster that bar automation",
+            BARS_PER_CLUSTER,
+            "automation opens nothing there until an operator acknowledges some",
+        ),
+        row(
+            "unacknowledged decisions of a cluster that are indexed",
+            catalog::UNACKNOWLEDGED_MAX,
+            "`status` and metrics omit older ones; `decision list --unacknowledged` finds them",
+        ),
+    ];
+    Section { title: "Memory", rows }
+}
+
 fn files() -> Section {
     let file = |what, max| row(what, bytes(usize::try_from(max).unwrap()), "refused unread");
     let rows = vec![
@@ -326,9 +366,17 @@ fn files() -> Section {
 
 fn reference() -> String {
     let mut page = HEAD.to_owned();
-    for Section { title, rows } in
-        [charter(), connections(), bad_hosts(), calls(), messages(), files(), answers(), work()]
-    {
+    for Section { title, rows } in [
+        charter(),
+        connections(),
+        bad_hosts(),
+        calls(),
+        messages(),
+        files(),
+        answers(),
+        work(),
+        memory(),
+    ] {
         write!(page, "\n## {title}\n\n| what | at most | beyond it |\n|--|--|--|\n").expect("text");
         for [what, most, beyond] in rows {
             writeln!(page, "| {what} | {most} | {beyond} |").expect("text");

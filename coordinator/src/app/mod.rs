@@ -23,25 +23,25 @@ use quorate_proto::blocking;
 use tokio::sync::{Notify, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use self::{files::Files, replica::Replica, serve::Listening};
 pub use self::{
     check::CheckError,
     files::StartError,
     running::{Addresses, Running},
 };
+use self::{files::Files, replica::Replica, serve::Listening};
 // Released path.
 pub use crate::runtime::Readiness;
 use crate::{
-    admission::{Door, Verifiers, Watches},
+    admission::{AdmissionLayer, Verifiers, Watches},
     api::grpc::{Context, amendments, feed::Feed},
     replica::{
         authority,
         handle::Handle,
-        raft::{self, Raft, membership, rollback, server::RaftServer, skew_check::ClockDoor},
+        raft::{self, Raft, membership, rollback, server::RaftServer, skew_check::SkewCheck},
     },
     runtime::{
         config::Config,
-        environment::{Ground, Listener},
+        environment::{Environment, Listener},
     },
     signer::{self, SignerHandle, exchange},
     storage::{
@@ -64,7 +64,7 @@ impl Coordinator {
     /// # Errors
     /// See [`StartError`].
     pub fn start(config: Config) -> BoxFuture<'static, Result<Running, StartError>> {
-        Self::start_on(config, Ground::machine())
+        Self::start_on(config, Environment::machine())
     }
 
     /// Starts a coordinator in another environment, for simulations and tests.
@@ -73,13 +73,13 @@ impl Coordinator {
     /// As [`Coordinator::start`].
     pub fn start_on(
         config: Config,
-        ground: Ground,
+        environment: Environment,
     ) -> BoxFuture<'static, Result<Running, StartError>> {
         // Boxed here: every program that awaited the bare future would compile all of a coordinator again.
         Box::pin(async {
             telemetry::recorder();
             let files = Files::load(&config)?;
-            let assembled = assemble(config, ground, files).await?;
+            let assembled = assemble(config, environment, files).await?;
             assembled.begin().await
         })
     }
@@ -106,14 +106,18 @@ struct Served {
     news: Arc<Notify>,
 }
 
-async fn assemble(config: Config, ground: Ground, files: Files) -> Result<Assembled, StartError> {
-    let replica = Replica::build(&config, &ground, &files).await?;
+async fn assemble(
+    config: Config,
+    environment: Environment,
+    files: Files,
+) -> Result<Assembled, StartError> {
+    let replica = Replica::build(&config, &environment, &files).await?;
     // Before any listener: no peer is accepted by a charter older than the one on this disk.
     let charter = newest_charter(&replica.handle, &files.charter.statement).await?;
     replica.handle.roster().learn(&charter);
     let stop = CancellationToken::new();
     let raft_gate = watch::Sender::new(false);
-    let door = ClockDoor::new(ground.clock.clone());
+    let skew_check = SkewCheck::new(environment.clock.clone());
     let outbox = watch::Sender::new(exchange::Outbox::default());
     let signer_parts = signer::Parts {
         handle: replica.handle.clone(),
@@ -123,18 +127,19 @@ async fn assemble(config: Config, ground: Ground, files: Files) -> Result<Assemb
         data_dir: config.data_dir.clone(),
         outbox: outbox.clone(),
         permitted: raft_gate.subscribe(),
-        calm: door.calm(),
+        calm: skew_check.calm(),
     };
     let signer = signer::start(signer_parts, stop.clone()).await?;
     let verifiers = Verifiers::new();
     let server = RaftServer::new(
         replica.handle.clone(),
-        door,
+        skew_check,
         replica.snapshots.clone(),
         raft_gate.subscribe(),
         verifiers.clone(),
     );
-    let serving = Serving { config: &config, ground: &ground, files: &files, replica: &replica };
+    let serving =
+        Serving { config: &config, environment: &environment, files: &files, replica: &replica };
     let served = serving.listen(server, signer.clone(), verifiers, &stop).await?;
     let tasks = TaskTracker::new();
     let peers = replica.handle.peers();
@@ -156,7 +161,7 @@ async fn assemble(config: Config, ground: Ground, files: Files) -> Result<Assemb
 /// The inputs of the listeners.
 struct Serving<'a> {
     config: &'a Config,
-    ground: &'a Ground,
+    environment: &'a Environment,
     files: &'a Files,
     replica: &'a Replica,
 }
@@ -170,7 +175,7 @@ impl Serving<'_> {
         verifiers: Verifiers,
         stop: &CancellationToken,
     ) -> Result<Served, StartError> {
-        let Self { config, ground, files, replica } = self;
+        let Self { config, environment, files, replica } = self;
         let (clients, peers) = (Listening::default(), Listening::default());
         let readiness = Readiness::new();
         let news = Arc::new(Notify::new());
@@ -196,11 +201,11 @@ impl Serving<'_> {
         let handle = replica.handle.clone();
         let plan = serve::Plan {
             config,
-            ground,
+            environment,
             tls: &files.tls,
             context,
             server,
-            door: Door::new(
+            admission: AdmissionLayer::new(
                 files.identity.network().clone(),
                 &config.limits,
                 replica.handle.places().clone(),
@@ -333,9 +338,9 @@ async fn become_ready(handle: Handle, readiness: Readiness, stop: CancellationTo
 
 /// A listener on `address`.
 pub(crate) async fn bind(
-    ground: &Ground,
+    environment: &Environment,
     address: SocketAddr,
 ) -> Result<Box<dyn Listener>, StartError> {
-    let listener = (ground.listen)(address).await;
+    let listener = (environment.listen)(address).await;
     listener.map_err(|source| io_error(format!("cannot listen on {address}"), source))
 }

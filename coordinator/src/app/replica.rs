@@ -8,7 +8,7 @@ use quorate_store::{FaultCell, OpenOptions, Quota, SignOnce, SnapshotReceiver, S
 
 use super::{Files, StartError, io_error};
 use crate::{
-    admission::Places,
+    admission::Permits,
     app::serve,
     replica::{
         handle::{self, Handle},
@@ -20,9 +20,9 @@ use crate::{
     },
     runtime::{
         config::Config,
-        environment::{Ground, Storage},
+        environment::{Environment, Storage},
     },
-    transport::{envelope::Desk, peers::Peers},
+    transport::{envelope::EnvelopeContext, peers::Peers},
 };
 
 /// Fsyncs measured at start.
@@ -45,19 +45,22 @@ impl Replica {
     /// Opens the files, never creates them, and builds Raft.
     pub(super) async fn build(
         config: &Config,
-        ground: &Ground,
+        environment: &Environment,
         files: &Files,
     ) -> Result<Self, StartError> {
-        if matches!(ground.storage, Storage::Directory) {
+        if matches!(environment.storage, Storage::Directory) {
             check_writable(config)?;
             measure(config).await?;
         }
-        let mut store = open(config, ground, files)?;
+        let mut store = open(config, environment, files)?;
         let own = rollback::own_record(&mut store).await;
         let own = own.map_err(|error| StartError::Raft(error.to_string()))?;
-        let desk =
-            Desk::new(files.charter.statement.origin.clone(), config.id, ground.clock.clone());
-        let peers = Peers::new(desk, &config.peers, files.tls.client_config()?, &ground.dial);
+        let desk = EnvelopeContext::new(
+            files.charter.statement.origin.clone(),
+            config.id,
+            environment.clock.clone(),
+        );
+        let peers = Peers::new(desk, &config.peers, files.tls.client_config()?, &environment.dial);
         let network = Network::new(peers.clone(), config.raft.patience(), store.leaves.watch());
         let raft_config = raft::config(files.identity.network().as_str(), &config.raft)
             .map_err(|error| StartError::Raft(error.to_string()))?;
@@ -69,11 +72,11 @@ impl Replica {
             machine: store.machine,
             leaves: store.leaves,
             peers,
-            clock: ground.clock.clone(),
+            clock: environment.clock.clone(),
             fault: store.fault.watch(),
             network: files.identity.network().clone(),
             clients: config.clients.clone(),
-            places: Places::new(config.limits.queued_writes),
+            places: Permits::new(config.limits.queued_writes),
             patience: config.raft.patience(),
         });
         Ok(Self {
@@ -138,10 +141,10 @@ async fn measure(config: &Config) -> Result<(), StartError> {
     Ok(())
 }
 
-fn open(config: &Config, ground: &Ground, files: &Files) -> Result<Store, StartError> {
+fn open(config: &Config, environment: &Environment, files: &Files) -> Result<Store, StartError> {
     key_file::check_directory(&config.data_dir)?;
     let key = key_file::load(&config.cosign_key)?;
-    let (disk, mode) = ground.storage.of(config);
+    let (disk, mode) = environment.storage.of(config);
     let options = OpenOptions {
         origin: files.charter.statement.origin.clone(),
         node_id: config.id,

@@ -23,7 +23,7 @@ use tonic::{
 use tower::layer::util::Stack;
 
 use crate::{
-    admission::{Door, access::Caller},
+    admission::{AdmissionLayer, access::Caller},
     api::{
         grpc::{self, Context},
         http::{self, HttpState},
@@ -33,12 +33,12 @@ use crate::{
     replica::raft::server::RaftServer,
     runtime::{
         config::Config,
-        environment::{Ground, Listener},
+        environment::{Environment, Listener},
     },
     signer::exchange::{self, ExchangeServer},
     tasks::handover::probe::Prober,
     telemetry::Timed,
-    transport::accept::{Accepted, Door as ListenerDoor, Limits, accept},
+    transport::accept::{Accepted, Authentication, Limits, accept},
 };
 
 /// Streams one client connection may have open.
@@ -68,11 +68,11 @@ fn aging_server() -> Server {
 /// The listeners to start.
 pub(crate) struct Plan<'a> {
     pub(crate) config: &'a Config,
-    pub(crate) ground: &'a Ground,
+    pub(crate) environment: &'a Environment,
     pub(crate) tls: &'a TlsMaterial,
     pub(crate) context: Context,
     pub(crate) server: RaftServer,
-    pub(crate) door: Door,
+    pub(crate) admission: AdmissionLayer,
     /// Clients: ended first.
     pub(crate) clients: Listening,
     /// The other coordinators: ended after Raft, whose streams they hold open.
@@ -101,11 +101,11 @@ impl Listening {
         name: &'static str,
         router: Router<Layers>,
         listener: Box<dyn Listener>,
-        door: ListenerDoor,
+        authentication: Authentication,
         limits: Limits,
         lifetime: Option<Duration>,
     ) {
-        let accepted = accept(listener, door, limits, self.drain.clone());
+        let accepted = accept(listener, authentication, limits, self.drain.clone());
         let accepted = accepted.map_ok(move |connection| connection.closing_after(lifetime));
         self.tasks.spawn(serve(name, router, accepted, self.drain.clone()));
     }
@@ -117,10 +117,10 @@ impl Plan<'_> {
         if let Some(not_after) = grpc::tls_not_after(&self.config.tls.certificate) {
             gauge!("quorate_tls_certificate_not_after_timestamp_seconds").set(not_after);
         }
-        let public = bind(self.ground, self.config.listen).await?;
-        let peers = bind(self.ground, self.config.peer_listen).await?;
+        let public = bind(self.environment, self.config.listen).await?;
+        let peers = bind(self.environment, self.config.peer_listen).await?;
         let reader = match self.config.reader_listen {
-            Some(address) => Some(bind(self.ground, address).await?),
+            Some(address) => Some(bind(self.environment, address).await?),
             None => None,
         };
         let local = |listener: &dyn Listener| {
@@ -137,16 +137,37 @@ impl Plan<'_> {
             self.config.limits.connections,
             self.config.limits.connections_per_address,
         );
-        let door = ListenerDoor::Tls(tls);
-        self.clients.spawn("public", self.public(routes.clone()), public, door, limits, LIFETIME);
+        let authentication = Authentication::Tls(tls);
+        self.clients.spawn(
+            "public",
+            self.public(routes.clone()),
+            public,
+            authentication,
+            limits,
+            LIFETIME,
+        );
         if let Some(listener) = reader {
             let caller = plain_reader(&self.context)?;
-            let door = ListenerDoor::Plain(caller);
-            self.clients.spawn("reader", self.public(routes), listener, door, limits, LIFETIME);
+            let authentication = Authentication::Plain(caller);
+            self.clients.spawn(
+                "reader",
+                self.public(routes),
+                listener,
+                authentication,
+                limits,
+                LIFETIME,
+            );
         }
         let tls = self.tls.server_config(ClientAuth::Required)?;
-        let door = ListenerDoor::Tls(tls);
-        self.peers.spawn("peers", self.peer_router()?, peers, door, Limits::peers(), None);
+        let authentication = Authentication::Tls(tls);
+        self.peers.spawn(
+            "peers",
+            self.peer_router()?,
+            peers,
+            authentication,
+            Limits::peers(),
+            None,
+        );
         Ok(addresses)
     }
 
@@ -173,9 +194,9 @@ impl Plan<'_> {
             .http2_keepalive_interval(Some(PING_EVERY))
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .http2_max_header_list_size(HEADERS_BYTES_MAX)
-            .layer(Timed { clock: self.ground.clock.clone() })
+            .layer(Timed { clock: self.environment.clock.clone() })
             .layer(LocalRefusals(self.context.handle.clone()))
-            .layer(self.door.clone())
+            .layer(self.admission.clone())
             .add_routes(routes)
     }
 
@@ -196,7 +217,7 @@ impl Plan<'_> {
         let prober = Prober::new(
             self.context.handle.clone(),
             self.config.peers.clone(),
-            self.ground.dial.clone(),
+            self.environment.dial.clone(),
             self.tls.client_config()?,
         );
         let reachability =
@@ -212,15 +233,16 @@ impl Plan<'_> {
             .http2_keepalive_interval(Some(PING_EVERY))
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .http2_max_header_list_size(HEADERS_BYTES_MAX)
-            .layer(Timed { clock: self.ground.clock.clone() })
+            .layer(Timed { clock: self.environment.clock.clone() })
             .layer(LocalRefusals(self.context.handle.clone()))
-            .layer(self.door.clone())
+            .layer(self.admission.clone())
             .add_routes(routes))
     }
 }
 
 /// Outermost first: timing, so that refusals are counted; this coordinator's name; admission.
-type Layers = Stack<Door, Stack<LocalRefusals, Stack<Timed, tower::layer::util::Identity>>>;
+type Layers =
+    Stack<AdmissionLayer, Stack<LocalRefusals, Stack<Timed, tower::layer::util::Identity>>>;
 
 /// Returns the caller on the plain-text listener of a demo.
 fn plain_reader(context: &Context) -> Result<Caller, StartError> {
@@ -285,8 +307,10 @@ mod tests {
         const GOAWAY: u8 = 7;
         let ((dial, dialed), (mut client, server)) = (mpsc::channel(1), duplex(4_096));
         dial.send(server).await.unwrap();
-        let (listener, door) = (InMemory(dialed.into()), ListenerDoor::Plain(Caller::Anonymous));
-        let accepted = accept(Box::new(listener), door, Limits::public(1, 1), Default::default());
+        let (listener, authentication) =
+            (InMemory(dialed.into()), Authentication::Plain(Caller::Anonymous));
+        let accepted =
+            accept(Box::new(listener), authentication, Limits::public(1, 1), Default::default());
         let accepted = accepted.map_ok(|connection| connection.closing_after(LIFETIME));
         tokio::spawn(aging_server().add_routes(Routes::default()).serve_with_incoming(accepted));
         // The preface and empty SETTINGS. This client ignores the GOAWAY.

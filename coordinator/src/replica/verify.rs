@@ -275,7 +275,8 @@ fn check_speaker<S: Bound>(signed: &Signed<S>, in_force: &InForce) -> Result<(),
 
 fn unknown_validator(line: &SignatureLine, in_force: &InForce) -> Problem {
     let epoch = in_force.charter.epoch;
-    let what = format!("{}+{} is not a key of the charter of epoch {epoch}", line.name, line.key_id);
+    let what =
+        format!("{}+{} is not a key of the charter of epoch {epoch}", line.name, line.key_id);
     Problem::new(ErrorCode::UnknownValidator, what)
         .with("key_id", line.key_id)
         .with("name", &line.name)
@@ -295,7 +296,7 @@ fn refused(error: &NoteError, in_force: &InForce) -> Problem {
         NoteError::NoKnownSignature => {
             problem(ErrorCode::UnknownValidator).with("epoch", in_force.charter.epoch)
         }
-        // verify() judges lines that were parsed before: what is left is about the form.
+        // The signatures were parsed before, so only errors of form remain.
         NoteError::TooLarge { .. }
         | NoteError::BadUtf8 { .. }
         | NoteError::ControlCharacter { .. }

@@ -214,9 +214,9 @@ fn on() -> bool {
 pub struct Config {
     /// The Raft node id, which is also the last part of this coordinator's key name and identity.
     pub id: u64,
-    /// Where clients, agents and browsers connect (TLS).
+    /// The TLS address for clients, agents and browsers.
     pub listen: SocketAddr,
-    /// Where the other coordinators connect (TLS, role `coordinator` only).
+    /// The TLS address for other coordinators (role `coordinator` only).
     pub peer_listen: SocketAddr,
     /// The directory with the three redb files. `quorate init` creates it, `run` never does.
     pub data_dir: PathBuf,

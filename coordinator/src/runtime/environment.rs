@@ -13,9 +13,12 @@ use tokio::{
 
 use crate::runtime::{clock::Clock, config::Config};
 
+// Released names.
+pub use self::Environment as Ground;
+
 /// Clock, disk and network of one coordinator.
 #[derive(Clone)]
-pub struct Ground {
+pub struct Environment {
     /// The clock for timestamps, the skew check and cosignatures.
     pub clock: Clock,
     /// The location of the store.
@@ -35,7 +38,7 @@ pub enum Storage {
     Simulated {
         /// The disk.
         disk: Arc<dyn SimulatedDisk>,
-        /// How long one fsync takes, as it is at that moment.
+        /// The current duration of one fsync.
         fsync: watch::Receiver<Duration>,
     },
 }
@@ -56,7 +59,7 @@ pub trait Listener: Send + Sync {
     fn address(&self) -> io::Result<SocketAddr>;
 }
 
-impl Ground {
+impl Environment {
     /// Returns the host's real environment.
     pub fn machine() -> Self {
         let listen = |address| -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {

@@ -11,21 +11,21 @@ use crate::runtime::clock::SKEW_MS_MAX;
 
 /// The latest clock reading of each peer.
 #[derive(Debug, Default)]
-pub(super) struct PeerClocks(BTreeMap<u64, Said>);
+pub(super) struct PeerClocks(BTreeMap<u64, ClockReading>);
 
 /// A peer's clock, read some time after the request.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Said {
+pub(super) struct ClockReading {
     /// Milliseconds since 1970, or 0 if the peer sends none.
     pub(super) clock_ms: u64,
     /// The time of the request.
     pub(super) asked: Instant,
 }
 
-impl Said {
+impl ClockReading {
     /// Returns whether the peer would accept `own_ms`. Its clock has advanced by at most the time
     /// since the request.
-    fn believes(&self, own_ms: u64, now: Instant) -> bool {
+    fn accepts(&self, own_ms: u64, now: Instant) -> bool {
         self.clock_ms == 0 || own_ms <= self.at(now).saturating_add(SKEW_MS_MAX)
     }
 
@@ -38,7 +38,7 @@ impl Said {
 
 impl PeerClocks {
     /// Records a peer's answer.
-    pub(super) fn hear(&mut self, peer: u64, said: Said) {
+    pub(super) fn hear(&mut self, peer: u64, said: ClockReading) {
         self.0.insert(peer, said);
     }
 
@@ -51,14 +51,14 @@ impl PeerClocks {
     }
 
     /// Counts the `peers` that have answered and would accept the date `own_ms`.
-    pub(super) fn believers(
+    pub(super) fn acceptors(
         &self,
         peers: impl Iterator<Item = u64>,
         own_ms: u64,
         now: Instant,
     ) -> usize {
         let said = peers.filter_map(|peer| self.0.get(&peer));
-        said.filter(|said| said.believes(own_ms, now)).count()
+        said.filter(|said| said.accepts(own_ms, now)).count()
     }
 }
 
@@ -75,10 +75,10 @@ mod tests {
         let (asked, wall_ms) = (Instant::now(), NOW_MS + 3_600_000);
         let mut clocks = PeerClocks::default();
         assert!(!clocks.prefer(wall_ms, NOW_MS, asked));
-        clocks.hear(2, Said { clock_ms: wall_ms, asked });
-        clocks.hear(3, Said { clock_ms: NOW_MS, asked });
+        clocks.hear(2, ClockReading { clock_ms: wall_ms, asked });
+        clocks.hear(3, ClockReading { clock_ms: NOW_MS, asked });
         assert!(!clocks.prefer(wall_ms, NOW_MS, asked), "one peer restarted on the wrong time");
-        clocks.hear(3, Said { clock_ms: wall_ms - 900, asked });
+        clocks.hear(3, ClockReading { clock_ms: wall_ms - 900, asked });
         assert!(clocks.prefer(wall_ms, NOW_MS, asked));
     }
 
@@ -86,20 +86,20 @@ mod tests {
     fn whoever_is_ahead_of_the_others_is_believed_by_nobody() {
         let asked = Instant::now();
         let mut clocks = PeerClocks::default();
-        let believers =
-            |clocks: &PeerClocks, own_ms, now| clocks.believers([2, 3].into_iter(), own_ms, now);
-        assert_eq!(believers(&clocks, NOW_MS, asked), 0, "nobody has answered");
+        let acceptors =
+            |clocks: &PeerClocks, own_ms, now| clocks.acceptors([2, 3].into_iter(), own_ms, now);
+        assert_eq!(acceptors(&clocks, NOW_MS, asked), 0, "nobody has answered");
         for peer in [2, 3, 4] {
-            clocks.hear(peer, Said { clock_ms: NOW_MS, asked });
+            clocks.hear(peer, ClockReading { clock_ms: NOW_MS, asked });
         }
-        assert_eq!(believers(&clocks, NOW_MS - 3_600_000, asked), 2, "a slow clock harms nobody");
-        assert_eq!(believers(&clocks, NOW_MS + SKEW_MS_MAX, asked), 2);
-        assert_eq!(believers(&clocks, NOW_MS + SKEW_MS_MAX + 1, asked), 0);
+        assert_eq!(acceptors(&clocks, NOW_MS - 3_600_000, asked), 2, "a slow clock harms nobody");
+        assert_eq!(acceptors(&clocks, NOW_MS + SKEW_MS_MAX, asked), 2);
+        assert_eq!(acceptors(&clocks, NOW_MS + SKEW_MS_MAX + 1, asked), 0);
         let later = asked + Duration::from_secs(60);
-        assert_eq!(believers(&clocks, NOW_MS + 60_000, later), 2, "their clocks go on too");
-        clocks.hear(3, Said { clock_ms: NOW_MS + 3_600_000, asked });
-        assert_eq!(believers(&clocks, NOW_MS + 3_600_000, asked), 1);
-        clocks.hear(2, Said { clock_ms: 0, asked });
-        assert_eq!(believers(&clocks, NOW_MS + 3_600_000, asked), 2, "it does not say");
+        assert_eq!(acceptors(&clocks, NOW_MS + 60_000, later), 2, "their clocks go on too");
+        clocks.hear(3, ClockReading { clock_ms: NOW_MS + 3_600_000, asked });
+        assert_eq!(acceptors(&clocks, NOW_MS + 3_600_000, asked), 1);
+        clocks.hear(2, ClockReading { clock_ms: 0, asked });
+        assert_eq!(acceptors(&clocks, NOW_MS + 3_600_000, asked), 2, "it does not say");
     }
 }

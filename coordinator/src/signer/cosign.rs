@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// After leaves stay uncertified this long, any coordinator starts a new size and ignores pending
 /// ones.
-pub(super) const PATIENCE: Duration = Duration::from_millis(300);
+pub(super) const START_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The inputs of the choice.
 #[derive(Debug, Clone)]
@@ -45,7 +45,7 @@ pub(super) fn next_size(now: &Situation) -> Option<u64> {
     let pending = now.signed > now.certified || !now.wanted.is_empty();
     // Where only one leaf is new, the leader cannot have begun with fewer.
     let is_next = now.signable == now.certified + 1;
-    let begins = !pending && (now.leads || is_next) || now.uncertified >= PATIENCE;
+    let begins = !pending && (now.leads || is_next) || now.uncertified >= START_TIMEOUT;
     if grown && begins {
         return Some(now.signable);
     }
@@ -82,14 +82,14 @@ mod tests {
         assert_eq!(next_size(&grown), None);
         assert_eq!(next_size(&Situation { signable: 11, ..calm() }), Some(11), "one leaf is new");
         assert_eq!(next_size(&Situation { leads: true, ..grown.clone() }), Some(13));
-        assert_eq!(next_size(&Situation { uncertified: PATIENCE, ..grown }), Some(13));
+        assert_eq!(next_size(&Situation { uncertified: START_TIMEOUT, ..grown }), Some(13));
     }
 
     #[test]
     fn a_pending_head_is_waited_for_and_then_left_behind() {
         let pending = Situation { signed: 11, signable: 13, leads: true, ..calm() };
         assert_eq!(next_size(&pending), None);
-        assert_eq!(next_size(&Situation { uncertified: PATIENCE, ..pending }), Some(13));
+        assert_eq!(next_size(&Situation { uncertified: START_TIMEOUT, ..pending }), Some(13));
     }
 
     #[test]
@@ -113,7 +113,7 @@ mod tests {
             signable: 10,
             wanted: vec![12],
             leads: true,
-            uncertified: PATIENCE * 10,
+            uncertified: START_TIMEOUT * 10,
             ..calm()
         };
         assert_eq!(next_size(&barred), None);

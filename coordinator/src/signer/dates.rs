@@ -36,7 +36,7 @@ impl Task {
         };
         let skew = self.charter.skew;
         let wait: Span = self.charter.max_age.saturating_add(skew).saturating_add(skew);
-        let accepts = |date: CosignTime| self.believers(date.to_log_time().get());
+        let accepts = |date: CosignTime| self.acceptors(date.to_log_time().get());
         let needed = usize::try_from(self.charter.threshold).unwrap_or(usize::MAX);
         let has_waited = self.signed_at.elapsed() > Duration::from_millis(wait.get())
             || mutant::is("earlier-date-signed-at-once");
@@ -44,9 +44,9 @@ impl Task {
     }
 
     /// Counts the other coordinators that would accept a signature dated `ms`.
-    pub(super) fn believers(&self, ms: u64) -> usize {
+    pub(super) fn acceptors(&self, ms: u64) -> usize {
         let others = self.charter.coordinator.iter().filter(|key| *key.name() != self.own);
         let others = others.filter_map(|key| self.charter.node_id(key.name()));
-        self.clocks.believers(others, ms, Instant::now())
+        self.clocks.acceptors(others, ms, Instant::now())
     }
 }

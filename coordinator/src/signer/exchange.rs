@@ -39,7 +39,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(2);
 /// The interval at which an unchanged outbox is resent, to repair losses.
 const REPEAT: Duration = Duration::from_secs(5);
 /// Items of one kind given and taken in one offer.
-const ITEMS_MAX: usize = 64;
+pub(crate) const ITEMS_MAX: usize = 64;
 /// Bytes of one kind given in one offer.
 const ITEMS_BYTES_MAX: usize = 256 * 1024;
 /// The largest message a peer may send here: two kinds of items, a head and an envelope.

@@ -23,12 +23,12 @@ const HEAD_BYTES_MAX: u64 = 64 * 1024;
 
 /// The folder with one file per head.
 #[derive(Debug, Clone)]
-pub(super) struct Shelf {
+pub(super) struct HeadCache {
     folder: PathBuf,
     written: BTreeMap<String, Vec<u8>>,
 }
 
-impl Shelf {
+impl HeadCache {
     /// Opens the cache in a data directory, creating it if needed.
     pub(super) fn open(data_dir: &Path) -> io::Result<Self> {
         let folder = data_dir.join(HEADS_FOLDER);

@@ -23,9 +23,9 @@ use quorate_core::{Seen, seen};
 
 /// The most vetoes kept per operator; the oldest is dropped first. A veto may arrive before its
 /// proposal, which a leader could withhold, so only their number is bounded.
-const OF_OPERATOR_MAX: usize = 256;
+pub(crate) const OF_OPERATOR_MAX: usize = 256;
 /// Vetoes kept of one agent: those of its own proposals, of which 8 may be open.
-const OF_AGENT_MAX: usize = 16;
+pub(crate) const OF_AGENT_MAX: usize = 16;
 
 /// The held vetoes and observations.
 #[derive(Debug, Default)]

@@ -25,7 +25,7 @@ use quorate_attest::{
 };
 use tokio::time::Instant;
 
-use crate::replica::raft::skew_check::Calm;
+use crate::replica::raft::skew_check::IdleLeader;
 
 /// A decision is refused if it is dated this far ahead of our clock, or this far before a mark.
 /// Correct clocks differ by at most 2 s; the rest allows for queueing, replication and load.
@@ -45,16 +45,16 @@ struct Mark {
 /// The marks of the current leader.
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
-    pending: Option<Calm>,
+    pending: Option<IdleLeader>,
     mark: Option<Mark>,
 }
 
 impl Liveness {
     /// Takes the newest idle message. A pending one is kept until it is counted, or a busy log
     /// would never be marked, unless it can no longer become due.
-    pub(super) fn hear(&mut self, newest: Option<Calm>) {
+    pub(super) fn hear(&mut self, newest: Option<IdleLeader>) {
         let Some(newest) = newest else { return };
-        let keeps = |known: &Calm| known.term == newest.term && known.index <= newest.index;
+        let keeps = |known: &IdleLeader| known.term == newest.term && known.index <= newest.index;
         if !self.pending.as_ref().is_some_and(keeps) {
             self.pending = Some(newest);
         }
@@ -62,13 +62,13 @@ impl Liveness {
 
     /// Returns the idle message that can be counted once `applied` is reached. Call it before
     /// reading the leaves.
-    pub(super) fn due(&self, applied: u64, now: Instant) -> Option<Calm> {
-        let has_settled = |calm: &Calm| now.saturating_duration_since(calm.heard) >= SETTLE;
+    pub(super) fn due(&self, applied: u64, now: Instant) -> Option<IdleLeader> {
+        let has_settled = |calm: &IdleLeader| now.saturating_duration_since(calm.heard) >= SETTLE;
         self.pending.filter(|calm| calm.index <= applied && has_settled(calm))
     }
 
     /// Records the mark of a due message, once all `size` leaves are verified.
-    pub(super) fn mark(&mut self, calm: Calm, size: u64) {
+    pub(super) fn mark(&mut self, calm: IdleLeader, size: u64) {
         self.mark = Some(Mark { term: calm.term, at: calm.at, size });
         self.pending = None;
     }
@@ -121,8 +121,8 @@ mod tests {
     }
 
     /// Heard at these seconds of both clocks.
-    fn calm(start: Instant, seconds: u64, term: u64, index: u64) -> Calm {
-        Calm { term, index, at: at(seconds), heard: start + Duration::from_secs(seconds) }
+    fn calm(start: Instant, seconds: u64, term: u64, index: u64) -> IdleLeader {
+        IdleLeader { term, index, at: at(seconds), heard: start + Duration::from_secs(seconds) }
     }
 
     /// A leader found calm at 100 s with 7 leaves.

@@ -44,7 +44,7 @@ use tokio::{
     time::Instant,
 };
 
-use self::clocks::Said;
+use self::clocks::ClockReading;
 pub(crate) use self::head_cache::HEADS_FOLDER;
 pub use self::{
     task::{Parts, StartError, start},
@@ -59,7 +59,7 @@ enum Message {
     /// A note with cosignature lines, from a peer.
     Head(CosignedHead),
     /// A peer's clock reading.
-    Clock(u64, Said),
+    Clock(u64, ClockReading),
     /// Signed refusals, from a peer.
     Refusals(Vec<Signed<Refusal>>),
     /// A verified veto.
@@ -150,7 +150,7 @@ impl SignerHandle {
 
     /// Submits a peer's clock, read after the instant `asked`; 0 if the peer sends none.
     pub async fn hear_clock(&self, peer: u64, clock_ms: u64, asked: Instant) {
-        self.send(Message::Clock(peer, Said { clock_ms, asked })).await;
+        self.send(Message::Clock(peer, ClockReading { clock_ms, asked })).await;
     }
 
     /// Submits refusals, which are then verified.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use quorate_attest::{id::KeyName, refusal::Refusal, signed::Signed};
 
-use super::verify::Suspect;
+use super::verify::Uncertified;
 
 /// The most refusals kept per peer for leaves that are not verified yet. Peers resend the rest.
 const AHEAD_MAX: usize = 16;
@@ -40,7 +40,7 @@ impl Refusals {
         signer: KeyName,
         refusal: Signed<Refusal>,
         judged: u64,
-        suspect: impl Fn(u64) -> Option<&'s Suspect>,
+        suspect: impl Fn(u64) -> Option<&'s Uncertified>,
     ) {
         let leaf = refusal.statement.leaf.get();
         let is_wanted = if leaf < judged {
@@ -55,7 +55,11 @@ impl Refusals {
     }
 
     /// Drops peers' refusals that do not match the leaves below `judged`.
-    pub(super) fn sift<'s>(&mut self, judged: u64, suspect: impl Fn(u64) -> Option<&'s Suspect>) {
+    pub(super) fn sift<'s>(
+        &mut self,
+        judged: u64,
+        suspect: impl Fn(u64) -> Option<&'s Uncertified>,
+    ) {
         let own = &self.own;
         self.by_leaf.retain(|leaf, by| {
             let found = suspect(*leaf);
@@ -79,13 +83,13 @@ impl Refusals {
     }
 
     /// Every refusal of this decision.
-    pub(super) fn of(&self, suspect: &Suspect) -> Vec<Signed<Refusal>> {
+    pub(super) fn of(&self, suspect: &Uncertified) -> Vec<Signed<Refusal>> {
         let by = self.by_leaf.get(&suspect.index).into_iter().flat_map(BTreeMap::values);
         by.filter(|refusal| is_of(&refusal.statement, suspect)).cloned().collect()
     }
 
     /// Returns whether a coordinator refused this decision.
-    pub(super) fn has(&self, suspect: &Suspect, by: &KeyName) -> bool {
+    pub(super) fn has(&self, suspect: &Uncertified, by: &KeyName) -> bool {
         let refusal = self.by_leaf.get(&suspect.index).and_then(|known| known.get(by));
         refusal.is_some_and(|refusal| is_of(&refusal.statement, suspect))
     }
@@ -98,7 +102,7 @@ impl Refusals {
     }
 }
 
-fn is_of(refusal: &Refusal, suspect: &Suspect) -> bool {
+fn is_of(refusal: &Refusal, suspect: &Uncertified) -> bool {
     let decision = &suspect.decision;
     refusal.epoch == decision.epoch
         && refusal.cluster == decision.cluster
@@ -114,9 +118,9 @@ mod tests {
     };
 
     /// The decision with this number stands at this leaf.
-    fn suspects(leaf: u64, number: u64) -> BTreeMap<u64, Suspect> {
+    fn suspects(leaf: u64, number: u64) -> BTreeMap<u64, Uncertified> {
         let decision = decision(&proposal(&operator("ana"), 1), number);
-        let suspect = Suspect { index: leaf, decision, voided: None, abandoned: None };
+        let suspect = Uncertified { index: leaf, decision, voided: None, abandoned: None };
         BTreeMap::from([(leaf, suspect)])
     }
 

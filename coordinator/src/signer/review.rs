@@ -9,7 +9,7 @@ use quorate_attest::{
     refusal::{Cause, Refusal},
     signed::Signed,
 };
-use quorate_core::{Body, NoGrounds};
+use quorate_core::{Body, InputsMissing};
 use quorate_proto::blocking;
 use quorate_store::{LeavesView, SignRefused};
 use tokio::time::Instant;
@@ -17,10 +17,10 @@ use tokio::time::Instant;
 use super::{
     sign::own_root,
     task::{Task, head_policy},
-    verify::{Differs, Suspect, Verifier, VerifyError},
+    verify::{SnapshotMismatch, Uncertified, Verifier, VerifyError},
     window::Windows,
 };
-use crate::replica::handle::Asked;
+use crate::replica::handle::Submission;
 
 /// The leader proposes the same refusals again only after this time.
 const PROPOSE_AGAIN: Duration = Duration::from_secs(2);
@@ -29,7 +29,7 @@ const CERTIFIED_WITHIN: Duration = Duration::from_secs(10);
 
 impl Task {
     /// Verifies the next leaves on a blocking thread.
-    pub(super) async fn judge(&mut self, view: LeavesView) -> (Option<LeavesView>, bool) {
+    pub(super) async fn verify_next(&mut self, view: LeavesView) -> (Option<LeavesView>, bool) {
         let Some(mut verifier) = self.verifier.take() else { return (Some(view), false) };
         if verifier.size() == view.size().get() || self.stopped.is_some() {
             self.verifier = Some(verifier);
@@ -54,11 +54,11 @@ impl Task {
                 tracing::debug!(%error, "leaves cannot be read");
                 (None, false)
             }
-            Err(VerifyError::Differs(differs)) => {
+            Err(VerifyError::SnapshotMismatch(differs)) => {
                 self.differs(&differs).await;
                 (Some(view), false)
             }
-            Err(VerifyError::Lie(lie)) => {
+            Err(VerifyError::InvalidLeaf(lie)) => {
                 counter!("quorate_cosign_refusals_total", "cause" => "votes").increment(1);
                 self.evidence(&format!("leaf-{}", lie.index), &lie.leaf);
                 self.stop(lie.to_string());
@@ -87,13 +87,13 @@ impl Task {
         self.compared = restored;
         // If f ≥ 1, a peer's snapshot is not trusted for decisions' inputs or approval times.
         if restored > self.installed && self.charter.faults > 0 {
-            self.hearsay = said.map_or(0, |(size, _)| size);
+            self.unverified = said.map_or(0, |(size, _)| size);
             self.windows = Windows::default();
         }
         self.installed = restored.max(self.installed);
     }
 
-    async fn differs(&mut self, differs: &Differs) {
+    async fn differs(&mut self, differs: &SnapshotMismatch) {
         if let Ok(state) = self.handle.machine(quorate_core::Machine::snapshot) {
             self.evidence(&format!("state-{}", differs.size), &state);
         }
@@ -103,7 +103,7 @@ impl Task {
     fn charter_in_force(&mut self, index: u64, charter: Charter) {
         match head_policy(&charter) {
             // Certificates switch to the new k at that leaf.
-            Ok(policy) => self.book.policy_from(if index == 0 { 0 } else { index + 1 }, policy),
+            Ok(policy) => self.tracker.policy_from(if index == 0 { 0 } else { index + 1 }, policy),
             Err(error) => return self.stop(format!("the charter at leaf {index}: {error}")),
         }
         // When the log is verified again, the newest charter stays in force.
@@ -116,12 +116,12 @@ impl Task {
     /// certify it, the log is verified again without dropping any.
     pub(super) fn has_examined(&mut self, more: bool) -> bool {
         let Some(verifier) = &self.verifier else { return false };
-        if self.book.certified_size() >= verifier.forgotten() {
+        if self.tracker.certified_size() >= verifier.forgotten() {
             self.unexamined_since = None;
             return true;
         }
         // With too few peers in reach, we cannot know what they certified.
-        if more || self.stopped.is_some() || !self.is_believed() {
+        if more || self.stopped.is_some() || !self.is_accepted() {
             self.unexamined_since = None;
             return false;
         }
@@ -138,9 +138,9 @@ impl Task {
     /// Refuses every decision that a held statement contradicts. Returns whether all were checked
     /// and all needed refusals signed.
     pub(super) async fn refuse_suspects(&mut self) -> bool {
-        let from = self.signed.max(self.book.certified_size());
+        let from = self.signed.max(self.tracker.certified_size());
         let Some(verifier) = &self.verifier else { return false };
-        let suspects: Vec<Suspect> = verifier
+        let suspects: Vec<Uncertified> = verifier
             .suspects_from(from)
             .filter(|suspect| suspect.abandoned.is_none())
             // A void with too few refusals hides no veto.
@@ -154,7 +154,7 @@ impl Task {
             settled &= match self.cause_against(&suspect).await {
                 Ok(None) => true,
                 Ok(Some(cause)) => self.refuse(&suspect, cause).await,
-                Err(NoGrounds) => {
+                Err(InputsMissing) => {
                     self.unjudged.insert(suspect.index);
                     false
                 }
@@ -169,18 +169,18 @@ impl Task {
 
     /// Returns the cause for refusing a decision. If that cannot be determined, the decision is not
     /// signed alone until the log shows how it ended, or others vouch for it.
-    async fn cause_against(&self, suspect: &Suspect) -> Result<Option<Cause>, NoGrounds> {
+    async fn cause_against(&self, suspect: &Uncertified) -> Result<Option<Cause>, InputsMissing> {
         let decision = &suspect.decision;
         let now = self.handle.clock().now();
         // The state machine has applied at least the verified leaves.
         let term = self.handle.machine(|machine| machine.state().applied().term);
-        let term = term.map_err(|_| NoGrounds)?;
+        let term = term.map_err(|_| InputsMissing)?;
         if self.liveness.refuses_time_of(decision, suspect.index, term, now) {
             return Ok(Some(Cause::Clock));
         }
         // A veto is too late for a continuation, and would only block the rollback of a harmful
         // effect.
-        let history = self.verifier.as_ref().and_then(Verifier::history).ok_or(NoGrounds)?;
+        let history = self.verifier.as_ref().and_then(Verifier::history).ok_or(InputsMissing)?;
         if decision.continues.is_none() && self.held.vetoes_against(history, decision) {
             return Ok(Some(Cause::Vetoed));
         }
@@ -209,25 +209,25 @@ impl Task {
             let found = machine.contradiction(now, &cluster, number, &observations)?;
             Ok(found.map(|_| Cause::Contradicted))
         });
-        let is_hearsay = suspect.index < self.hearsay && decision.continues.is_none();
-        match contradicted.unwrap_or(Err(NoGrounds)) {
-            Ok(None) if is_hearsay && !self.is_vouched_for(suspect) => Err(NoGrounds),
-            Err(NoGrounds) if self.is_vouched_for(suspect) => Ok(None),
+        let is_unverified = suspect.index < self.unverified && decision.continues.is_none();
+        match contradicted.unwrap_or(Err(InputsMissing)) {
+            Ok(None) if is_unverified && !self.is_vouched_for(suspect) => Err(InputsMissing),
+            Err(InputsMissing) if self.is_vouched_for(suspect) => Ok(None),
             found => found,
         }
     }
 
     /// Returns whether more than f others, so at least one correct coordinator, signed a head with
     /// the decision unresolved.
-    fn is_vouched_for(&self, suspect: &Suspect) -> bool {
+    fn is_vouched_for(&self, suspect: &Uncertified) -> bool {
         let Ok(view) = self.handle.leaves().view() else { return false };
         let sizes = suspect.index + 1..=self.judged();
-        let signers = self.book.signers_of(sizes, &self.own, |size| own_root(&view, size));
+        let signers = self.tracker.signers_of(sizes, &self.own, |size| own_root(&view, size));
         signers as u64 > u64::from(self.charter.faults)
     }
 
     /// Signs a refusal. Returns whether it is signed, or can never be.
-    async fn refuse(&mut self, suspect: &Suspect, cause: Cause) -> bool {
+    async fn refuse(&mut self, suspect: &Uncertified, cause: Cause) -> bool {
         let Some(leaf) = suspect.leaf() else { return false };
         let refusal = Refusal {
             // Use the decision's origin and epoch, regardless of later charters.
@@ -280,7 +280,7 @@ impl Task {
             }
             self.proposed.insert(leaf, (refusals.len(), Instant::now()));
             let handle = self.handle.clone();
-            let asked = Asked::internally(Body::Refuse(refusals));
+            let asked = Submission::internally(Body::Refuse(refusals));
             tokio::spawn(async move {
                 match handle.propose(asked).await.map(|written| written.outcome) {
                     Ok(Ok(_)) => {}
@@ -294,17 +294,17 @@ impl Task {
 
     /// Returns whether so many refuse a decision that it can never be certified alone, under the
     /// charter it was made in or the one in force.
-    pub(super) fn enough_refuse(&self, verifier: &Verifier, suspect: &Suspect) -> bool {
+    pub(super) fn enough_refuse(&self, verifier: &Verifier, suspect: &Uncertified) -> bool {
         refusers(verifier, suspect).is_some_and(|refusers| self.enough_of(&refusers, suspect))
     }
 
-    fn enough_of(&self, refusers: &Refusers, suspect: &Suspect) -> bool {
+    fn enough_of(&self, refusers: &Refusers, suspect: &Uncertified) -> bool {
         refusers.tally(|name| self.refused.has(suspect, name)).is_enough()
     }
 }
 
 /// Returns the coordinators whose refusals of a decision count.
-fn refusers(verifier: &Verifier, suspect: &Suspect) -> Option<Refusers> {
+fn refusers(verifier: &Verifier, suspect: &Uncertified) -> Option<Refusers> {
     verifier.history()?.refusers(suspect.decision.epoch)
 }
 

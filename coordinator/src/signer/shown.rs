@@ -19,7 +19,7 @@ const KEEP_EVERY: Duration = Duration::from_millis(500);
 impl Task {
     /// Updates the outbox with our newest head, all refusals and the held vetoes.
     pub(super) fn send_out(&self) {
-        let head = self.book.newest_of(&self.own).map(|head| head.to_bytes());
+        let head = self.tracker.newest_of(&self.own).map(|head| head.to_bytes());
         let refusals = bounded(self.known_refusals().iter().map(Signed::to_bytes));
         let vetoes = bounded(self.held.vetoes().map(Signed::to_bytes));
         self.outbox.send_replace(Outbox { head, refusals, vetoes });
@@ -27,14 +27,14 @@ impl Task {
 
     /// Saves evidence of misbehaviour for operators.
     pub(super) fn evidence(&self, name: &str, bytes: &[u8]) {
-        if let Err(error) = self.shelf.evidence(name, bytes) {
+        if let Err(error) = self.head_cache.evidence(name, bytes) {
             tracing::error!(%error, name, "cannot save evidence");
         }
     }
 
     /// Loads the heads saved before a restart.
     pub(super) fn recall(&mut self, signed: Option<SignedHead>) {
-        match self.shelf.load() {
+        match self.head_cache.load() {
             // Roots are compared when our tree is that large: nothing is certified before.
             Ok(heads) => heads.iter().for_each(|head| self.take(head, None)),
             Err(error) => tracing::warn!(%error, "cannot read the cached heads"),
@@ -50,7 +50,7 @@ impl Task {
     /// Publishes the signer's progress.
     pub(super) fn publish(&self) {
         let ids = self.charter.coordinator.iter().filter_map(|key| {
-            Some((self.charter.node_id(key.name())?, self.book.newest_size_of(key.name())))
+            Some((self.charter.node_id(key.name())?, self.tracker.newest_size_of(key.name())))
         });
         let state = SignerState {
             judged: self.judged(),
@@ -60,11 +60,11 @@ impl Task {
             calm: self.liveness.marked(),
             refusals: self.known_refusals().into(),
         };
-        gauge!("quorate_log_certified_size").set(precise(self.book.certified_size()));
+        gauge!("quorate_log_certified_size").set(precise(self.tracker.certified_size()));
         if let Some(calm) = state.calm {
             gauge!("quorate_clock_calm_timestamp_seconds").set(precise(calm.get() / 1_000));
         }
-        if let Some(certified) = self.book.certified() {
+        if let Some(certified) = self.tracker.certified() {
             let time = certified.verified.as_of().get();
             gauge!("quorate_log_certified_timestamp_seconds").set(precise(time));
         }
@@ -82,16 +82,16 @@ impl Task {
         }
         self.kept = Instant::now();
         let mut heads = BTreeMap::new();
-        if let Some(certified) = self.book.certified() {
+        if let Some(certified) = self.tracker.certified() {
             heads.insert("certified".to_owned(), certified.head.to_bytes());
         }
         for key in &self.charter.coordinator {
             let id = self.charter.node_id(key.name());
-            if let (Some(id), Some(head)) = (id, self.book.newest_of(key.name())) {
+            if let (Some(id), Some(head)) = (id, self.tracker.newest_of(key.name())) {
                 heads.insert(format!("coordinator-{id}"), head.to_bytes());
             }
         }
-        if let Err(error) = self.shelf.keep(heads).await {
+        if let Err(error) = self.head_cache.keep(heads).await {
             tracing::warn!(%error, "cannot write the cached heads");
         }
     }

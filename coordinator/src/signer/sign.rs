@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::{
     cosign::{Situation, next_size},
     task::Task,
-    verify::{Suspect, Verifier},
+    verify::{Uncertified, Verifier},
 };
 use crate::runtime::clock::SKEW_MS_MAX;
 
@@ -27,9 +27,9 @@ impl Task {
         let judged = self.judged();
         let latest = self.latest();
         let root = |size: u64| if size <= judged { own_root(view, size) } else { None };
-        let news = self.book.certify(latest, root);
+        let news = self.tracker.certify(latest, root);
         if let Some(verifier) = &mut self.verifier {
-            verifier.settle_below(self.book.certified_size());
+            verifier.settle_below(self.tracker.certified_size());
         }
         if let Some(certified) = news {
             // k coordinators certified them: no void can name them any more.
@@ -39,7 +39,7 @@ impl Task {
             Failpoint::HeadCertified.reach();
         }
         self.check_against_certified(view);
-        let trails = judged > self.book.certified_size();
+        let trails = judged > self.tracker.certified_size();
         self.uncertified_since = match (trails, self.uncertified_since) {
             (true, None) => Some(Instant::now()),
             (true, since) => since,
@@ -52,7 +52,7 @@ impl Task {
         if self.stopped.is_some() {
             return;
         }
-        if let Some(foreign) = self.book.foreign() {
+        if let Some(foreign) = self.tracker.foreign() {
             let size = foreign.checkpoint.size;
             self.evidence(&format!("head-{size}-certified"), &foreign.to_bytes());
             let root = foreign.checkpoint.root;
@@ -62,7 +62,7 @@ impl Task {
             ));
             return;
         }
-        let certified = self.book.certified_size();
+        let certified = self.tracker.certified_size();
         let voids = self.verifier.iter().flat_map(Verifier::voids);
         // An agent may have started a certified decision, so no refusal can void it.
         let taken_back =
@@ -110,7 +110,7 @@ impl Task {
             return self.signed;
         }
         let now = Instant::now();
-        let is_barred = |suspect: &&Suspect| {
+        let is_barred = |suspect: &&Uncertified| {
             // What was cosigned before a restart had its window then.
             let is_new = suspect.index >= self.signed;
             suspect.is_bare_in(judged)
@@ -129,7 +129,7 @@ impl Task {
         let voids = verifier.voids().filter(|(_, decision)| !is_refused(*decision));
         let voids =
             voids.map(|(void, decision)| if decision < self.signed { void } else { decision });
-        let certified = self.book.certified_size();
+        let certified = self.tracker.certified_size();
         let cancels = verifier.cancels().filter(|cancel| !self.claims.allow(cancel, certified));
         let barred = decisions.chain(voids).chain(cancels.map(|cancel| cancel.index)).min();
         barred.map_or(judged, |index| index.min(judged))
@@ -143,7 +143,7 @@ impl Task {
         let situation = Situation {
             signed: self.signed,
             signable,
-            certified: self.book.certified_size(),
+            certified: self.tracker.certified_size(),
             wanted: self.wanted(&view, signable),
             leads: self.handle.leads(),
             uncertified: self.uncertified_since.map_or(Duration::ZERO, |since| since.elapsed()),
@@ -151,30 +151,34 @@ impl Task {
         };
         let Some(size) = next_size(&situation) else { return };
         // Sign only what is on this disk, so that a certificate means k durable copies.
-        if !self.handle.is_flushed() || !self.is_believed() {
+        if !self.handle.is_flushed() || !self.is_accepted() {
             return;
         }
         self.sign(size, now, view).await;
     }
 
     /// Returns whether enough peers would accept a signature dated now.
-    pub(super) fn is_believed(&self) -> bool {
-        let believers = self.believers(self.handle.clock().now_ms());
+    pub(super) fn is_accepted(&self) -> bool {
+        let acceptors = self.acceptors(self.handle.clock().now_ms());
         let needed = usize::try_from(self.charter.threshold).unwrap_or(usize::MAX);
-        if believers + 1 >= needed {
+        if acceptors + 1 >= needed {
             return true;
         }
-        tracing::debug!(believers, needed, "too few peers would accept this clock; nothing is cosigned");
+        tracing::debug!(
+            acceptors,
+            needed,
+            "too few peers would accept this clock; nothing is cosigned"
+        );
         false
     }
 
     /// Returns the sizes that others signed over our roots, except those with an unresolved
     /// decision that we refused.
     fn wanted(&self, view: &LeavesView, signable: u64) -> Vec<u64> {
-        let above = self.signed.max(self.book.certified_size());
-        let wanted = self.book.wanted_above(above, &self.own);
+        let above = self.signed.max(self.tracker.certified_size());
+        let wanted = self.tracker.wanted_above(above, &self.own);
         let suspects = self.verifier.iter().flat_map(|verifier| verifier.suspects_from(0));
-        let refused: Vec<&Suspect> =
+        let refused: Vec<&Uncertified> =
             suspects.filter(|suspect| self.has_refused(suspect.index)).collect();
         wanted
             .into_iter()
@@ -247,11 +251,11 @@ impl Task {
     /// others.
     fn resolved(&self, size: u64) -> BTreeSet<LeafIndex> {
         let Some(verifier) = &self.verifier else { return BTreeSet::new() };
-        let certified = self.book.certified_size();
+        let certified = self.tracker.certified_size();
         let resolved = verifier
             .suspects_from(0)
             .filter(|suspect| suspect.is_resolved_in(size))
-            .filter_map(Suspect::leaf);
+            .filter_map(Uncertified::leaf);
         let others = self.open_refusals.iter().filter(|leaf| leaf.get() < certified).copied();
         resolved.chain(others).collect()
     }

@@ -30,17 +30,17 @@ use super::{
     cancels::ConfirmedClaims,
     clocks::PeerClocks,
     exchange::Outbox,
-    head_cache::Shelf,
+    head_cache::HeadCache,
     held::Held,
     liveness::Liveness,
     refusals::Refusals,
     shown::KeepNow,
     sign::own_root,
-    tracker::{Book, Certified, Divergence, Taken},
+    tracker::{Certified, Divergence, Taken, Tracker},
     verify::{Pinned, Verifier},
     window::Windows,
 };
-use crate::replica::{handle::Handle, raft::skew_check::Calm};
+use crate::replica::{handle::Handle, raft::skew_check::IdleLeader};
 
 /// The polling interval while leaves are uncertified.
 const LOOK_SOON: Duration = Duration::from_millis(50);
@@ -66,12 +66,12 @@ pub struct Parts {
     /// Whether peers have confirmed that this disk is current: before that nothing is signed.
     pub permitted: watch::Receiver<bool>,
     /// The leader's newest message without uncommitted entries.
-    pub calm: watch::Receiver<Option<Calm>>,
+    pub calm: watch::Receiver<Option<IdleLeader>>,
 }
 
 /// Starts the signer; it ends with `stop`.
 pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle, StartError> {
-    let shelf = Shelf::open(&parts.data_dir)?;
+    let head_cache = HeadCache::open(&parts.data_dir)?;
     let policy = head_policy(&parts.charter)?;
     let signed = parts.sign_once.head().await?;
     let refusals = parts.sign_once.refusals().await?;
@@ -90,7 +90,7 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
     let restored = parts.handle.restored();
     let installed = *restored.borrow();
     let mut task = Task {
-        book: Book::new(policy),
+        tracker: Tracker::new(policy),
         verifier: Some(Verifier::new(Pinned::of(&parts.charter), signed_size)),
         held: Held::default(),
         claims: ConfirmedClaims::default(),
@@ -106,8 +106,8 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
         restored,
         compared: 0,
         installed,
-        hearsay: 0,
-        shelf,
+        unverified: 0,
+        head_cache,
         certified,
         state,
         signed: signed_size,
@@ -166,25 +166,25 @@ pub(super) struct Task {
     pub(super) sign_once: SignOnce,
     pub(super) own: KeyName,
     pub(super) charter: Charter,
-    pub(super) book: Book,
+    pub(super) tracker: Tracker,
     /// `None` while it runs on a blocking thread.
     pub(super) verifier: Option<Verifier>,
     pub(super) held: Held,
     pub(super) claims: ConfirmedClaims,
     pub(super) outbox: watch::Sender<Outbox>,
     pub(super) permitted: watch::Receiver<bool>,
-    pub(super) calm: watch::Receiver<Option<Calm>>,
+    pub(super) calm: watch::Receiver<Option<IdleLeader>>,
     pub(super) liveness: Liveness,
     pub(super) clocks: PeerClocks,
-    /// How often the machine came from a snapshot, and how many of them were compared.
+    /// The number of restores from snapshots, and how many of them were compared.
     pub(super) restored: watch::Receiver<u64>,
     pub(super) compared: u64,
     /// How many came from this disk, or were seen to come from another coordinator since.
     pub(super) installed: u64,
     /// The number of leaves in the newest snapshot from a peer. Its state of those decisions is
     /// unverified.
-    pub(super) hearsay: u64,
-    pub(super) shelf: Shelf,
+    pub(super) unverified: u64,
+    pub(super) head_cache: HeadCache,
     pub(super) certified: watch::Sender<Option<Arc<Certified>>>,
     pub(super) state: watch::Sender<SignerState>,
     pub(super) signed: u64,
@@ -246,7 +246,7 @@ impl Task {
         let calm = self.liveness.due(self.handle.applied_index(), Instant::now());
         self.expect_ledger().await;
         let Ok(view) = self.handle.leaves().view() else { return false };
-        let (view, more) = self.judge(view).await;
+        let (view, more) = self.verify_next(view).await;
         let Some(view) = view else { return false };
         self.certify(&view);
         let has_examined = self.has_examined(more);
@@ -305,11 +305,11 @@ impl Task {
             }
             // A caller that went away needs no answer.
             Message::HeadAt(0, answer) => {
-                drop(answer.send(self.book.certified().map(|certified| certified.head.clone())));
+                drop(answer.send(self.tracker.certified().map(|certified| certified.head.clone())));
             }
-            Message::HeadAt(size, answer) => drop(answer.send(self.book.head_at(size))),
+            Message::HeadAt(size, answer) => drop(answer.send(self.tracker.head_at(size))),
             Message::NewestOf(id, answer) => {
-                let newest = self.key_of(id).and_then(|key| self.book.newest_of(&key));
+                let newest = self.key_of(id).and_then(|key| self.tracker.newest_of(&key));
                 drop(answer.send(newest));
             }
             Message::Held(answer) => drop(answer.send(HeldCopy {
@@ -321,7 +321,7 @@ impl Task {
 
     /// Adds a head's signatures, and reports contradictions.
     pub(super) fn take(&mut self, head: &CosignedHead, root: Option<Hash>) {
-        for taken in self.book.take(head, root) {
+        for taken in self.tracker.take(head, root) {
             match taken {
                 Taken::New | Taken::Nothing => {}
                 Taken::Divergent(divergence) => self.divergent(&divergence),
@@ -341,7 +341,7 @@ impl Task {
 
     fn refusal(&mut self, refusal: Signed<Refusal>) {
         let statement = &refusal.statement;
-        let certified = self.book.certified_size();
+        let certified = self.tracker.certified_size();
         if statement.origin != self.charter.origin || statement.leaf.get() < certified {
             return;
         }

@@ -16,22 +16,25 @@ use quorate_attest::{
     note::SignatureLine,
 };
 
+// Released names.
+pub use self::Tracker as Book;
+
 /// Heads remembered for each key: the newest ones.
 const HEADS_PER_KEY: usize = 32;
 
 /// The cosignatures that one coordinator knows.
 #[derive(Debug)]
-pub struct Book {
+pub struct Tracker {
     policies: Policies,
     lines: BTreeMap<KeyName, BTreeMap<u64, VerifiedLine>>,
-    foreign: Foreign,
-    whole: Whole,
+    foreign: ConflictingHeads,
+    whole: CompleteHead,
     certified: Option<Arc<Certified>>,
     /// The latest date that counted at the last attempt to certify.
     latest: CosignTime,
 }
 
-impl Book {
+impl Tracker {
     /// Creates an empty tracker for the charter with which the coordinator starts.
     pub fn new(policy: HeadPolicy) -> Self {
         let (lines, foreign, whole) = Default::default();
@@ -43,7 +46,7 @@ impl Book {
     pub fn policy_from(&mut self, size: u64, policy: HeadPolicy) {
         self.policies.insert(size, policy);
         // Enough by the charter before it may be too few.
-        self.whole = Whole::default();
+        self.whole = CompleteHead::default();
     }
 
     /// Returns the newest certified head.
@@ -325,9 +328,9 @@ const HEADS_MAX: usize = 16;
 /// Valid signatures on roots that contradict our tree. One indicates a Byzantine peer; k of them
 /// prove that our tree has diverged.
 #[derive(Debug, Default)]
-struct Foreign(BTreeMap<(u64, Hash), BTreeMap<KeyName, VerifiedLine>>);
+struct ConflictingHeads(BTreeMap<(u64, Hash), BTreeMap<KeyName, VerifiedLine>>);
 
-impl Foreign {
+impl ConflictingHeads {
     /// Keeps a line that our own tree contradicts.
     fn note(&mut self, key: &KeyName, line: &VerifiedLine) {
         let head = (line.checkpoint().size.get(), line.checkpoint().root);
@@ -353,9 +356,9 @@ impl Foreign {
 /// The largest certified head that arrived complete. Old signatures are evicted one by one, so a
 /// lagging coordinator may know no other certified head within its tree.
 #[derive(Debug, Default)]
-struct Whole(Option<CosignedHead>);
+struct CompleteHead(Option<CosignedHead>);
 
-impl Whole {
+impl CompleteHead {
     /// Keeps a head that enough coordinators signed, by the charter that is known to count at its size.
     fn offer(&mut self, head: &CosignedHead, policy: &HeadPolicy) {
         let is_larger =
@@ -403,9 +406,9 @@ mod tests {
         format!("{NET}/1-{}", "0a".repeat(16)).parse().unwrap()
     }
 
-    fn book(signers: &[CosignSigner], k: usize) -> Book {
+    fn tracker(signers: &[CosignSigner], k: usize) -> Tracker {
         let keys = signers.iter().map(|signer| signer.vkey().clone());
-        Book::new(HeadPolicy::new(origin(), keys, [], k).unwrap())
+        Tracker::new(HeadPolicy::new(origin(), keys, [], k).unwrap())
     }
 
     fn head(signer: &CosignSigner, size: u64, root: &[u8], time: u64) -> CosignedHead {
@@ -422,58 +425,58 @@ mod tests {
     #[test]
     fn k_lines_over_our_own_root_certify_and_fewer_do_not() {
         let signers = signers(4);
-        let mut book = book(&signers, 3);
+        let mut tracker = tracker(&signers, 3);
         let own = |size: u64| (size <= 10).then(|| leaf_hash(b"root"));
         for signer in &signers[..2] {
-            book.take(&head(signer, 10, b"root", 0), own(10));
+            tracker.take(&head(signer, 10, b"root", 0), own(10));
         }
-        assert!(book.certify(at(5), own).is_none());
-        let others = |sizes| book.signers_of(sizes, signers[0].vkey().name(), own);
+        assert!(tracker.certify(at(5), own).is_none());
+        let others = |sizes| tracker.signers_of(sizes, signers[0].vkey().name(), own);
         assert_eq!((others(1..=10), others(11..=20)), (1, 0));
-        book.take(&head(&signers[1], 10, b"root", 1), own(10));
-        assert!(book.certify(at(5), own).is_none(), "one key twice is one");
-        book.take(&head(&signers[2], 10, b"root", 0), own(10));
-        assert_eq!(book.certify(at(5), own).unwrap().size, 10);
-        assert!(book.certify(at(5), own).is_none(), "nothing new");
-        book.take(&head(&signers[0], 10, b"root", 4), own(10));
-        assert!(book.certify(at(5), own).is_some(), "refreshed");
+        tracker.take(&head(&signers[1], 10, b"root", 1), own(10));
+        assert!(tracker.certify(at(5), own).is_none(), "one key twice is one");
+        tracker.take(&head(&signers[2], 10, b"root", 0), own(10));
+        assert_eq!(tracker.certify(at(5), own).unwrap().size, 10);
+        assert!(tracker.certify(at(5), own).is_none(), "nothing new");
+        tracker.take(&head(&signers[0], 10, b"root", 4), own(10));
+        assert!(tracker.certify(at(5), own).is_some(), "refreshed");
     }
 
     #[test]
     fn a_head_ahead_of_our_tree_waits_and_one_from_the_future_does_not_count() {
         let signers = signers(3);
-        let mut book = book(&signers, 2);
+        let mut tracker = tracker(&signers, 2);
         for signer in &signers {
-            book.take(&head(signer, 20, b"root", 100), None);
+            tracker.take(&head(signer, 20, b"root", 100), None);
         }
-        assert!(book.certify(at(200), |_| None).is_none(), "not applied here");
-        assert_eq!(book.wanted_above(10, signers[0].vkey().name()).len(), 1);
+        assert!(tracker.certify(at(200), |_| None).is_none(), "not applied here");
+        assert_eq!(tracker.wanted_above(10, signers[0].vkey().name()).len(), 1);
         let own = |_: u64| Some(leaf_hash(b"root"));
-        assert!(book.certify(at(99), own).is_none(), "signed later than now");
-        assert!(book.certify(at(100), own).is_some());
+        assert!(tracker.certify(at(99), own).is_none(), "signed later than now");
+        assert!(tracker.certify(at(100), own).is_some());
     }
 
     #[test]
     fn a_head_that_came_whole_certifies_however_much_its_signers_sign_since() {
         let signers = signers(3);
-        let mut book = book(&signers, 2);
+        let mut tracker = tracker(&signers, 2);
         let mut whole = head(&signers[0], 10, b"root", 0);
         whole.lines.extend(head(&signers[1], 10, b"root", 0).lines);
-        book.take(&whole, None);
+        tracker.take(&whole, None);
         for size in 11..100 {
-            book.take(&head(&signers[0], size, b"later", 0), None);
+            tracker.take(&head(&signers[0], size, b"later", 0), None);
         }
         let own = |size: u64| (size <= 10).then(|| leaf_hash(b"root"));
-        assert!(book.certify(at(5), |_| None).is_none(), "our tree is smaller");
-        assert_eq!(book.certify(at(5), own).unwrap().size, 10);
+        assert!(tracker.certify(at(5), |_| None).is_none(), "our tree is smaller");
+        assert_eq!(tracker.certify(at(5), own).unwrap().size, 10);
     }
 
     #[test]
     fn a_charter_that_is_told_again_ends_no_later_one() {
         let signers = signers(3);
-        let mut told = book(&signers, 3);
+        let mut told = tracker(&signers, 3);
         for (size, k) in [(0, 1), (5, 2), (15, 3), (0, 1), (5, 2)] {
-            told.policy_from(size, book(&signers, k).policies.at(0).clone());
+            told.policy_from(size, tracker(&signers, k).policies.at(0).clone());
         }
         assert_eq!([4, 14, 15].map(|size| told.policies.at(size).threshold()), [1, 2, 3]);
     }
@@ -481,30 +484,30 @@ mod tests {
     #[test]
     fn contradictions_are_evidence_and_never_count() {
         let signers = signers(3);
-        let mut book = book(&signers, 2);
+        let mut tracker = tracker(&signers, 2);
         let own = Some(leaf_hash(b"root"));
-        let taken = book.take(&head(&signers[0], 5, b"other", 0), own);
+        let taken = tracker.take(&head(&signers[0], 5, b"other", 0), own);
         assert!(matches!(taken.as_slice(), [Taken::Divergent(_)]), "against our tree");
-        book.take(&head(&signers[1], 6, b"a", 0), None);
-        let taken = book.take(&head(&signers[1], 6, b"b", 1), None);
+        tracker.take(&head(&signers[1], 6, b"a", 0), None);
+        let taken = tracker.take(&head(&signers[1], 6, b"b", 1), None);
         let [Taken::Divergent(two)] = taken.as_slice() else { panic!("two roots at one size") };
         assert_eq!((two.size, two.expected, two.found), (6, leaf_hash(b"a"), leaf_hash(b"b")));
         let stranger = CosignSigner::new(
             KeyName::new(format!("{NET}/coordinator/9")).unwrap(),
             SecretKey::from_seed(Zeroizing::new([9; 32])),
         );
-        let taken = book.take(&head(&stranger, 5, b"root", 0), own);
+        let taken = tracker.take(&head(&stranger, 5, b"root", 0), own);
         assert!(matches!(taken.as_slice(), [Taken::Nothing]));
     }
 
     #[test]
     fn memory_is_bounded_per_key() {
         let signers = signers(3);
-        let mut book = book(&signers, 2);
+        let mut tracker = tracker(&signers, 2);
         for size in 1..=200 {
-            book.take(&head(&signers[0], size, b"x", 0), None);
+            tracker.take(&head(&signers[0], size, b"x", 0), None);
         }
-        assert_eq!(book.lines[signers[0].vkey().name()].len(), HEADS_PER_KEY);
-        assert_eq!(book.newest_size_of(signers[0].vkey().name()), 200);
+        assert_eq!(tracker.lines[signers[0].vkey().name()].len(), HEADS_PER_KEY);
+        assert_eq!(tracker.newest_size_of(signers[0].vkey().name()), 200);
     }
 }

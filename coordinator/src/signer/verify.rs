@@ -47,7 +47,7 @@ pub struct Verifier {
     forgets: bool,
     /// Decisions below this index may have been forgotten unexamined.
     forgotten: u64,
-    suspects: BTreeMap<u64, Suspect>,
+    suspects: BTreeMap<u64, Uncertified>,
     /// The newest decision of each cluster: its number and index. Only that one can be void.
     newest_of: BTreeMap<ClusterId, (DecisionNumber, u64)>,
     /// Voids of refused decisions by their own index, with the decision's.
@@ -102,12 +102,12 @@ impl Verifier {
     }
 
     /// Returns the uncertified decision at `index`.
-    pub fn suspect(&self, index: u64) -> Option<&Suspect> {
+    pub fn suspect(&self, index: u64) -> Option<&Uncertified> {
         self.suspects.get(&index)
     }
 
     /// Decisions at or above `from`, in order.
-    pub fn suspects_from(&self, from: u64) -> impl Iterator<Item = &Suspect> {
+    pub fn suspects_from(&self, from: u64) -> impl Iterator<Item = &Uncertified> {
         self.suspects.range(from..).map(|(_, suspect)| suspect)
     }
 
@@ -155,17 +155,17 @@ impl Verifier {
     ///
     /// # Errors
     /// The hashes differ.
-    pub fn expect(&mut self, size: u64, hash: Digest) -> Result<(), Differs> {
+    pub fn expect(&mut self, size: u64, hash: Digest) -> Result<(), SnapshotMismatch> {
         self.expected = Some((size, hash));
         self.compare()
     }
 
-    fn compare(&mut self) -> Result<(), Differs> {
+    fn compare(&mut self) -> Result<(), SnapshotMismatch> {
         let size = self.size();
         let Some(ledger) = &self.ledger else { return Ok(()) };
         let Some((_, said)) = self.expected.take_if(|(at, _)| *at == size) else { return Ok(()) };
         let found = ledger.hash();
-        if said == found { Ok(()) } else { Err(Differs { size, said, found }) }
+        if said == found { Ok(()) } else { Err(SnapshotMismatch { size, said, found }) }
     }
 
     /// Verifies the next leaves of `view`. Returns whether more are left.
@@ -183,7 +183,7 @@ impl Verifier {
     }
 
     fn judge(&mut self, index: u64, bytes: &[u8]) -> Result<(), VerifyError> {
-        let lie = |refused: LedgerRefused| Lie {
+        let lie = |refused: LedgerRefused| InvalidLeaf {
             index,
             refused: Box::new(refused),
             leaf: bytes.to_vec(),
@@ -227,7 +227,7 @@ impl Verifier {
             Leaf::Charter(charter) => self.charters.push((index, charter.statement)),
             Leaf::Decision(decision) => {
                 self.abandoned(&decision, index);
-                let suspect = Suspect { index, decision, voided: None, abandoned: None };
+                let suspect = Uncertified { index, decision, voided: None, abandoned: None };
                 self.suspects.insert(index, suspect);
             }
             Leaf::Void(void) => {
@@ -251,7 +251,7 @@ impl Verifier {
         if abandon.proposal.kind != Kind::Abandon {
             return;
         }
-        let of_cluster = |suspect: &Suspect| suspect.decision.cluster == abandon.cluster;
+        let of_cluster = |suspect: &Uncertified| suspect.decision.cluster == abandon.cluster;
         let mut named = self.suspects.values().rev().filter(|suspect| of_cluster(suspect));
         let named = named.find(|suspect| suspect.decision.number == number);
         let Some(action) = named.map(|suspect| suspect.decision.proposal.id()) else { return };
@@ -282,7 +282,7 @@ impl Verifier {
 /// A leaf that no correct leader can have produced.
 #[derive(Debug, thiserror::Error)]
 #[error("leaf {index} breaks the rules of the log: {refused}")]
-pub struct Lie {
+pub struct InvalidLeaf {
     /// The leaf's index.
     pub index: u64,
     /// The rule.
@@ -295,7 +295,7 @@ pub struct Lie {
 /// A restored state whose ledger differs from a replay of the leaves.
 #[derive(Debug, thiserror::Error)]
 #[error("at {size} leaves a snapshot's ledger has the hash {said}, the leaves give {found}")]
-pub struct Differs {
+pub struct SnapshotMismatch {
     /// Leaves.
     pub size: u64,
     /// The state machine's ledger.
@@ -309,10 +309,10 @@ pub struct Differs {
 pub enum VerifyError {
     /// A leaf that breaks a rule.
     #[error(transparent)]
-    Lie(#[from] Lie),
+    InvalidLeaf(#[from] InvalidLeaf),
     /// A forged snapshot.
     #[error(transparent)]
-    Differs(#[from] Differs),
+    SnapshotMismatch(#[from] SnapshotMismatch),
     /// The leaves cannot be read.
     #[error(transparent)]
     Leaves(#[from] LeavesError),
@@ -348,7 +348,7 @@ impl Pinned {
 
 /// A decision that is not certified yet.
 #[derive(Debug, Clone)]
-pub struct Suspect {
+pub struct Uncertified {
     /// The leaf's index.
     pub index: u64,
     /// The decision.
@@ -360,7 +360,7 @@ pub struct Suspect {
     pub abandoned: Option<u64>,
 }
 
-impl Suspect {
+impl Uncertified {
     /// Returns whether a head of `size` holds this decision without its void or abandon.
     pub fn is_bare_in(&self, size: u64) -> bool {
         self.index < size && !self.is_resolved_in(size)
@@ -388,7 +388,7 @@ mod tests {
 
     fn lie(answer: Result<(), VerifyError>) -> LedgerRefused {
         match answer {
-            Err(VerifyError::Lie(lie)) => *lie.refused,
+            Err(VerifyError::InvalidLeaf(lie)) => *lie.refused,
             other => panic!("no lie: {other:?}"),
         }
     }
@@ -419,7 +419,7 @@ mod tests {
         let mut verifier = Verifier::new(Pinned::of(&charter()), 0);
         assert!(verifier.expect(1, other).is_ok());
         let judged = verifier.judge(0, &leaf.to_bytes());
-        assert!(matches!(judged, Err(VerifyError::Differs(_))), "{judged:?}");
+        assert!(matches!(judged, Err(VerifyError::SnapshotMismatch(_))), "{judged:?}");
     }
 
     #[test]

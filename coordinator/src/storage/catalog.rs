@@ -23,7 +23,7 @@ const STRIDE: u64 = 64;
 /// The leaves after a position that a reader scans. The catalog indexes what lies further on.
 pub(crate) const NEARBY: u64 = 4_096;
 /// Unacknowledged decisions remembered for each cluster.
-const UNACKNOWLEDGED_MAX: usize = 1_000;
+pub(crate) const UNACKNOWLEDGED_MAX: usize = 1_000;
 /// The longest wait for the index to reach the newest leaf.
 const CATCH_UP: std::time::Duration = std::time::Duration::from_secs(1);
 /// Leaves read in one go.

@@ -1,6 +1,5 @@
-//! The records of executed decisions, as files beside the store: outside Raft and outside the state
-//! hash. The digest in the agent's signed report binds them, so that no coordinator can change one
-//! unseen, and one that lost them lost nothing that was decided.
+//! Execution records, stored as files outside Raft and the state hash. The digest in the agent's
+//! signed report binds each, so a change is detectable and a loss affects no decision.
 //!
 //! ```text
 //! records/<64 hex>.json                          the record, named by its SHA-256
@@ -8,8 +7,8 @@
 //! records/of/<32 hex>/<64 hex>                   empty: which records there are of one decision and agent
 //! ```
 //!
-//! Nobody can fill the disk: what comes in is of a decision in this log and of one of its executors,
-//! at most [`RECORDS_MAX`] of the two, each within its size; and nothing comes in above the quota.
+//! Disk use is bounded: a record must be by an executor of a decision in this log, at most
+//! [`RECORDS_MAX`] per pair and within its size limit, and none is accepted above the quota.
 
 use std::fs::{self, OpenOptions};
 use std::io;

@@ -19,7 +19,7 @@ use quorate_proto::pb::v1::AgentState;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
-use crate::replica::handle::{Asked, Handle};
+use crate::replica::handle::{Handle, Submission};
 
 /// An agent is silent after this time without a check-in.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
@@ -94,7 +94,7 @@ impl Presence {
                 machine.consider(now, &body).outcome.is_ok_and(|outcome| !outcome.is_repeat())
             });
             if is_new.unwrap_or(false)
-                && let Err(error) = handle.propose(Asked::internally(body)).await
+                && let Err(error) = handle.propose(Submission::internally(body)).await
             {
                 tracing::debug!(%error, "a last known position was not replicated yet");
             }

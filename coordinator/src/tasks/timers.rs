@@ -30,22 +30,22 @@ pub(crate) struct Missed {
 
 /// The incident's severity and contacts at that time.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Standing {
+pub(crate) struct Escalation {
     pub(crate) due: LogTime,
     pub(crate) severity: Severity,
     pub(crate) asked: Vec<ParamKey>,
 }
 
 /// Returns every deadline that is missed at `now`.
-pub(crate) fn missed(history: &History, now: LogTime) -> BTreeMap<Missed, Standing> {
+pub(crate) fn missed(history: &History, now: LogTime) -> BTreeMap<Missed, Escalation> {
     let of = |(cluster, id, incident): (&ClusterId, &IncidentId, &Incident)| {
         let timers = Timer::ALL.into_iter().filter(|timer| incident.is_overdue(*timer, now));
         let (severity, asked) = (incident.severity(now), incident.asked(now).to_vec());
         let missed = timers.filter_map(|timer| {
             let due = incident.due(timer)?;
             let (cluster, incident) = (cluster.clone(), id.clone());
-            let standing = Standing { due, severity, asked: asked.clone() };
-            Some((Missed { cluster, incident, timer }, standing))
+            let escalation = Escalation { due, severity, asked: asked.clone() };
+            Some((Missed { cluster, incident, timer }, escalation))
         });
         missed.collect::<Vec<_>>()
     };
@@ -55,11 +55,11 @@ pub(crate) fn missed(history: &History, now: LogTime) -> BTreeMap<Missed, Standi
 /// Detects newly missed deadlines.
 #[derive(Debug, Default)]
 struct Edges {
-    known: Option<BTreeMap<Missed, Standing>>,
+    known: Option<BTreeMap<Missed, Escalation>>,
 }
 
 impl Edges {
-    fn new_in(&mut self, now: BTreeMap<Missed, Standing>) -> Vec<(Missed, Standing)> {
+    fn new_in(&mut self, now: BTreeMap<Missed, Escalation>) -> Vec<(Missed, Escalation)> {
         let Some(before) = self.known.replace(now.clone()) else { return Vec::new() };
         now.into_iter().filter(|(missed, _)| !before.contains_key(missed)).collect()
     }
@@ -80,19 +80,19 @@ pub(crate) async fn tell(handle: Handle, stop: CancellationToken) {
         });
         // A faulted replica says so elsewhere.
         let Ok(found) = found else { return };
-        for (missed, standing) in edges.new_in(found) {
+        for (missed, escalation) in edges.new_in(found) {
             if handle.leads() {
-                tracing::warn!(alarm = %line(&missed, &standing), "alarm");
+                tracing::warn!(alarm = %line(&missed, &escalation), "alarm");
             }
         }
     }
 }
 
 /// `overdue: neo-testnet s35-n4-1 first-response p2, asked: on-call validator-lead`.
-fn line(missed: &Missed, standing: &Standing) -> String {
+fn line(missed: &Missed, escalation: &Escalation) -> String {
     let Missed { cluster, incident, timer } = missed;
-    let asked: Vec<_> = standing.asked.iter().map(ParamKey::as_str).collect();
-    let (timer, severity, asked) = (timer.as_str(), standing.severity, asked.join(" "));
+    let asked: Vec<_> = escalation.asked.iter().map(ParamKey::as_str).collect();
+    let (timer, severity, asked) = (timer.as_str(), escalation.severity, asked.join(" "));
     format!("overdue: {cluster} {incident} {timer} {severity}, asked: {asked}")
 }
 
@@ -104,14 +104,14 @@ mod tests {
         LogTime::new(1_790_000_000_000 + seconds * 1_000).unwrap()
     }
 
-    fn one(timer: Timer) -> BTreeMap<Missed, Standing> {
+    fn one(timer: Timer) -> BTreeMap<Missed, Escalation> {
         let missed = Missed {
             cluster: "neo-testnet".parse().unwrap(),
             incident: "s35-n4-1".parse().unwrap(),
             timer,
         };
-        let standing = Standing { due: at(0), severity: Severity::P2, asked: Vec::new() };
-        BTreeMap::from([(missed, standing)])
+        let escalation = Escalation { due: at(0), severity: Severity::P2, asked: Vec::new() };
+        BTreeMap::from([(missed, escalation)])
     }
 
     #[test]

@@ -31,9 +31,12 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::transport::server::Connected;
 
-use super::deadline::Patience;
+use super::deadline::Deadline;
 pub use crate::admission::Connection;
 use crate::{admission::access::Caller, runtime::environment::Listener};
+
+// Released names.
+pub use self::Authentication as Door;
 
 /// Limits of one listener.
 #[derive(Debug, Clone, Copy)]
@@ -72,7 +75,7 @@ impl Limits {
 
 /// The way to identify the caller of a new connection.
 #[derive(Clone)]
-pub enum Door {
+pub enum Authentication {
     /// TLS. A client without a certificate is [`Caller::Anonymous`].
     Tls(Arc<ServerConfig>),
     /// Plain text on loopback, with a fixed caller.
@@ -83,14 +86,14 @@ pub enum Door {
 /// open stay open until their server closes them.
 pub fn accept(
     listener: Box<dyn Listener>,
-    door: Door,
+    authentication: Authentication,
     limits: Limits,
     stop: CancellationToken,
 ) -> ReceiverStream<io::Result<Accepted>> {
     let (ready, accepted) = mpsc::channel(16);
     let (closed, departures) = mpsc::unbounded_channel();
     let acceptor = Acceptor {
-        door,
+        authentication,
         limits,
         permits: Arc::new(Semaphore::new(limits.connections)),
         open: BTreeMap::new(),
@@ -103,7 +106,7 @@ pub fn accept(
 }
 
 struct Acceptor {
-    door: Door,
+    authentication: Authentication,
     limits: Limits,
     permits: Arc<Semaphore>,
     open: BTreeMap<IpAddr, usize>,
@@ -146,7 +149,7 @@ impl Acceptor {
         tokio::spawn(secure(
             socket,
             remote,
-            self.door.clone(),
+            self.authentication.clone(),
             self.limits,
             lease,
             self.ready.clone(),
@@ -182,14 +185,14 @@ impl Drop for Lease {
 async fn secure(
     socket: Box<dyn Io>,
     remote: SocketAddr,
-    door: Door,
+    authentication: Authentication,
     limits: Limits,
     lease: Lease,
     ready: mpsc::Sender<io::Result<Accepted>>,
 ) {
-    let (stream, caller) = match door {
-        Door::Plain(caller) => (Stream::Plain(socket), caller),
-        Door::Tls(config) => {
+    let (stream, caller) = match authentication {
+        Authentication::Plain(caller) => (Stream::Plain(socket), caller),
+        Authentication::Tls(config) => {
             match timeout(limits.handshake, TlsAcceptor::from(config).accept(socket)).await {
                 Ok(Ok(stream)) => {
                     let caller = Caller::of(stream.get_ref().1.peer_certificates());
@@ -208,13 +211,13 @@ async fn secure(
             }
         }
     };
-    let patience = match limits.strangers {
-        Some(stay) if !caller.is_coordinator() => Patience::for_stranger(stay),
-        Some(_) | None => Patience::for_greeting(limits.greeting),
+    let deadline = match limits.strangers {
+        Some(stay) if !caller.is_coordinator() => Deadline::for_stranger(stay),
+        Some(_) | None => Deadline::for_greeting(limits.greeting),
     };
     let connection = Connection { remote, caller };
     let accepted =
-        Accepted { stream, connection, patience: Some(patience), end: None, _lease: lease };
+        Accepted { stream, connection, deadline: Some(deadline), end: None, _lease: lease };
     // The server has gone: the connection is closed by dropping it.
     drop(ready.send(Ok(accepted)).await);
 }
@@ -228,7 +231,7 @@ enum Stream {
 pub struct Accepted {
     stream: Stream,
     connection: Connection,
-    patience: Option<Patience>,
+    deadline: Option<Deadline>,
     end: Option<Pin<Box<Sleep>>>,
     _lease: Lease,
 }
@@ -262,10 +265,10 @@ impl AsyncRead for Accepted {
             Stream::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
             Stream::Tls(stream) => Pin::new(stream).poll_read(context, buffer),
         };
-        let Some(patience) = &mut self.patience else { return read };
-        if patience.is_satisfied_by(&buffer.filled()[before..]) {
-            self.patience = None;
-        } else if patience.poll_over(context).is_ready() {
+        let Some(deadline) = &mut self.deadline else { return read };
+        if deadline.is_satisfied_by(&buffer.filled()[before..]) {
+            self.deadline = None;
+        } else if deadline.poll_over(context).is_ready() {
             return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
         }
         read

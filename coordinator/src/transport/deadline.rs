@@ -17,12 +17,12 @@ const END: &[u8] = b"\r\n\r\n";
 const GREETING_BYTES_MIN: usize = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".len();
 
 /// A deadline, and what lifts it.
-pub(super) struct Patience {
+pub(super) struct Deadline {
     over: Pin<Box<Sleep>>,
     greeting: Option<Greeting>,
 }
 
-impl Patience {
+impl Deadline {
     /// The greeting has to be complete within `time`.
     pub(super) fn for_greeting(time: Duration) -> Self {
         Self { over: Box::pin(sleep(time)), greeting: Some(Greeting::default()) }

@@ -8,6 +8,9 @@ use quorate_store::codec::{self, CodecError, Record};
 use super::peer_clocks::PeerClocks;
 use crate::runtime::clock::Clock;
 
+// Released names.
+pub use self::EnvelopeContext as Desk;
+
 /// Version of the codec whose bytes travel in a message's body.
 pub const CODEC: u32 = codec::VERSION as u32;
 
@@ -77,7 +80,7 @@ impl EnvelopeRefused {
 
 /// This coordinator's end of peer messaging, which seals and checks envelopes.
 #[derive(Debug, Clone)]
-pub struct Desk {
+pub struct EnvelopeContext {
     origin: Origin,
     origin_text: String,
     own: u64,
@@ -85,7 +88,7 @@ pub struct Desk {
     clocks: PeerClocks,
 }
 
-impl Desk {
+impl EnvelopeContext {
     /// Creates the context of coordinator `own` in the log `origin`.
     pub fn new(origin: Origin, own: u64, clock: Clock) -> Self {
         let clocks = PeerClocks::default();
@@ -179,9 +182,13 @@ mod tests {
 
     use super::*;
 
-    fn desk(own: u64, salt: u8) -> Desk {
+    fn desk(own: u64, salt: u8) -> EnvelopeContext {
         let hex = format!("{salt:02x}").repeat(16);
-        Desk::new(format!("quorate.test/net/1-{hex}").parse().unwrap(), own, Clock::system())
+        EnvelopeContext::new(
+            format!("quorate.test/net/1-{hex}").parse().unwrap(),
+            own,
+            Clock::system(),
+        )
     }
 
     fn message() -> Message {
@@ -197,7 +204,7 @@ mod tests {
 
     #[test]
     fn anything_else_is_refused_before_its_body() {
-        let open = |desk: &Desk, peer, message: &Message| {
+        let open = |desk: &EnvelopeContext, peer, message: &Message| {
             desk.open::<ReadLogId>(peer, message).unwrap_err()
         };
         let recovered = open(&desk(2, 0xbb), 1, &message());

@@ -31,7 +31,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
-use super::{confirmed::Confirmed, envelope::Desk};
+use super::{confirmed::Confirmed, envelope::EnvelopeContext};
 
 /// Dialing and the TLS handshake together have to end within this time, without the name lookup.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -75,7 +75,7 @@ pub struct Peers {
 
 #[derive(Debug)]
 struct Inner {
-    desk: Desk,
+    desk: EnvelopeContext,
     channels: BTreeMap<(u64, Lane), Channel>,
     dials: BTreeMap<u64, Arc<AtomicU64>>,
     /// The highest term in which each peer granted us its Raft vote, since our start.
@@ -86,7 +86,7 @@ struct Inner {
 impl Peers {
     /// Creates channels to all other `addresses`, without dialing.
     pub fn new(
-        desk: Desk,
+        desk: EnvelopeContext,
         addresses: &BTreeMap<u64, String>,
         tls: Arc<rustls::ClientConfig>,
         dial: &Dial,
@@ -108,7 +108,7 @@ impl Peers {
     }
 
     /// Returns the envelope context.
-    pub fn desk(&self) -> &Desk {
+    pub fn desk(&self) -> &EnvelopeContext {
         &self.inner.desk
     }
 

@@ -104,8 +104,10 @@ pub enum Fault {
         machine: Hash,
     },
     /// A committed entry needs a newer binary. Continuing would fork the state.
-    #[error("entry {index} needs rules version {needed}, but this binary supports {supported}; \
-         upgrade it")]
+    #[error(
+        "entry {index} needs rules version {needed}, but this binary supports {supported}; \
+         upgrade it"
+    )]
     MachineVersion {
         /// The log index of the entry.
         index: u64,

@@ -133,7 +133,7 @@ pub enum Reply {
     Answer(Box<Answer>),
 }
 
-/// The machine's answer to one command.
+/// The state machine's answer to one command.
 #[derive(Debug, Clone)]
 pub struct Answer {
     /// The outcome or rejection.

@@ -13,7 +13,7 @@ use crate::ledger::Ledger;
 use crate::message::command::Body;
 use crate::message::rejection::Rejection;
 use crate::proposal::fit;
-use crate::rule::{self, Circumstances, Scene};
+use crate::rule::{self, Circumstances, Context};
 use crate::state::State;
 
 /// Rejects a command that exceeds the limits of version 1 while that version is in force.
@@ -42,7 +42,7 @@ fn check_proposal(
     fit::check(ledger.charter(), proposal)?;
     let need = approvals_needed(ledger, proposal);
     within("proposal", "approvals to collect", need, Version::V1.limits().votes)?;
-    let scene = Scene {
+    let context = Context {
         ledger,
         observations: &state.observations,
         outages: ledger.outages(),
@@ -52,7 +52,7 @@ fn check_proposal(
         circumstances: Circumstances::default(),
         now,
     };
-    rule::unobserved_under_v1(&scene).map_or(Ok(()), Err)
+    rule::unobserved_under_v1(&context).map_or(Ok(()), Err)
 }
 
 fn approvals_needed(ledger: &Ledger, proposal: &Proposal) -> usize {

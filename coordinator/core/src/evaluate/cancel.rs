@@ -1,11 +1,11 @@
 //! Cancelling a decision that no executor has claimed (rules version 2, R17).
 //!
-//! An agent claims before it starts, and the machine refuses claims on a decision that has left the
-//! slot. So an unclaimed decision can be cancelled at any time without risking a second effect
-//! (*single-effect*); the cause only determines when that is useful.
+//! An agent claims before it starts, and the state machine refuses claims on a decision that has
+//! left the slot. So an unclaimed decision can be cancelled at any time without risking a second
+//! effect (*single-effect*); the cause only determines when that is useful.
 //!
-//! The machine does not know which leaves are certified. The leader proposes a cancellation only for
-//! a certified decision, and each cosigner checks that again.
+//! The state machine does not know which leaves are certified. The leader proposes a cancellation
+//! only for a certified decision, and each cosigner checks that again.
 
 use quorate_attest::id::ClusterId;
 use quorate_attest::leaf::CancelCause;

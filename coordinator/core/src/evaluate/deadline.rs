@@ -13,8 +13,8 @@ pub(crate) fn next(state: &State) -> Option<LogTime> {
     let now = state.time;
     let expiry = state.open.next_expiry(now);
     let approvals = state.open.approved().filter_map(|open| {
-        let scene = evaluate::scene(state, ledger, &state.observations, open, now);
-        let blockers = evaluate::blockers(&scene);
+        let context = evaluate::context(state, ledger, &state.observations, open, now);
+        let blockers = evaluate::blockers(&context);
         // If one blocker does not end by time, the others' deadlines do not matter.
         let times: Option<Vec<_>> = blockers.iter().map(Rejection::next_allowed).collect();
         times?.into_iter().max()

@@ -19,12 +19,12 @@ use quorate_attest::signed::Signed;
 use quorate_attest::vote::{Verdict, Vote};
 
 use crate::ledger::Ledger;
-use crate::message::outcome::Standing;
+use crate::message::outcome::ProposalStatus;
 use crate::message::rejection::Rejection;
 use crate::observation::Observations;
 use crate::proposal::OpenProposal;
-use crate::rule::{self, Circumstances, Need, Scene};
-use crate::state::inputs::NoGrounds;
+use crate::rule::{self, Circumstances, Context, Need};
+use crate::state::inputs::InputsMissing;
 use crate::state::{State, preflight};
 
 /// The tally of an open proposal, computed once and shared.
@@ -48,19 +48,19 @@ impl Count {
         ledger: &Ledger,
         open: &OpenProposal,
         now: LogTime,
-    ) -> Standing {
+    ) -> ProposalStatus {
         let voters = |verdict| {
             let mut names = Vec::with_capacity(open.number_of(verdict));
             names.extend(open.votes().voters(verdict).cloned());
             names.into()
         };
-        Standing {
+        ProposalStatus {
             may_vote: self.may_vote.into(),
             tally: self.tally,
             approved_by: voters(Verdict::Approve),
             rejected_by: voters(Verdict::Reject),
             approved: open.approved(),
-            waiting_for: blockers(&scene(state, ledger, &state.observations, open, now)),
+            waiting_for: blockers(&context(state, ledger, &state.observations, open, now)),
             budget: ledger.budget_left(open.proposal(), now),
             decision: None,
         }
@@ -68,15 +68,15 @@ impl Count {
 }
 
 /// Returns the rules' context for an open proposal.
-pub(crate) fn scene<'a>(
+pub(crate) fn context<'a>(
     state: &'a State,
     ledger: &'a Ledger,
     observations: &'a Observations,
     open: &'a OpenProposal,
     now: LogTime,
-) -> Scene<'a> {
+) -> Context<'a> {
     let id = open.id();
-    Scene {
+    Context {
         ledger,
         observations,
         outages: ledger.outages(),
@@ -114,7 +114,7 @@ pub(crate) fn operators_waiting(
         proposal.cluster == *cluster
             && proposal.kind.takes_slot()
             && ledger.charter().agent(&proposal.proposer).is_none()
-            && blockers(&scene(state, ledger, &state.observations, open, now)).iter().all(&only)
+            && blockers(&context(state, ledger, &state.observations, open, now)).iter().all(&only)
     };
     state.open.approved().find(waits).map(OpenProposal::id)
 }
@@ -138,14 +138,14 @@ fn pinned(state: &State, ledger: &Ledger, asking: &OpenProposal) -> BTreeSet<Wor
 
 /// Returns everything but missing votes that blocks the decision: named rules, then the slot, the
 /// breaker, budgets and cooldowns. An abandon is blocked only by its own rule.
-pub(crate) fn blockers(scene: &Scene<'_>) -> Vec<Rejection> {
-    let (ledger, proposal, now) = (scene.ledger, scene.proposal, scene.now);
-    let mut blockers = rule::refusals(scene);
+pub(crate) fn blockers(context: &Context<'_>) -> Vec<Rejection> {
+    let (ledger, proposal, now) = (context.ledger, context.proposal, context.now);
+    let mut blockers = rule::refusals(context);
     if proposal.kind == Kind::Abandon {
         return blockers;
     }
-    let preflights = scene.circumstances.preflights.iter();
-    blockers.extend(preflight::refusal(ledger.charter(), (proposal, scene.id), preflights));
+    let preflights = context.circumstances.preflights.iter();
+    blockers.extend(preflight::refusal(ledger.charter(), (proposal, context.id), preflights));
     blockers.extend(dead_parties(ledger, proposal));
     if let (Some(slot), Some(running)) =
         (ledger.slot(&proposal.cluster), ledger.running(&proposal.cluster))
@@ -158,7 +158,7 @@ pub(crate) fn blockers(scene: &Scene<'_>) -> Vec<Rejection> {
             awaited: slot.awaited.iter().cloned().collect(),
         });
     }
-    if !ledger.is_overridden(&scene.id, "retry-cap", now) {
+    if !ledger.is_overridden(&context.id, "retry-cap", now) {
         blockers.extend(ledger.breaker(proposal, now));
     }
     blockers.extend(ledger.held_by_budget(proposal, now));
@@ -197,7 +197,7 @@ const fn brings_back(kind: Kind) -> bool {
 }
 
 /// Returns the status of an open proposal at `now`.
-pub(crate) fn standing(state: &State, open: &OpenProposal, now: LogTime) -> Option<Standing> {
+pub(crate) fn standing(state: &State, open: &OpenProposal, now: LogTime) -> Option<ProposalStatus> {
     let ledger = state.ledger.as_ref()?;
     let electorate = open.electorate(ledger)?;
     Some(Count::of(ledger, open, &electorate).standing(state, ledger, open, now))
@@ -210,7 +210,7 @@ pub(crate) fn is_new_approval(state: &State, signed: &Signed<Vote>) -> bool {
         return false;
     };
     let Some(electorate) = open.electorate(ledger) else { return false };
-    let is_first_word = |line| {
+    let is_first_vote = |line| {
         let key = ledger.charter().validator_of_line(&open.proposal().cluster, line);
         key.map(VerifierKey::name).is_some_and(|name| {
             electorate.has(name) && open.struck(name).is_none() && open.votes().of(name).is_none()
@@ -219,7 +219,7 @@ pub(crate) fn is_new_approval(state: &State, signed: &Signed<Vote>) -> bool {
     *vote == open.vote(Verdict::Approve)
         && !lines.is_empty()
         && open.number_of(Verdict::Approve) + lines.len() <= ledger.charter().version().limits().votes
-        && lines.iter().all(is_first_word)
+        && lines.iter().all(is_first_vote)
         // A lost tally needs a leaf, which the ledger may refuse. No approval loses one.
         && !Count::of(ledger, open, &electorate).tally.is_lost()
 }
@@ -234,10 +234,11 @@ pub(crate) fn contradiction(
     now: LogTime,
     (cluster, number): (&ClusterId, DecisionNumber),
     held: &[Observe],
-) -> Result<Option<Rejection>, NoGrounds> {
-    let ledger = state.ledger.as_ref().ok_or(NoGrounds)?;
-    let running = ledger.running(cluster).filter(|running| running.has(number)).ok_or(NoGrounds)?;
-    let grounds = state.decided_on.get(cluster).ok_or(NoGrounds)?;
+) -> Result<Option<Rejection>, InputsMissing> {
+    let ledger = state.ledger.as_ref().ok_or(InputsMissing)?;
+    let running =
+        ledger.running(cluster).filter(|running| running.has(number)).ok_or(InputsMissing)?;
+    let grounds = state.decided_on.get(cluster).ok_or(InputsMissing)?;
     if grounds.number() != number {
         // A continuation is covered by the check of the original decision.
         return Ok(None);
@@ -250,7 +251,7 @@ pub(crate) fn contradiction(
     let known = if running.newest() == number { now } else { grounds.time() };
     let latest = known.saturating_add(ledger.charter().skew);
     let verified = grounds.verified(ledger.history(), &held, latest);
-    let scene = |observations| Scene {
+    let context = |observations| Context {
         ledger,
         observations,
         outages: grounds.outages(),
@@ -260,20 +261,20 @@ pub(crate) fn contradiction(
         circumstances: Circumstances { opened: Some(grounds.time()), ..Circumstances::default() },
         now: grounds.time(),
     };
-    let needs = [grounds.need(), rule::need(&scene(grounds.observations()))];
+    let needs = [grounds.need(), rule::need(&context(grounds.observations()))];
     if needs.contains(&Need::ToRepair)
-        && let Some(why) = rule::already_so(&scene(&verified), Need::ToRepair)
+        && let Some(why) = rule::already_so(&context(&verified), Need::ToRepair)
     {
         return Ok(Some(Rejection::Superseded { proposal: running.proposal_id(), why }));
     }
-    if let Some(refusal) = rule::unobserved_under_v1(&scene(&verified)) {
+    if let Some(refusal) = rule::unobserved_under_v1(&context(&verified)) {
         return Ok(Some(refusal));
     }
     // Empty, except for rules whose override or charter value is no longer recorded.
-    let had: BTreeSet<String> = rule::refusals_on_facts(&scene(grounds.observations()))
+    let had: BTreeSet<String> = rule::refusals_on_facts(&context(grounds.observations()))
         .iter()
         .filter_map(|refusal| refusal.rule().map(ToString::to_string))
         .collect();
-    let mut refusals = rule::refusals_on_facts(&scene(&verified)).into_iter();
+    let mut refusals = rule::refusals_on_facts(&context(&verified)).into_iter();
     Ok(refusals.find(|refusal| refusal.rule().is_some_and(|rule| !had.contains(rule.as_str()))))
 }

@@ -10,6 +10,9 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shared::Shared;
 
+/// The most bars per cluster. At the limit automation opens nothing there; no bar is evicted.
+pub const BARS_PER_CLUSTER: usize = 512;
+
 /// The identity of an automatic proposal: cluster, kind and target.
 pub(crate) type Question = (ClusterId, Kind, Word);
 
@@ -25,9 +28,6 @@ pub(crate) struct Bars {
 }
 
 impl Bars {
-    /// The most bars per cluster. At the limit automation opens nothing there; no bar is evicted.
-    pub(crate) const MAX: usize = 512;
-
     pub(crate) fn raise(&mut self, proposal: &Proposal) {
         self.by.insert(question(proposal), proposal.id());
     }
@@ -43,6 +43,6 @@ impl Bars {
     }
 
     pub(crate) fn is_full(&self, cluster: &ClusterId) -> bool {
-        self.by.keys().filter(|(of, _, _)| of == cluster).count() >= Self::MAX
+        self.by.keys().filter(|(of, _, _)| of == cluster).count() >= BARS_PER_CLUSTER
     }
 }

@@ -1,5 +1,5 @@
-//! The accounting of actions that never started: cancelled by the machine, or declined by every executor
-//! (rules version 2). Neither spends budget nor starts a cooldown.
+//! The accounting of actions that never started: cancelled, or declined by every executor (rules
+//! version 2). Neither spends budget nor starts a cooldown.
 
 use std::collections::BTreeMap;
 

@@ -153,8 +153,8 @@ impl Ledger {
         self.budgets.pay(&payer, payment);
     }
 
-    /// Gives back what the cluster's newest action took, because nobody started it. It then starts no
-    /// cooldown. Does nothing for an action that was decided under version 1.
+    /// Gives back what the cluster's newest action took, because no executor started it. It then
+    /// starts no cooldown. Does nothing for an action that was decided under version 1.
     pub(super) fn refund(&mut self, cluster: &ClusterId) {
         let Some(account) = self.v2.accounts.get_mut(cluster) else { return };
         let Some(charge) = &mut account.newest else { return };

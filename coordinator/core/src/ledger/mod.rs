@@ -38,6 +38,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::shared::Shared;
 use quorate_attest::signed::Signatures;
 
+pub use bar::BARS_PER_CLUSTER;
 pub(crate) use bar::{Bars, question};
 pub use budget::Budgets;
 pub use cooldown::Cooldowns;

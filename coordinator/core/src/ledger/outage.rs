@@ -1,15 +1,13 @@
-//! Outages we made ourselves: targets that decisions banned, isolated or removed.
+//! Outages: targets that decisions banned, isolated or removed.
 //!
-//! The floor and the ban cap count them although nobody reports them: what we took away is away
-//! until we brought it back, or its TTL ran out, whatever a health page says.
+//! The floors and the ban cap count a target as out until it is restored or its TTL ends, whatever
+//! its health reports say. That is an upper bound, suitable for refusing. A rule that *allows*
+//! something because a target is out requires [`Outage::Certain`] (*floor*). An action counts once
+//! it has ended; until then it holds the slot.
 //!
-//! That is the most that can be out, and good for refusing. Whatever is *allowed* because somebody is out asks
-//! for [`Outage::Certain`] (*floor*). An action counts when it has ended: until then it holds the slot, and
-//! nothing else is decided.
-//!
-//! A TTL runs from the start of the action, which only its agent knows. Counted is therefore from
-//! the latest start there can be: the decision's expiry, or its end in the log if that is earlier.
-//! An agent that brings the target back waits while the slot is held, and so does the count.
+//! Only the agent knows when a TTL started, so it is counted from the latest possible start: the
+//! decision's expiry, or its end in the log if that is earlier. An undo waits while the slot is
+//! held, and so does the count.
 
 use std::collections::BTreeMap;
 
@@ -22,10 +20,10 @@ use quorate_attest::shared::Shared;
 
 use super::retry::AttemptEnd;
 
-/// An undo that has waited for the slot is done within this time, by an agent that works.
+/// The time in which a working agent completes an undo that waited for the slot.
 const UNDO_WITHIN: Span = Span::from_secs(5);
 
-/// What a kind does to its target's place in the cluster.
+/// The effect of a kind on its target's membership.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Place {
     /// It is out until it is brought back, or for its TTL.
@@ -38,7 +36,7 @@ pub(crate) enum Place {
     Untouched,
 }
 
-/// The table: kind → what becomes of the target.
+/// Returns the effect of `kind` on its target.
 pub(crate) const fn place(kind: Kind) -> Place {
     match kind {
         Kind::IsolateMember | Kind::RemoveMember | Kind::BanPeer => Place::TakenOut,
@@ -77,7 +75,7 @@ pub(crate) const fn place(kind: Kind) -> Place {
     }
 }
 
-/// What is known of a target that was taken out.
+/// The state of a target that was taken out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Outage {
     /// It may be out, and by this time its TTL has brought it back.
@@ -89,7 +87,7 @@ pub enum Outage {
 }
 
 impl Outage {
-    /// When it ends by itself.
+    /// Returns when it ends by itself.
     #[must_use]
     pub fn until(self) -> Option<LogTime> {
         match self {
@@ -117,7 +115,7 @@ impl Outages {
         }
     }
 
-    /// An action has ended `now`, and may have changed its target. `newest` is the last of its chain.
+    /// Records an action that ended at `now`. `newest` is the last decision of its chain.
     pub(super) fn note(&mut self, newest: &Decision, end: AttemptEnd, now: LogTime) {
         let proposal = &newest.proposal;
         let key = |kind| (proposal.cluster.clone(), proposal.target.clone(), kind);
@@ -148,12 +146,13 @@ impl Outages {
         }
     }
 
-    /// A removed member has joined its cluster again.
+    /// Records that a removed member has rejoined.
     pub(super) fn rejoined(&mut self, cluster: &ClusterId, target: &Word) {
         self.of.remove(&(cluster.clone(), target.clone(), Kind::RemoveMember));
     }
 
-    /// The slot of `cluster` is free from `now` on: undos that became due meanwhile begin only now.
+    /// Extends the outages whose undo waited for the slot of `cluster`, which is free from `now`
+    /// on.
     pub(super) fn postpone(&mut self, cluster: &ClusterId, now: LogTime) {
         let soon = Outage::Until(now.saturating_add(UNDO_WITHIN));
         self.revise(cluster, |_, outage| (!outage.lasts_at(now)).then_some(soon));
@@ -177,7 +176,7 @@ impl Outages {
             .map(|((_, target, kind), outage)| (target, *kind, *outage))
     }
 
-    /// Only those of `cluster`.
+    /// Returns a copy restricted to `cluster`.
     pub(crate) fn only(&self, cluster: &ClusterId) -> Self {
         let mut only = self.clone();
         only.of.keep(|(of, ..), _| of == cluster);

@@ -36,8 +36,7 @@ impl fmt::Display for LogId {
     }
 }
 
-/// The version of the machine's rules. It follows the charter's `version` line;
-/// the rules of older versions stay in this crate.
+/// The rules version. It follows the charter's `version` line; older versions stay in this crate.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, BorshSerialize, BorshDeserialize,
 )]
@@ -158,8 +157,10 @@ pub enum CommandError {
         why: String,
     },
     /// The command needs a newer rules version. The replica must stop.
-    #[error("the command needs rules version {have}, but this coordinator supports up to {supported}; \
-         upgrade it")]
+    #[error(
+        "the command needs rules version {have}, but this coordinator supports up to {supported}; \
+         upgrade it"
+    )]
     TooNew {
         /// The command's version.
         have: MachineVersion,

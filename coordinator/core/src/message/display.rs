@@ -6,7 +6,7 @@ use quorate_attest::quorum::TallyResult;
 
 use crate::message::command::{Body, Command};
 use crate::message::effect::{Alarm, Effect};
-use crate::message::outcome::{Ending, Novelty, Outcome, SlotChange, Standing};
+use crate::message::outcome::{Ending, Novelty, Outcome, ProposalStatus, SlotChange};
 use crate::message::rejection::{Lift, RuleRefused};
 
 /// The names of a note's signers.
@@ -161,7 +161,7 @@ impl Display for Outcome {
     }
 }
 
-impl Display for Standing {
+impl Display for ProposalStatus {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         let tally = &self.tally;
         f.write_str(match tally.result {

@@ -67,7 +67,7 @@ pub enum Outcome {
         /// Whether it was opened by this entry.
         novelty: Novelty,
         /// Its status.
-        standing: Standing,
+        standing: ProposalStatus,
     },
     /// The vote is recorded.
     Voted {
@@ -76,7 +76,7 @@ pub enum Outcome {
         /// Whether the vote was new.
         novelty: Novelty,
         /// The proposal's status.
-        standing: Standing,
+        standing: ProposalStatus,
     },
     /// The proposal has ended.
     Ended {
@@ -224,7 +224,7 @@ impl Ending {
 ///
 /// Clones share the lists of names, because every answer is also cached.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Standing {
+pub struct ProposalStatus {
     /// The approvals counted and needed.
     pub tally: Tally,
     /// The keys whose approval counts.
@@ -244,7 +244,7 @@ pub struct Standing {
     pub decision: Option<DecisionNumber>,
 }
 
-impl Standing {
+impl ProposalStatus {
     /// Returns the first blocker other than missing votes, which `validate_only` reports.
     #[must_use]
     pub fn refusal(&self) -> Option<&Rejection> {

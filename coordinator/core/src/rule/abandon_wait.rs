@@ -4,16 +4,16 @@
 use quorate_attest::proposal::Target;
 use quorate_attest::remediation::Kind;
 
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    if scene.proposal.kind != Kind::Abandon {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    if context.proposal.kind != Kind::Abandon {
         return Ok(());
     }
-    let Target::Decision(number) = scene.proposal.target() else {
-        return Err(Refused::because("target", &scene.proposal.target));
+    let Target::Decision(number) = context.proposal.target() else {
+        return Err(Refused::because("target", &context.proposal.target));
     };
-    let Some(running) = scene.ledger.running(&scene.proposal.cluster) else {
+    let Some(running) = context.ledger.running(&context.proposal.cluster) else {
         return Err(Refused::because("decision", number).and("slot", "free"));
     };
     if running.newest() != number {
@@ -22,9 +22,9 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     // At expiry plus skew itself a start is still allowed: strictly after.
     let over = running
         .expires()
-        .saturating_add(scene.charter().skew)
+        .saturating_add(context.charter().skew)
         .saturating_add(quorate_attest::log_time::Span::from_millis(1));
-    if scene.now >= over {
+    if context.now >= over {
         return Ok(());
     }
     Err(Refused::because("decision", number).and("expires", running.expires().utc()).until(over))

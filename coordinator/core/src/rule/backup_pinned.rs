@@ -3,14 +3,14 @@
 
 use quorate_attest::remediation::Kind;
 
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    if scene.proposal.kind == Kind::RestoreBackup && scene.proposal.single("backup").is_none() {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    if context.proposal.kind == Kind::RestoreBackup && context.proposal.single("backup").is_none() {
         return Err(Refused::because("missing", "param backup <digest>"));
     }
-    let pinned = &scene.circumstances.pinned;
-    match scene.proposal.params("delete").find(|param| pinned.contains(&param.value)) {
+    let pinned = &context.circumstances.pinned;
+    match context.proposal.params("delete").find(|param| pinned.contains(&param.value)) {
         Some(param) => Err(Refused::because("pinned", &param.value)),
         None => Ok(()),
     }

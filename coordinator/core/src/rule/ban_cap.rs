@@ -2,18 +2,18 @@
 
 use quorate_attest::remediation::Kind;
 
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let Some(word) = scene.word("ban-cap") else { return Ok(()) };
-    if scene.proposal.kind != Kind::BanPeer {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let Some(word) = context.word("ban-cap") else { return Ok(()) };
+    if context.proposal.kind != Kind::BanPeer {
         return Ok(());
     }
     let Ok(cap) = word.parse::<usize>() else { return Err(Refused::because("unreadable", word)) };
-    let others: Vec<_> = scene
+    let others: Vec<_> = context
         .outages
-        .of(&scene.proposal.cluster, scene.now)
-        .filter(|(target, kind, _)| *kind == Kind::BanPeer && **target != scene.proposal.target)
+        .of(&context.proposal.cluster, context.now)
+        .filter(|(target, kind, _)| *kind == Kind::BanPeer && **target != context.proposal.target)
         .collect();
     if others.len() < cap {
         return Ok(());

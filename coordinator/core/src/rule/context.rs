@@ -35,7 +35,7 @@ pub(crate) struct Circumstances<'a> {
 }
 
 /// The whole input of a rule.
-pub(crate) struct Scene<'a> {
+pub(crate) struct Context<'a> {
     pub(crate) ledger: &'a Ledger,
     pub(crate) observations: &'a Observations,
     pub(crate) outages: &'a Outages,
@@ -46,7 +46,7 @@ pub(crate) struct Scene<'a> {
     pub(crate) now: LogTime,
 }
 
-impl Scene<'_> {
+impl Context<'_> {
     pub(crate) fn charter(&self) -> &Charter {
         self.ledger.charter()
     }
@@ -89,7 +89,7 @@ impl Scene<'_> {
 
     /// Returns a member's current health.
     pub(crate) fn health(&self, member: &MemberId) -> Health {
-        Beliefs::new(self.ledger, self.observations, &self.proposal.cluster, self.now).of(member)
+        HealthView::new(self.ledger, self.observations, &self.proposal.cluster, self.now).of(member)
     }
 
     /// Returns the cluster's members that are not tombstoned.
@@ -115,9 +115,9 @@ impl Scene<'_> {
         let setback =
             self.setbacks.of(cluster, member).filter(|_| !mutant::is("setback-forgotten"));
         let since = setback.map_or(LogTime::MIN, |at| at.saturating_add(self.charter().skew));
-        let beliefs =
-            Beliefs { since, ..Beliefs::new(ledger, self.observations, cluster, self.now) };
-        beliefs.of(member) == Health::Healthy && self.outages_of(member).next().is_none()
+        let health_view =
+            HealthView { since, ..HealthView::new(ledger, self.observations, cluster, self.now) };
+        health_view.of(member) == Health::Healthy && self.outages_of(member).next().is_none()
     }
 }
 
@@ -131,7 +131,7 @@ pub(crate) fn roster(ledger: &Ledger, cluster: &ClusterId) -> Vec<MemberId> {
 /// The health of a cluster's members, from the fresh facts of each member's own agent and of the
 /// agents that are not tombstoned. Tombstoned agents count neither as expected nor as reporting
 /// (*floor*).
-pub(crate) struct Beliefs<'a> {
+pub(crate) struct HealthView<'a> {
     ledger: &'a Ledger,
     observations: &'a Observations,
     cluster: &'a ClusterId,
@@ -142,7 +142,7 @@ pub(crate) struct Beliefs<'a> {
     reports: OnceCell<Vec<(&'a Observe, &'a MemberId)>>,
 }
 
-impl<'a> Beliefs<'a> {
+impl<'a> HealthView<'a> {
     pub(crate) fn new(
         ledger: &'a Ledger,
         observations: &'a Observations,

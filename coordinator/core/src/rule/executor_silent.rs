@@ -6,19 +6,20 @@ use quorate_attest::id::KeyName;
 use quorate_attest::log_time::LogTime;
 
 use crate::observation::Observations;
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let charter = scene.charter();
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let charter = context.charter();
     // Agents keep their observations fresh only while a proposal is open, so in a dry run every
     // agent would look silent.
-    if !charter.is_v2() || scene.circumstances.approved.is_none() {
+    if !charter.is_v2() || context.circumstances.approved.is_none() {
         return Ok(());
     }
-    let mut executors = scene.proposal.executor.iter();
-    let silent = executors.find(|agent| is_silent(charter, scene.observations, agent, scene.now));
+    let mut executors = context.proposal.executor.iter();
+    let silent =
+        executors.find(|agent| is_silent(charter, context.observations, agent, context.now));
     let Some(line) = silent.and_then(|agent| charter.agent(agent)) else { return Ok(()) };
-    let heard = scene.observations.latest(line.key.name());
+    let heard = context.observations.latest(line.key.name());
     let heard = heard.map_or_else(|| "never".to_owned(), |it| it.observed.utc().to_string());
     Err(Refused::because("who", &line.member).and("agent_last_heard", heard))
 }

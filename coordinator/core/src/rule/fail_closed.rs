@@ -3,11 +3,11 @@
 
 use quorate_attest::declaration::Declaration;
 
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let declares = Declaration::declares(scene.proposal);
-    if !declares || scene.charter().fails_closed(&scene.proposal.cluster) {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let declares = Declaration::declares(context.proposal);
+    if !declares || context.charter().fails_closed(&context.proposal.cluster) {
         return Ok(());
     }
     Err(Refused::because("gate", "open"))

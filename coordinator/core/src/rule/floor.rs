@@ -1,4 +1,4 @@
-//! How many members would still count after the action: shared by the two floor rules.
+//! Counts the members that remain after an action, for the two floor rules.
 
 use quorate_attest::charter::QuorumKind;
 use quorate_attest::id::MemberId;
@@ -6,7 +6,7 @@ use quorate_attest::remediation::Kind;
 
 use crate::ledger::{Outage, Place, place};
 use crate::observation::Health;
-use crate::rule::Scene;
+use crate::rule::Context;
 
 /// The members that count now, and after the action.
 pub(super) struct Floor {
@@ -20,7 +20,7 @@ pub(super) struct Floor {
     pub(super) takes: Takes,
 }
 
-/// What the action takes away.
+/// The capacity that the action removes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Takes {
     /// A healthy member, or one that may be: unknown counts as healthy *for the target only*.
@@ -30,13 +30,13 @@ pub(super) enum Takes {
 }
 
 /// The floor of an action that disturbs a member or takes it out; none for any other.
-pub(super) fn of(scene: &Scene<'_>) -> Option<Floor> {
-    match place(scene.proposal.kind) {
+pub(super) fn of(context: &Context<'_>) -> Option<Floor> {
+    match place(context.proposal.kind) {
         Place::Disturbed | Place::TakenOut => {}
-        Place::Untouched if scene.ledger.history().replaces(scene.proposal).is_some() => {}
+        Place::Untouched if context.ledger.history().replaces(context.proposal).is_some() => {}
         Place::BroughtBack(_) | Place::Untouched => return None,
     }
-    let (charter, proposal) = (scene.charter(), scene.proposal);
+    let (charter, proposal) = (context.charter(), context.proposal);
     let named = |target| charter.member_named(&proposal.cluster, target);
     // In a BFT cluster a banned address or public key may be a validator's, which no fact shows: its own
     // agent still finds it healthy. Each such ban is assumed to cost one member.
@@ -47,23 +47,24 @@ pub(super) fn of(scene: &Scene<'_>) -> Option<Floor> {
     if target.is_none() && !is_unnamed {
         return None;
     }
-    let outages = scene.outages.of(&proposal.cluster, scene.now);
+    let outages = context.outages.of(&proposal.cluster, context.now);
     let banned =
         outages.filter(|(out, kind, _)| **out != proposal.target && may_be_member(out, *kind));
     let unnamed = banned.count() + usize::from(is_unnamed);
     let removed = (Kind::RemoveMember, Outage::Certain);
-    let is_removed = |member: &_| scene.outages_of(member).any(|outage| outage == removed);
+    let is_removed = |member: &_| context.outages_of(member).any(|outage| outage == removed);
     let members: Vec<MemberId> =
-        scene.roster().into_iter().filter(|member| !is_removed(member)).collect();
-    let counted = members.iter().filter(|m| Some(*m) != target.as_ref() && scene.counts(m)).count();
-    let takes = target.as_ref().map_or(Takes::Something, |target| takes(scene, target));
+        context.roster().into_iter().filter(|member| !is_removed(member)).collect();
+    let counted =
+        members.iter().filter(|m| Some(*m) != target.as_ref() && context.counts(m)).count();
+    let takes = target.as_ref().map_or(Takes::Something, |target| takes(context, target));
     let target = target.map_or_else(|| proposal.target.to_string(), |member| member.to_string());
     Some(Floor { target, voters: members.len(), left: counted.saturating_sub(unnamed), takes })
 }
 
-fn takes(scene: &Scene<'_>, target: &MemberId) -> Takes {
-    let is_out = scene.outages_of(target).any(|(_, outage)| outage == Outage::Certain);
-    match scene.health(target) {
+fn takes(context: &Context<'_>, target: &MemberId) -> Takes {
+    let is_out = context.outages_of(target).any(|(_, outage)| outage == Outage::Certain);
+    match context.health(target) {
         Health::Healthy | Health::Unknown if !is_out => Takes::Something,
         Health::Healthy | Health::Unknown | Health::Down | Health::Unreachable => Takes::Nothing,
     }

@@ -2,17 +2,17 @@
 
 use quorate_attest::remediation::Kind;
 
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let Some(word) = scene.word("gap") else { return Ok(()) };
-    if scene.proposal.kind == Kind::Abandon {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let Some(word) = context.word("gap") else { return Ok(()) };
+    if context.proposal.kind == Kind::Abandon {
         return Ok(());
     }
-    let Some(gap) = scene.span("gap") else { return Err(Refused::because("unreadable", word)) };
-    let Some(last) = scene.ledger.last_decided(&scene.proposal.cluster) else { return Ok(()) };
+    let Some(gap) = context.span("gap") else { return Err(Refused::because("unreadable", word)) };
+    let Some(last) = context.ledger.last_decided(&context.proposal.cluster) else { return Ok(()) };
     let over = last.saturating_add(gap);
-    if scene.now >= over {
+    if context.now >= over {
         return Ok(());
     }
     Err(Refused::because("last_decision", last.utc()).and("gap", gap.words()).until(over))

@@ -5,17 +5,17 @@ use quorate_attest::declaration::Declaration;
 use quorate_attest::remediation::Kind;
 
 use crate::observation::stopped;
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let proposal = scene.proposal;
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let proposal = context.proposal;
     let ends_it = matches!(proposal.kind, Kind::Abandon | Kind::Readmit);
     if ends_it || Declaration::declares(proposal) {
         return Ok(());
     }
     for executor in &proposal.executor {
-        let Some(agent) = scene.charter().agent(executor) else { continue };
-        let hold = scene.observations.latest(executor).and_then(|it| stopped(it, &agent.member));
+        let Some(agent) = context.charter().agent(executor) else { continue };
+        let hold = context.observations.latest(executor).and_then(|it| stopped(it, &agent.member));
         if let Some(hold) = hold {
             return Err(Refused::because("who", &agent.member).and("held", hold));
         }

@@ -1,15 +1,15 @@
 //! `hold`: delays automatic actions, because most faults are transient.
 
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let Some(word) = scene.word("hold") else { return Ok(()) };
-    if !scene.is_automatic() || scene.has_operator() {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let Some(word) = context.word("hold") else { return Ok(()) };
+    if !context.is_automatic() || context.has_operator() {
         return Ok(());
     }
-    let Some(hold) = scene.span("hold") else { return Err(Refused::because("unreadable", word)) };
-    let over = scene.circumstances.opened.unwrap_or(scene.now).saturating_add(hold);
-    if scene.now >= over {
+    let Some(hold) = context.span("hold") else { return Err(Refused::because("unreadable", word)) };
+    let over = context.circumstances.opened.unwrap_or(context.now).saturating_add(hold);
+    if context.now >= over {
         return Ok(());
     }
     Err(Refused::because("hold", hold.words()).until(over))

@@ -7,13 +7,13 @@
 
 use quorate_attest::history::RungNotDue;
 
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let Err(why) = scene.ledger.history().rung_due(scene.proposal, scene.now) else {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let Err(why) = context.ledger.history().rung_due(context.proposal, context.now) else {
         return Ok(());
     };
-    let refused = Refused::because("incident", &scene.proposal.incident).and("why", why);
+    let refused = Refused::because("incident", &context.proposal.incident).and("why", why);
     Err(match why {
         RungNotDue::Pause { next_allowed, .. } => refused.until(next_allowed),
         RungNotDue::NotFirst { .. }

@@ -6,17 +6,17 @@ use quorate_attest::remediation::Kind;
 
 use crate::ledger::{Place, place};
 use crate::observation::stopped;
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    if !scene.is_automatic() || scene.has_operator() {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    if !context.is_automatic() || context.has_operator() {
         return Ok(());
     }
-    let (proposal, history) = (scene.proposal, scene.ledger.history());
+    let (proposal, history) = (context.proposal, context.ledger.history());
     let refused = |after| Refused::because("target", &proposal.target).and("after", after);
     if let Some(found) = history.left_alone(&proposal.cluster, &proposal.target, &proposal.incident)
     {
-        let mut outages = scene.outages.of(&proposal.cluster, scene.now);
+        let mut outages = context.outages.of(&proposal.cluster, context.now);
         let is_removed = outages
             .any(|(target, kind, _)| *target == proposal.target && kind == Kind::RemoveMember);
         let after = match found.removed_in {
@@ -26,23 +26,26 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
         };
         return Err(refused(after).and("decision", found.decision));
     }
-    out_of_service(scene).map_or(Ok(()), |after| Err(refused(after)))
+    out_of_service(context).map_or(Ok(()), |after| Err(refused(after)))
 }
 
 /// Returns what keeps the member out of service that the proposal would repair.
-fn out_of_service(scene: &Scene<'_>) -> Option<&'static str> {
-    let proposal = scene.proposal;
+fn out_of_service(context: &Context<'_>) -> Option<&'static str> {
+    let proposal = context.proposal;
     // A playbook may isolate a member in order to repair it in a later step.
     let is_later_step = matches!(Rung::of(proposal), Ok(Some(rung)) if rung.step > 1);
-    if !scene.ledger.is_v2() || place(proposal.kind) != Place::Disturbed || is_later_step {
+    if !context.ledger.is_v2() || place(proposal.kind) != Place::Disturbed || is_later_step {
         return None;
     }
     let member = proposal.target_member()?;
-    let mut own = scene.charter().agents(&proposal.cluster).filter(|line| line.member == member);
+    let mut own = context.charter().agents(&proposal.cluster).filter(|line| line.member == member);
     let is_held = own.any(|line| {
-        scene.observations.latest(line.key.name()).is_some_and(|it| stopped(it, &member).is_some())
+        context
+            .observations
+            .latest(line.key.name())
+            .is_some_and(|it| stopped(it, &member).is_some())
     });
-    let mut kinds = scene.outages_of(&member).map(|(kind, _)| kind);
+    let mut kinds = context.outages_of(&member).map(|(kind, _)| kind);
     let out = kinds.find(|kind| matches!(kind, Kind::BanPeer | Kind::IsolateMember));
     out.map(Kind::as_str).or(is_held.then_some("hold"))
 }

@@ -2,16 +2,16 @@
 
 use crate::ledger::parse_min_healthy;
 use crate::rule::floor::{self, Takes};
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 use quorate_attest::mutant;
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let Some(word) = scene.word("min-healthy") else { return Ok(()) };
-    let Some(floor) = floor::of(scene) else { return Ok(()) };
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let Some(word) = context.word("min-healthy") else { return Ok(()) };
+    let Some(floor) = floor::of(context) else { return Ok(()) };
     if floor.takes == Takes::Nothing {
         return Ok(());
     }
-    let roster = scene.roster().len();
+    let roster = context.roster().len();
     let Some(least) = parse_min_healthy(word, roster) else {
         return Err(Refused::because("unreadable", word));
     };

@@ -1,16 +1,15 @@
-//! The named rules: facts → clear, or refused with the facts, the next allowed time and what would
-//! lift it. One file per rule; the name is the same in the charter, in overrides and in refusals.
+//! The named rules. Each passes, or refuses with its facts, the next allowed time and a remedy.
 //!
-//! A rule never forbids to *ask*: a proposal opens, collects votes and waits. It is judged when the
-//! approval would become a decision, by the facts of that moment. A missing or stale fact refuses.
+//! A rule has one file, and the same name in the charter, in overrides and in refusals. Rules are
+//! evaluated when an approval would become a decision. A missing or stale fact refuses.
 //!
-//! The charter gives every number as one word, `rule <cluster|*> <name> <word>`. Rules that need no
-//! number are always in force; a rule whose number is missing is not.
+//! The charter sets values with `rule <cluster|*> <name> <word>`. A rule without a parameter always
+//! applies; one whose value is missing does not.
 //!
 //! | rule | word | refuses |
 //! |--|--|--|
-//! | `abandon-wait` | | an abandon before nobody can start what it abandons |
-//! | `backup-pinned` | | deleting what a waiting decision needs; restoring what nobody named |
+//! | `abandon-wait` | | an abandon while the decision can still start |
+//! | `backup-pinned` | | deleting what a waiting decision needs; restoring a backup that was not named |
 //! | `ban-cap` | `<bans>` | more banned peers than that at once |
 //! | `executor-silent` | | a decision for an agent without a fresh observation |
 //! | `fail-closed` | | declare-dead where the gates fail open |
@@ -19,13 +18,13 @@
 //! | `grace` | `<ms>` | (how long silence must last before it may count; max-age where missing) |
 //! | `held` | | anything by an agent that keeps its member stopped |
 //! | `hold` | `<ms>` | an automatic action so soon after it was proposed |
-//! | `ladder` | | an attempt of a playbook out of its order, before its pause, or after people were asked |
+//! | `ladder` | | an attempt of a playbook out of its order, before its pause, or after escalation |
 //! | `left-alone` | | automation on a target after an abandon, or while it is out of service |
 //! | `min-healthy` | `<members>` or `<share>%` | taking a healthy member out below that |
 //! | `once-open` | | declare-dead where an earlier charter let the gates fail open |
 //! | `one-survivor` | | a second survivor, unless the first is listed dead |
 //! | `operators-first` | | automation, while an operator's approved proposal is about to need the slot |
-//! | `partition-not-death` | | treating a member as dead that only does not answer, or was heard |
+//! | `partition-not-death` | | treating a member as dead that is only unreachable, or was seen alive |
 //! | `pause` | | anything not yet started, while operators paused |
 //! | `planned` | | a planned restart that no operator has approved |
 //! | `quorum` | `majority` or `bft` | (how the guarded system forms its quorum; version 2) |
@@ -34,7 +33,7 @@
 //! | `starting` | | restarting a member whose agent reports that it is still starting |
 //! | `stop-proven` | | a stop or a proof of a dead or fenced member that no agent signs |
 //! | `stuck` | `<ms>` | (when a held slot raises an alarm; the decision's expiry where missing) |
-//! | `storm` | `<percent>/<ms>` | automation, while more are ill than that, and a while after |
+//! | `storm` | `<percent>/<ms>` | automation, while more are unhealthy than that, and a while after |
 //! | `survivor-known` | | a survivor that joined later, until an older member's agent has reported it |
 //! | `veto-window` | | a decision before its class's veto span is over |
 //! | `view-forward` | | forcing a view that is not ahead of every reported one |
@@ -69,7 +68,7 @@ mod survivor_known;
 mod veto_window;
 mod view_forward;
 
-pub(crate) use context::{Circumstances, Scene};
+pub(crate) use context::{Circumstances, Context};
 pub(crate) use executor_silent::is_silent;
 pub(crate) use operators_first::ends_soon;
 pub(crate) use partition_not_death::{grace_ends, heard_since};
@@ -82,7 +81,7 @@ use quorate_attest::operator_statement::Override;
 use crate::message::rejection::{Lift, Rejection, RuleRefused};
 
 /// A rule's name and its check.
-type Rule = (&'static str, fn(&Scene<'_>) -> Result<(), Refused>);
+type Rule = (&'static str, fn(&Context<'_>) -> Result<(), Refused>);
 
 /// The result of a failed check. [`refusals`] adds the rule's name and the proposal.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -109,30 +108,30 @@ impl Refused {
 
 /// All rules in display order, starting with those that need an operator.
 const RULES: &[Rule] = &[
-    ("fail-closed", fail_closed::judge),
-    ("once-open", once_open::judge),
-    ("one-survivor", one_survivor::judge),
-    ("survivor-known", survivor_known::judge),
-    ("partition-not-death", partition_not_death::judge),
-    ("stop-proven", stop_proven::judge),
-    ("left-alone", left_alone::judge),
-    ("executor-silent", executor_silent::judge),
-    ("held", held::judge),
+    ("fail-closed", fail_closed::check),
+    ("once-open", once_open::check),
+    ("one-survivor", one_survivor::check),
+    ("survivor-known", survivor_known::check),
+    ("partition-not-death", partition_not_death::check),
+    ("stop-proven", stop_proven::check),
+    ("left-alone", left_alone::check),
+    ("executor-silent", executor_silent::check),
+    ("held", held::check),
     ("planned", restart::planned),
     ("starting", restart::starting),
-    ("quorum-floor", quorum_floor::judge),
-    ("min-healthy", min_healthy::judge),
-    ("ban-cap", ban_cap::judge),
-    ("backup-pinned", backup_pinned::judge),
-    ("view-forward", view_forward::judge),
-    ("storm", storm::judge),
-    ("pause", pause::judge),
-    ("ladder", ladder::judge),
-    ("abandon-wait", abandon_wait::judge),
-    ("veto-window", veto_window::judge),
-    ("hold", hold::judge),
-    ("gap", gap::judge),
-    ("operators-first", operators_first::judge),
+    ("quorum-floor", quorum_floor::check),
+    ("min-healthy", min_healthy::check),
+    ("ban-cap", ban_cap::check),
+    ("backup-pinned", backup_pinned::check),
+    ("view-forward", view_forward::check),
+    ("storm", storm::check),
+    ("pause", pause::check),
+    ("ladder", ladder::check),
+    ("abandon-wait", abandon_wait::check),
+    ("veto-window", veto_window::check),
+    ("hold", hold::check),
+    ("gap", gap::check),
+    ("operators-first", operators_first::check),
 ];
 
 /// The rules that depend on observations, whose result a newer fact may change.
@@ -141,51 +140,51 @@ const ON_FACTS: &[&str] =
 
 /// The rules checked when a proposal is opened: neither time nor an operator changes their result,
 /// or the proposal itself cites their facts.
-const AT_THE_DOOR: &[&str] = &["fail-closed", "left-alone", "stop-proven", "view-forward"];
+const AT_OPENING: &[&str] = &["fail-closed", "left-alone", "stop-proven", "view-forward"];
 
 /// Returns the refusals of all rules that are not overridden.
-pub(crate) fn refusals(scene: &Scene<'_>) -> Vec<Rejection> {
-    judge(scene, |_| true)
+pub(crate) fn refusals(context: &Context<'_>) -> Vec<Rejection> {
+    check(context, |_| true)
 }
 
 /// Returns the refusals of the rules that depend on observations.
-pub(crate) fn refusals_on_facts(scene: &Scene<'_>) -> Vec<Rejection> {
-    judge(scene, |name| ON_FACTS.contains(&name))
+pub(crate) fn refusals_on_facts(context: &Context<'_>) -> Vec<Rejection> {
+    check(context, |name| ON_FACTS.contains(&name))
 }
 
 /// Returns the refusals of the rules that are checked at opening.
-pub(crate) fn refusals_at_the_door(scene: &Scene<'_>) -> Vec<Rejection> {
-    judge(scene, |name| AT_THE_DOOR.contains(&name))
+pub(crate) fn refusals_at_opening(context: &Context<'_>) -> Vec<Rejection> {
+    check(context, |name| AT_OPENING.contains(&name))
 }
 
 /// Returns the refusal of a declaration whose dead are not all observed, under rules version 1.
 /// `apply` does not check this in that version, so admission and cosigners do, and no override
 /// lifts it.
-pub(crate) fn unobserved_under_v1(scene: &Scene<'_>) -> Option<Rejection> {
-    if scene.ledger.is_v2() {
+pub(crate) fn unobserved_under_v1(context: &Context<'_>) -> Option<Rejection> {
+    if context.ledger.is_v2() {
         return None;
     }
-    let refused = named(scene, "partition-not-death", observed::judge(scene).err()?);
+    let refused = named(context, "partition-not-death", observed::check(context).err()?);
     Some(Rejection::from(RuleRefused { lifted_by: Lift::Nothing, ..refused }))
 }
 
-fn judge(scene: &Scene<'_>, applies: impl Fn(&str) -> bool) -> Vec<Rejection> {
+fn check(context: &Context<'_>, applies: impl Fn(&str) -> bool) -> Vec<Rejection> {
     RULES
         .iter()
         .filter(|(name, _)| applies(name))
-        .filter_map(|(name, judge)| Some((*name, judge(scene).err()?)))
-        .filter(|(name, _)| !scene.ledger.is_overridden(&scene.id, name, scene.now))
-        .map(|(name, refused)| Rejection::from(named(scene, name, refused)))
+        .filter_map(|(name, check)| Some((*name, check(context).err()?)))
+        .filter(|(name, _)| !context.ledger.is_overridden(&context.id, name, context.now))
+        .map(|(name, refused)| Rejection::from(named(context, name, refused)))
         .collect()
 }
 
-fn named(scene: &Scene<'_>, name: &'static str, refused: Refused) -> RuleRefused {
+fn named(context: &Context<'_>, name: &'static str, refused: Refused) -> RuleRefused {
     RuleRefused {
         rule: rule_name(name),
-        cluster: scene.proposal.cluster.clone(),
-        proposal: Some(scene.id),
+        cluster: context.proposal.cluster.clone(),
+        proposal: Some(context.id),
         facts: refused.facts,
-        next_allowed: refused.next_allowed.filter(|next| *next > scene.now),
+        next_allowed: refused.next_allowed.filter(|next| *next > context.now),
         lifted_by: lift(name),
     }
 }
@@ -224,7 +223,7 @@ mod tests {
         for (name, _) in RULES {
             assert_eq!(rule_name(name).as_str(), *name);
         }
-        for name in ON_FACTS.iter().chain(AT_THE_DOOR) {
+        for name in ON_FACTS.iter().chain(AT_OPENING) {
             assert!(RULES.iter().any(|(rule, _)| rule == name), "{name}");
         }
         assert_eq!(lift("one-survivor"), Lift::Nothing);

@@ -8,20 +8,20 @@ use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 
 use crate::observation::seen;
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
     if mutant::is("cut-report-counts-as-silence") {
         return Ok(());
     }
-    let members = presumed_gone(scene);
+    let members = presumed_gone(context);
     if members.is_empty() {
         return Ok(());
     }
-    let (proposal, is_open) = (scene.proposal, scene.circumstances.opened.is_some());
-    for observe in scene.observations.signed().map(|signed| &signed.statement) {
+    let (proposal, is_open) = (context.proposal, context.circumstances.opened.is_some());
+    for observe in context.observations.signed().map(|signed| &signed.statement) {
         // Idle agents report only changes, so before the opening the survivor's report may be old.
-        let counts = scene.now.since(observe.observed) <= scene.freshness()
+        let counts = context.now.since(observe.observed) <= context.freshness()
             || (!is_open && proposal.executor.contains(&observe.agent));
         if observe.cluster == proposal.cluster
             && counts
@@ -35,10 +35,10 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
 }
 
 /// Returns the members of which a sign of life would stop the proposal.
-fn presumed_gone(scene: &Scene<'_>) -> Vec<MemberId> {
-    let proposal = scene.proposal;
+fn presumed_gone(context: &Context<'_>) -> Vec<MemberId> {
+    let proposal = context.proposal;
     if !Declaration::declares(proposal) {
-        return scene.ledger.history().replaces(proposal).into_iter().collect();
+        return context.ledger.history().replaces(proposal).into_iter().collect();
     }
     let dead = proposal.params("dead").filter_map(|param| param.value.as_str().parse().ok());
     let proven = Declaration::hows(proposal).filter(|(_, how)| !matches!(how, How::Attest(_)));

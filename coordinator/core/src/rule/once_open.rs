@@ -4,11 +4,11 @@
 
 use quorate_attest::declaration::Declaration;
 
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let cluster = &scene.proposal.cluster;
-    if !Declaration::declares(scene.proposal) || !scene.ledger.history().was_open(cluster) {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let cluster = &context.proposal.cluster;
+    if !Declaration::declares(context.proposal) || !context.ledger.history().was_open(cluster) {
         return Ok(());
     }
     Err(Refused::because("gate", "open under an earlier charter"))

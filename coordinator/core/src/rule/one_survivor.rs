@@ -6,12 +6,12 @@
 
 use quorate_attest::declaration::Declaration;
 
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let declaration = Declaration::of(scene.ledger.charter(), scene.proposal);
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let declaration = Declaration::of(context.ledger.charter(), context.proposal);
     let Some(declaration) = declaration.ok().flatten() else { return Ok(()) };
-    let Some(former) = scene.ledger.survivor(&scene.proposal.cluster) else { return Ok(()) };
+    let Some(former) = context.ledger.survivor(&context.proposal.cluster) else { return Ok(()) };
     if former.makes_way(&declaration) {
         Ok(())
     } else {

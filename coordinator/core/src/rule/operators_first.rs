@@ -5,11 +5,11 @@
 //! waiting for the very repair that automation proposes.
 
 use crate::message::rejection::Rejection;
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    match scene.circumstances.operators_next {
-        Some(proposal) if !scene.has_operator() => Err(Refused::because("proposal", proposal)),
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    match context.circumstances.operators_next {
+        Some(proposal) if !context.has_operator() => Err(Refused::because("proposal", proposal)),
         Some(_) | None => Ok(()),
     }
 }

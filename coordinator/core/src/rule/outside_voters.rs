@@ -8,7 +8,7 @@ use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 
 use crate::observation::Seen;
-use crate::rule::Scene;
+use crate::rule::Context;
 
 /// The voters outside the charter.
 #[derive(Debug, Clone, Copy, Default)]
@@ -23,15 +23,15 @@ pub(super) struct OutsideVoters {
 ///
 /// One report makes a voter count towards the quorum's size, unless it comes from the target's agent,
 /// which cannot block. A voter works only if more than half of the agents say so.
-pub(super) fn count(scene: &Scene<'_>, target: &str) -> OutsideVoters {
-    let (charter, cluster) = (scene.charter(), &scene.proposal.cluster);
+pub(super) fn count(context: &Context<'_>, target: &str) -> OutsideVoters {
+    let (charter, cluster) = (context.charter(), &context.proposal.cluster);
     if !charter.is_v2() || mutant::is("outside-voters-not-counted") {
         return OutsideVoters::default();
     }
-    let dead = scene.ledger.tombstoned(cluster);
+    let dead = context.ledger.tombstoned(cluster);
     // For each name: whether it counts as a voter, and how many agents saw it work.
     let mut reported: BTreeMap<MemberId, (bool, usize)> = BTreeMap::new();
-    for observe in scene.observations.fresh(cluster, scene.freshness(), scene.now) {
+    for observe in context.observations.fresh(cluster, context.freshness(), context.now) {
         let agent = charter.agent(&observe.agent).filter(|line| !dead.contains(&line.member));
         let Some(agent) = agent else { continue };
         for fact in observe.fact.iter().filter(|fact| fact.key.as_str() == "voter") {
@@ -45,7 +45,7 @@ pub(super) fn count(scene: &Scene<'_>, target: &str) -> OutsideVoters {
     reported.retain(|name, (is_voter, _)| *is_voter && charter.member(cluster, name).is_none());
     let agents = charter.agents(cluster).filter(|line| !dead.contains(&line.member)).count();
     let works = |(name, (_, up)): &(&MemberId, &(bool, usize))| {
-        name.as_str() != target && up * 2 > agents && scene.outages_of(name).next().is_none()
+        name.as_str() != target && up * 2 > agents && context.outages_of(name).next().is_none()
     };
     OutsideVoters { voters: reported.len(), left: reported.iter().filter(works).count() }
 }

@@ -14,79 +14,79 @@ use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
 
 use crate::observation::{Health, Seen, seen};
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    if scene.ledger.is_v2() {
-        super::observed::judge(scene)?;
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    if context.ledger.is_v2() {
+        super::observed::check(context)?;
     }
-    if Declaration::declares(scene.proposal) {
-        let exempt = exempt_from_grace(scene);
-        for member in listed(scene, "dead") {
-            no_sign_of_life(scene, &member)?;
+    if Declaration::declares(context.proposal) {
+        let exempt = exempt_from_grace(context);
+        for member in listed(context, "dead") {
+            no_sign_of_life(context, &member)?;
             if !exempt.contains(&member) {
-                silent(scene, &member)?;
+                silent(context, &member)?;
             }
         }
-        return every_other_agent_has_reported(scene);
+        return every_other_agent_has_reported(context);
     }
-    if scene.proposal.kind == Kind::Readmit {
-        return super::replacement::judge(scene);
+    if context.proposal.kind == Kind::Readmit {
+        return super::replacement::check(context);
     }
-    if !matches!(scene.proposal.kind, Kind::RemoveMember | Kind::Failover) {
+    if !matches!(context.proposal.kind, Kind::RemoveMember | Kind::Failover) {
         return Ok(());
     }
-    let Some(member) = scene.proposal.target_member() else { return Ok(()) };
-    match scene.health(&member) {
+    let Some(member) = context.proposal.target_member() else { return Ok(()) };
+    match context.health(&member) {
         Health::Healthy | Health::Down => Ok(()),
-        Health::Unreachable | Health::Unknown => silent(scene, &member),
+        Health::Unreachable | Health::Unknown => silent(context, &member),
     }
 }
 
 /// Returns a member listed as dead that was seen after the declaration was opened, which ends it. A
 /// live member must be listed as fenced, in another declaration.
-pub(crate) fn heard_since(scene: &Scene<'_>, opened: LogTime) -> Option<(MemberId, LogTime)> {
-    let overridden = scene.ledger.is_overridden(&scene.id, "partition-not-death", scene.now);
-    if overridden || !Declaration::declares(scene.proposal) {
+pub(crate) fn heard_since(context: &Context<'_>, opened: LogTime) -> Option<(MemberId, LogTime)> {
+    let overridden = context.ledger.is_overridden(&context.id, "partition-not-death", context.now);
+    if overridden || !Declaration::declares(context.proposal) {
         return None;
     }
-    listed(scene, "dead").into_iter().find_map(|member| {
-        let heard = scene.observations.silent_since(&scene.proposal.cluster, &member)?;
+    listed(context, "dead").into_iter().find_map(|member| {
+        let heard = context.observations.silent_since(&context.proposal.cluster, &member)?;
         (heard > opened).then_some((member, heard))
     })
 }
 
 /// Returns when the last grace of a declaration's dead ends, if they stay silent.
-pub(crate) fn grace_ends(scene: &Scene<'_>) -> LogTime {
-    let exempt = exempt_from_grace(scene);
-    let waiting = listed(scene, "dead").into_iter().filter(|member| !exempt.contains(member));
-    let ends = waiting.filter_map(|member| silent(scene, &member).err()?.next_allowed);
-    ends.max().unwrap_or(scene.now)
+pub(crate) fn grace_ends(context: &Context<'_>) -> LogTime {
+    let exempt = exempt_from_grace(context);
+    let waiting = listed(context, "dead").into_iter().filter(|member| !exempt.contains(member));
+    let ends = waiting.filter_map(|member| silent(context, &member).err()?.next_allowed);
+    ends.max().unwrap_or(context.now)
 }
 
 /// Returns the members that need not be silent for the grace. Under version 2 a signed stop or a
 /// fencing proof, which `stop-proven` checks, replaces it.
-fn exempt_from_grace(scene: &Scene<'_>) -> BTreeSet<MemberId> {
-    if !scene.charter().is_v2() {
+fn exempt_from_grace(context: &Context<'_>) -> BTreeSet<MemberId> {
+    if !context.charter().is_v2() {
         return BTreeSet::new();
     }
-    let hows = Declaration::hows(scene.proposal);
+    let hows = Declaration::hows(context.proposal);
     let proven = hows.filter(|(_, how)| matches!(how, How::Stop(_) | How::Proof(_)));
     proven.map(|(member, _)| member).collect()
 }
 
-fn listed(scene: &Scene<'_>, set: &str) -> Vec<MemberId> {
-    scene.proposal.params(set).filter_map(|param| param.value.as_str().parse().ok()).collect()
+fn listed(context: &Context<'_>, set: &str) -> Vec<MemberId> {
+    context.proposal.params(set).filter_map(|param| param.value.as_str().parse().ok()).collect()
 }
 
-fn no_sign_of_life(scene: &Scene<'_>, member: &MemberId) -> Result<(), Refused> {
-    let cluster = &scene.proposal.cluster;
-    let mut fresh = scene.observations.fresh(cluster, scene.freshness(), scene.now);
+fn no_sign_of_life(context: &Context<'_>, member: &MemberId) -> Result<(), Refused> {
+    let cluster = &context.proposal.cluster;
+    let mut fresh = context.observations.fresh(cluster, context.freshness(), context.now);
     match fresh.find(|observe| seen(observe, member) == Some(Seen::Up)) {
         Some(observe) => {
             let stale = observe
                 .observed
-                .saturating_add(scene.freshness())
+                .saturating_add(context.freshness())
                 .saturating_add(Span::from_millis(1));
             Err(Refused::because("who", member)
                 .and("seen_by", &observe.agent)
@@ -97,14 +97,14 @@ fn no_sign_of_life(scene: &Scene<'_>, member: &MemberId) -> Result<(), Refused> 
     }
 }
 
-fn silent(scene: &Scene<'_>, member: &MemberId) -> Result<(), Refused> {
-    let grace = scene.grace();
-    let silence = scene.observations.counts_silent_since(&scene.proposal.cluster, member);
+fn silent(context: &Context<'_>, member: &MemberId) -> Result<(), Refused> {
+    let grace = context.grace();
+    let silence = context.observations.counts_silent_since(&context.proposal.cluster, member);
     let Some(since) = silence else {
         return Err(Refused::because("who", member).and("silent_since", "never watched"));
     };
     let allowed = since.saturating_add(grace);
-    if scene.now >= allowed || mutant::is("silence-not-waited-for") {
+    if context.now >= allowed || mutant::is("silence-not-waited-for") {
         return Ok(());
     }
     Err(Refused::because("who", member)
@@ -113,17 +113,17 @@ fn silent(scene: &Scene<'_>, member: &MemberId) -> Result<(), Refused> {
         .until(allowed))
 }
 
-fn every_other_agent_has_reported(scene: &Scene<'_>) -> Result<(), Refused> {
-    let cluster = &scene.proposal.cluster;
-    let dead = listed(scene, "dead");
-    let tombstoned = scene.ledger.tombstoned(cluster);
-    for agent in scene.charter().agents(cluster) {
+fn every_other_agent_has_reported(context: &Context<'_>) -> Result<(), Refused> {
+    let cluster = &context.proposal.cluster;
+    let dead = listed(context, "dead");
+    let tombstoned = context.ledger.tombstoned(cluster);
+    for agent in context.charter().agents(cluster) {
         if dead.contains(&agent.member) || tombstoned.contains(&agent.member) {
             continue;
         }
-        let reported = scene
+        let reported = context
             .observations
-            .fresh(cluster, scene.freshness(), scene.now)
+            .fresh(cluster, context.freshness(), context.now)
             .any(|observe| observe.agent == *agent.key.name());
         if !reported {
             return Err(Refused::because("who", &agent.member)

@@ -4,13 +4,13 @@
 
 use quorate_attest::remediation::Kind;
 
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    if scene.proposal.kind == Kind::Abandon {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    if context.proposal.kind == Kind::Abandon {
         return Ok(());
     }
-    let pauses = scene.ledger.pauses(&scene.proposal.cluster, scene.now);
+    let pauses = context.ledger.pauses(&context.proposal.cluster, context.now);
     let Some(first) = pauses.first() else { return Ok(()) };
     let refused = Refused::because("pauses", pauses.len()).and("reason", &first.reason);
     // All pauses must end, and one without an expiry needs an operator.

@@ -1,31 +1,31 @@
-//! `quorum-floor`: what stays must be a quorum of the guarded system (*floor*).
+//! `quorum-floor`: the remaining members must be a quorum of the guarded system (*floor*).
 //!
-//! A removal is judged by the voters that remain after it, every other action by the roster as it
-//! is. Removing a member that does not work also shrinks the majority, so it is always judged.
+//! A removal is checked against the voters after it, and any other action against the current
+//! roster. Removing an unhealthy member also changes the majority, so removals are always checked.
 
 use quorate_attest::charter::QuorumKind;
 use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
 
 use crate::rule::floor::{self, Takes};
-use crate::rule::{Refused, Scene, outside_voters};
+use crate::rule::{Context, Refused, outside_voters};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let proposal = scene.proposal;
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let proposal = context.proposal;
     if proposal.kind == Kind::IsolateMember && proposal.target_member().is_none() {
-        // A region, or whoever holds a key: nobody can count what is left.
+        // The target is a region or a key, so the remaining members cannot be counted.
         return Err(Refused::because("target", &proposal.target).and("names", "no one member"));
     }
-    let Some(floor) = floor::of(scene) else { return Ok(()) };
-    let is_removal = scene.proposal.kind == Kind::RemoveMember;
+    let Some(floor) = floor::of(context) else { return Ok(()) };
+    let is_removal = context.proposal.kind == Kind::RemoveMember;
     // A replacement removes the old member first, for which the others must be a quorum.
     if floor.takes == Takes::Nothing && !is_removal && proposal.kind != Kind::Readmit {
         return Ok(());
     }
-    let outside = outside_voters::count(scene, &floor.target);
+    let outside = outside_voters::count(context, &floor.target);
     let voters = (floor.voters + outside.voters).saturating_sub(usize::from(is_removal));
     let left = floor.left + outside.left;
-    let mut kind = scene.charter().quorum_kind(&proposal.cluster);
+    let mut kind = context.charter().quorum_kind(&proposal.cluster);
     if mutant::is("bft-floor-is-a-majority") {
         kind = QuorumKind::Majority;
     }

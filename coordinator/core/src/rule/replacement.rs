@@ -5,28 +5,28 @@
 //! report proves nothing. Only silence for the grace counts, or an operator's hold.
 
 use crate::observation::{Seen, seen, stopped};
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let Some(member) = scene.ledger.history().replaces(scene.proposal) else { return Ok(()) };
-    let (cluster, observations) = (&scene.proposal.cluster, scene.observations);
-    let mut fresh = observations.fresh(cluster, scene.freshness(), scene.now);
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let Some(member) = context.ledger.history().replaces(context.proposal) else { return Ok(()) };
+    let (cluster, observations) = (&context.proposal.cluster, context.observations);
+    let mut fresh = observations.fresh(cluster, context.freshness(), context.now);
     if let Some(alive) = fresh.find(|observe| seen(observe, &member) == Some(Seen::Up)) {
         return Err(Refused::because("who", &member)
             .and("seen_up_by", &alive.agent)
             .and("when", alive.observed.utc()));
     }
     let is_held =
-        scene.charter().agents(cluster).filter(|line| line.member == member).any(|line| {
+        context.charter().agents(cluster).filter(|line| line.member == member).any(|line| {
             observations.latest(line.key.name()).is_some_and(|it| stopped(it, &member).is_some())
         });
-    let since = observations.counts_silent_since(cluster, &member).unwrap_or(scene.now);
-    let allowed = since.saturating_add(scene.grace());
-    if is_held || scene.now >= allowed {
+    let since = observations.counts_silent_since(cluster, &member).unwrap_or(context.now);
+    let allowed = since.saturating_add(context.grace());
+    if is_held || context.now >= allowed {
         return Ok(());
     }
     Err(Refused::because("who", &member)
         .and("silent_since", since.utc())
-        .and("grace", scene.grace().words())
+        .and("grace", context.grace().words())
         .until(allowed))
 }

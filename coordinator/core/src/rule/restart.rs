@@ -4,12 +4,12 @@ use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
 
 use crate::observation::is_starting;
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
 /// `planned`: observers alone never restart a member that works (*authority*).
-pub(super) fn planned(scene: &Scene<'_>) -> Result<(), Refused> {
-    let applies = scene.ledger.is_v2() && scene.proposal.is_planned_restart();
-    if !applies || scene.has_operator() || mutant::is("planned-restart-without-operator") {
+pub(super) fn planned(context: &Context<'_>) -> Result<(), Refused> {
+    let applies = context.ledger.is_v2() && context.proposal.is_planned_restart();
+    if !applies || context.has_operator() || mutant::is("planned-restart-without-operator") {
         return Ok(());
     }
     Err(Refused::because("missing", "an operator's approval"))
@@ -17,13 +17,13 @@ pub(super) fn planned(scene: &Scene<'_>) -> Result<(), Refused> {
 
 /// `starting`: a member is not restarted while its own agent reports that it is still starting,
 /// unless the restart is planned.
-pub(super) fn starting(scene: &Scene<'_>) -> Result<(), Refused> {
-    let proposal = scene.proposal;
-    if !scene.ledger.is_v2() || proposal.kind != Kind::Restart || proposal.is_planned_restart() {
+pub(super) fn starting(context: &Context<'_>) -> Result<(), Refused> {
+    let proposal = context.proposal;
+    if !context.ledger.is_v2() || proposal.kind != Kind::Restart || proposal.is_planned_restart() {
         return Ok(());
     }
     let Some(member) = proposal.target_member() else { return Ok(()) };
-    let mut fresh = scene.observations.fresh(&proposal.cluster, scene.freshness(), scene.now);
+    let mut fresh = context.observations.fresh(&proposal.cluster, context.freshness(), context.now);
     if fresh.any(|it| proposal.executor.contains(&it.agent) && is_starting(it, &member)) {
         return Err(Refused::because("who", member));
     }

@@ -14,20 +14,20 @@ use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::log_time::Span;
 
 use crate::observation::{Seen, fenced, seen, stopped};
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    if !Declaration::declares(scene.proposal) {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    if !Declaration::declares(context.proposal) {
         return Ok(());
     }
-    for (member, how) in Declaration::hows(scene.proposal) {
+    for (member, how) in Declaration::hows(context.proposal) {
         let (missing, standing) = match how {
             How::Attest(_) => continue,
-            How::Stop(digest) => ("stop", unless_among(digest, stop_of(scene, &member))),
-            How::Proof(digest) => ("proof", unless_among(digest, proofs_of(scene, &member))),
+            How::Stop(digest) => ("stop", unless_among(digest, stop_of(context, &member))),
+            How::Proof(digest) => ("proof", unless_among(digest, proofs_of(context, &member))),
         };
         let Some(standing) = standing else {
-            unseen(scene, &member)?;
+            unseen(context, &member)?;
             continue;
         };
         return Err(Refused::because("who", member)
@@ -38,9 +38,9 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
 }
 
 /// Refuses if the member was seen alive recently, which contradicts the stop.
-fn unseen(scene: &Scene<'_>, member: &MemberId) -> Result<(), Refused> {
-    let window = scene.freshness();
-    let mut fresh = scene.observations.fresh(&scene.proposal.cluster, window, scene.now);
+fn unseen(context: &Context<'_>, member: &MemberId) -> Result<(), Refused> {
+    let window = context.freshness();
+    let mut fresh = context.observations.fresh(&context.proposal.cluster, window, context.now);
     let Some(alive) = fresh.find(|observe| seen(observe, member) == Some(Seen::Up)) else {
         return Ok(());
     };
@@ -56,25 +56,25 @@ fn unless_among(named: Digest, standing: Vec<Digest>) -> Option<Option<Digest>> 
     (!standing.contains(&named)).then(|| standing.first().copied())
 }
 
-fn stop_of(scene: &Scene<'_>, member: &MemberId) -> Vec<Digest> {
-    let agents = scene.charter().agents(&scene.proposal.cluster);
+fn stop_of(context: &Context<'_>, member: &MemberId) -> Vec<Digest> {
+    let agents = context.charter().agents(&context.proposal.cluster);
     agents
         .filter(|agent| agent.member == *member)
-        .filter_map(|agent| stopped(scene.observations.latest(agent.key.name())?, member))
+        .filter_map(|agent| stopped(context.observations.latest(agent.key.name())?, member))
         .collect()
 }
 
-fn proofs_of(scene: &Scene<'_>, member: &MemberId) -> Vec<Digest> {
-    let cluster = &scene.proposal.cluster;
-    let tombstoned = scene.ledger.tombstoned(cluster);
+fn proofs_of(context: &Context<'_>, member: &MemberId) -> Vec<Digest> {
+    let cluster = &context.proposal.cluster;
+    let tombstoned = context.ledger.tombstoned(cluster);
     let counts = |agent| {
-        let line = scene.charter().agent(agent);
+        let line = context.charter().agent(agent);
         line.is_some_and(|line| line.cluster == *cluster && !tombstoned.contains(&line.member))
     };
     // Idle agents report only changes, so at opening their newest observation counts at any age.
-    let is_open = scene.circumstances.opened.is_some();
-    let window = if is_open { scene.freshness() } else { Span::from_millis(u64::MAX) };
-    let said = scene.observations.fresh(cluster, window, scene.now);
+    let is_open = context.circumstances.opened.is_some();
+    let window = if is_open { context.freshness() } else { Span::from_millis(u64::MAX) };
+    let said = context.observations.fresh(cluster, window, context.now);
     let proving = said.filter(|seen| fenced(seen, member).next().is_some() && counts(&seen.agent));
     proving.flat_map(|seen| fenced(seen, member)).collect()
 }

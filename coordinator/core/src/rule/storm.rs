@@ -6,23 +6,23 @@ use quorate_attest::log_time::LogTime;
 
 use crate::ledger::{Ledger, parse_storm};
 use crate::observation::{Health, Observations};
-use crate::rule::context::{Beliefs, roster};
-use crate::rule::{Refused, Scene};
+use crate::rule::context::{HealthView, roster};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let Some(word) = scene.word("storm") else { return Ok(()) };
-    if !scene.is_automatic() || scene.has_operator() {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let Some(word) = context.word("storm") else { return Ok(()) };
+    if !context.is_automatic() || context.has_operator() {
         return Ok(());
     }
     let Some((percent, quiet)) = parse_storm(word) else {
         return Err(Refused::because("unreadable", word));
     };
-    let cluster = &scene.proposal.cluster;
-    if is_stormy(scene.ledger, cluster, scene.observations, scene.now) {
+    let cluster = &context.proposal.cluster;
+    if is_stormy(context.ledger, cluster, context.observations, context.now) {
         return Err(Refused::because("unhealthy_over_percent", percent));
     }
-    match scene.observations.last_storm(cluster).map(|last| (last, last.saturating_add(quiet))) {
-        Some((last, over)) if scene.now < over => {
+    match context.observations.last_storm(cluster).map(|last| (last, last.saturating_add(quiet))) {
+        Some((last, over)) if context.now < over => {
             Err(Refused::because("last_storm", last.utc()).and("quiet", quiet.words()).until(over))
         }
         Some(_) | None => Ok(()),
@@ -39,10 +39,10 @@ pub(crate) fn is_stormy(
     let word = ledger.charter().rule(cluster, "storm").map(Word::as_str);
     let Some((percent, _)) = word.and_then(parse_storm) else { return false };
     let members = roster(ledger, cluster);
-    let beliefs = Beliefs::new(ledger, observations, cluster, now);
+    let health_view = HealthView::new(ledger, observations, cluster, now);
     let ill = members
         .iter()
-        .filter(|member| match beliefs.of(member) {
+        .filter(|member| match health_view.of(member) {
             Health::Down | Health::Unreachable => true,
             Health::Healthy | Health::Unknown => false,
         })

@@ -4,7 +4,7 @@ use quorate_attest::remediation::Kind;
 
 use crate::ledger::Outage;
 use crate::observation::Health;
-use crate::rule::Scene;
+use crate::rule::Context;
 
 /// The purpose of an action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, borsh::BorshSerialize, borsh::BorshDeserialize)]
@@ -16,26 +16,26 @@ pub(crate) enum Need {
 }
 
 /// Derives the purpose from the facts at opening.
-pub(crate) fn need(scene: &Scene<'_>) -> Need {
-    let Some(target) = scene.proposal.target_member() else { return Need::Deliberate };
-    match scene.health(&target) {
+pub(crate) fn need(context: &Context<'_>) -> Need {
+    let Some(target) = context.proposal.target_member() else { return Need::Deliberate };
+    match context.health(&target) {
         Health::Down | Health::Unreachable => Need::ToRepair,
         Health::Healthy | Health::Unknown => Need::Deliberate,
     }
 }
 
 /// Returns the reason why the action is no longer needed, if there is one.
-pub(crate) fn already_so(scene: &Scene<'_>, need: Need) -> Option<String> {
-    let (kind, target) = (scene.proposal.kind, &scene.proposal.target);
-    let mut outages = scene.outages.of(&scene.proposal.cluster, scene.now);
+pub(crate) fn already_so(context: &Context<'_>, need: Need) -> Option<String> {
+    let (kind, target) = (context.proposal.kind, &context.proposal.target);
+    let mut outages = context.outages.of(&context.proposal.cluster, context.now);
     // An uncertain outage may be retried, unless it has a TTL, whose undo would be dropped.
     if outages.any(|(out, by, outage)| out == target && by == kind && outage != Outage::InDoubt) {
         return Some(format!("{target} is already out"));
     }
     // Restoring is idempotent, and the count never makes it needless: the count ends with the TTL,
     // but the outage only when an agent has undone it.
-    let member = scene.proposal.target_member()?;
-    let works_again = need == Need::ToRepair && scene.health(&member) == Health::Healthy;
+    let member = context.proposal.target_member()?;
+    let works_again = need == Need::ToRepair && context.health(&member) == Health::Healthy;
     (works_again && is_for_the_broken(kind)).then(|| format!("{target} works again"))
 }
 

@@ -10,18 +10,18 @@ use quorate_attest::id::KeyName;
 use quorate_attest::mutant;
 use quorate_attest::number::LeafIndex;
 
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let (history, cluster) = (scene.ledger.history(), &scene.proposal.cluster);
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let (history, cluster) = (context.ledger.history(), &context.proposal.cluster);
     // The index is always 0 under version 1.
     if history.roster_index(cluster) == LeafIndex::MIN || mutant::is("unknown-member-survives") {
         return Ok(());
     }
-    let declaration = Declaration::of(scene.charter(), scene.proposal);
+    let declaration = Declaration::of(context.charter(), context.proposal);
     let Some(Declaration { survivor, .. }) = declaration.ok().flatten() else { return Ok(()) };
-    let dead = scene.ledger.tombstoned(cluster);
-    let agents = scene.charter().agents(cluster);
+    let dead = context.ledger.tombstoned(cluster);
+    let agents = context.charter().agents(cluster);
     let mut agents: Vec<_> = agents
         .filter(|line| line.member == survivor || !dead.contains(&line.member))
         .map(|line| (history.joined_at(line.key.name()), line.key.name(), &line.member))
@@ -31,8 +31,8 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
     let mut known_through = agents.first().map_or(LeafIndex::MIN, |(joined, ..)| *joined);
     for (joined, agent, member) in agents {
         if joined <= known_through {
-            known_through = known_through.max(reported(scene, agent));
-        } else if *member == survivor && scene.proposal.executor.contains(agent) {
+            known_through = known_through.max(reported(context, agent));
+        } else if *member == survivor && context.proposal.executor.contains(agent) {
             return Err(Refused::because("survivor", &survivor).and("joined-at-leaf", joined).and(
                 "needs",
                 "a report from the agent of an older member: start that agent, or erase the older \
@@ -44,8 +44,8 @@ pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
 }
 
 /// Returns the roster index in the agent's newest observation, however old that is.
-fn reported(scene: &Scene<'_>, agent: &KeyName) -> LeafIndex {
-    let facts = scene.observations.latest(agent).into_iter().flat_map(|observe| &observe.fact);
+fn reported(context: &Context<'_>, agent: &KeyName) -> LeafIndex {
+    let facts = context.observations.latest(agent).into_iter().flat_map(|observe| &observe.fact);
     let mut indexes = facts.filter(|fact| fact.key.as_str() == "roster");
     indexes.find_map(|fact| fact.value.as_str().parse().ok()).unwrap_or(LeafIndex::MIN)
 }

@@ -3,26 +3,27 @@
 
 use quorate_attest::history::excludes;
 
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    let Some(policy) = scene.charter().policy(&scene.proposal.cluster, scene.proposal.kind.class())
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    let Some(policy) =
+        context.charter().policy(&context.proposal.cluster, context.proposal.kind.class())
     else {
-        return Err(Refused::because("class", scene.proposal.kind.class()));
+        return Err(Refused::because("class", context.proposal.kind.class()));
     };
-    let Some(approved) = scene.circumstances.approved else {
+    let Some(approved) = context.circumstances.approved else {
         // Not approved yet: the window has not begun.
         return Ok(());
     };
     let over = approved.saturating_add(policy.veto);
-    let everybody_agrees = scene
+    let everybody_agrees = context
         .charter()
         .operator
         .iter()
         .map(|line| line.key.name())
-        .filter(|name| !excludes(scene.charter(), scene.proposal, name))
-        .all(|name| scene.is_approved_by(name));
-    if scene.now >= over || everybody_agrees {
+        .filter(|name| !excludes(context.charter(), context.proposal, name))
+        .all(|name| context.is_approved_by(name));
+    if context.now >= over || everybody_agrees {
         return Ok(());
     }
     Err(Refused::because("approved", approved.utc()).and("veto", policy.veto.words()).until(over))

@@ -6,22 +6,22 @@
 use quorate_attest::agent_statement::Observe;
 use quorate_attest::remediation::Kind;
 
-use crate::rule::{Refused, Scene};
+use crate::rule::{Context, Refused};
 
-pub(super) fn judge(scene: &Scene<'_>) -> Result<(), Refused> {
-    if scene.proposal.kind != Kind::ForceViewChange {
+pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
+    if context.proposal.kind != Kind::ForceViewChange {
         return Ok(());
     }
-    let number = |key| scene.proposal.single(key)?.value.as_str().parse::<u64>().ok();
-    let cluster = &scene.proposal.cluster;
-    let known = scene.observations.signed().map(|signed| &signed.statement);
+    let number = |key| context.proposal.single(key)?.value.as_str().parse::<u64>().ok();
+    let cluster = &context.proposal.cluster;
+    let known = context.observations.signed().map(|signed| &signed.statement);
     if known.filter(|observe| observe.cluster == *cluster).flat_map(views).next().is_none() {
         return match number("height") {
             Some(_) => Ok(()),
             None => Err(Refused::because("missing", "param height <number>")),
         };
     }
-    let fresh = scene.observations.fresh(cluster, scene.freshness(), scene.now);
+    let fresh = context.observations.fresh(cluster, context.freshness(), context.now);
     let reported = fresh.flat_map(views).max();
     match (number("view"), reported) {
         (Some(asked), Some(reported)) if asked > reported => Ok(()),

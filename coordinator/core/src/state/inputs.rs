@@ -20,7 +20,7 @@ use crate::rule::Need;
 
 /// The inputs of one decision.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-pub struct Grounds {
+pub struct DecisionInputs {
     number: DecisionNumber,
     time: LogTime,
     need: Need,
@@ -32,9 +32,9 @@ pub struct Grounds {
 /// The decision no longer runs, or its inputs are unknown, so it cannot be checked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("this coordinator does not have the decision's inputs")]
-pub struct NoGrounds;
+pub struct InputsMissing;
 
-impl Grounds {
+impl DecisionInputs {
     /// Captures a cluster's state before the decision's leaf changes it.
     pub(crate) fn take(
         (cluster, number, time): (&ClusterId, DecisionNumber, LogTime),

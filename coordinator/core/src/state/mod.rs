@@ -30,7 +30,7 @@ use crate::observation::Observations;
 use crate::proposal::open::OpenProposals;
 use crate::proposal::{OPEN_PER_CLUSTER, OPEN_PER_PROPOSER, OpenProposal};
 use crate::state::claim::Claims;
-use crate::state::inputs::Grounds;
+use crate::state::inputs::DecisionInputs;
 use crate::state::refusal::Refusals;
 use crate::state::request::Requests;
 use crate::state::v2::V2;
@@ -68,7 +68,7 @@ pub struct State {
     /// Decisions whose alarm was raised.
     pub(crate) stuck: BTreeSet<(ClusterId, DecisionNumber)>,
     /// The inputs of each running decision, unaffected by later observations.
-    pub(crate) decided_on: Shared<BTreeMap<ClusterId, Grounds>>,
+    pub(crate) decided_on: Shared<BTreeMap<ClusterId, DecisionInputs>>,
     pub(crate) v2: V2,
 }
 
@@ -163,7 +163,7 @@ impl State {
 
     /// Returns the inputs of a cluster's running decision.
     #[must_use]
-    pub fn decided_on(&self, cluster: &ClusterId) -> Option<&Grounds> {
+    pub fn decided_on(&self, cluster: &ClusterId) -> Option<&DecisionInputs> {
         self.decided_on.get(cluster)
     }
 

@@ -15,9 +15,9 @@ use crate::message::outcome::Outcome;
 use crate::message::rejection::Rejection;
 
 /// The time for which an answer is cached, in log time.
-pub(crate) const WINDOW: Span = Span::from_secs(600);
+pub const WINDOW: Span = Span::from_secs(600);
 /// The most cached answers. The oldest is evicted first.
-pub(crate) const MAX: usize = 4_096;
+pub const MAX: usize = 4_096;
 
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 struct Answer {

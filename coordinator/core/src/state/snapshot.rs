@@ -33,8 +33,10 @@ pub enum SnapshotError {
         why: String,
     },
     /// The snapshot needs a newer rules version. The replica must stop.
-    #[error("the snapshot needs rules version {have}, but this coordinator supports up to \
-         {supported}; upgrade it")]
+    #[error(
+        "the snapshot needs rules version {have}, but this coordinator supports up to \
+         {supported}; upgrade it"
+    )]
     TooNew {
         /// The version in force.
         have: MachineVersion,

@@ -20,7 +20,7 @@ use quorate_attest::vote::{Veto, Vote};
 
 use crate::evaluate::Count;
 use crate::message::effect::{Alarm, Effect};
-use crate::message::outcome::{Novelty, Outcome, Standing};
+use crate::message::outcome::{Novelty, Outcome, ProposalStatus};
 use crate::message::rejection::Rejection;
 use crate::proposal::OPEN_FOR_MAX;
 use crate::step::Step;
@@ -166,7 +166,11 @@ impl Step<'_> {
 
     /// Updates the approval, or ends a lost proposal, after its votes changed. Votes and evidence
     /// do not change the electorate, so the caller's is reused.
-    fn recount(&mut self, id: ProposalId, electorate: &Electorate) -> Result<Standing, Rejection> {
+    fn recount(
+        &mut self,
+        id: ProposalId,
+        electorate: &Electorate,
+    ) -> Result<ProposalStatus, Rejection> {
         let open = self.state.open.get(&id).ok_or_else(|| self.closed(id))?;
         let count = Count::of(self.ledger()?, open, electorate);
         let is_lost = count.tally.is_lost();

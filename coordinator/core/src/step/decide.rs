@@ -24,7 +24,7 @@ use crate::message::outcome::Outcome;
 use crate::message::rejection::Rejection;
 use crate::proposal::{OpenProposal, fit};
 use crate::rule;
-use crate::state::inputs::Grounds;
+use crate::state::inputs::DecisionInputs;
 use crate::step::Step;
 
 /// The result of an unblocked approval.
@@ -62,18 +62,18 @@ impl Step<'_> {
             approved.sort_by_cached_key(|open| RandomState::new().hash_one(open.id()));
         }
         approved.into_iter().find_map(|open| {
-            let scene =
-                evaluate::scene(self.state, ledger, &self.state.observations, open, self.now());
+            let context =
+                evaluate::context(self.state, ledger, &self.state.observations, open, self.now());
             // Checked before the blockers: a sign of life ends a declaration.
-            if let Some((member, at)) = rule::heard_since(&scene, open.opened()) {
+            if let Some((member, at)) = rule::heard_since(&context, open.opened()) {
                 let why =
                     format!("member:{member}, listed as dead, was seen alive at {}", at.utc());
                 return Some((open.id(), Ripe::Supersede(why)));
             }
-            if !evaluate::blockers(&scene).is_empty() {
+            if !evaluate::blockers(&context).is_empty() {
                 return None;
             }
-            let ripe = match rule::already_so(&scene, open.need) {
+            let ripe = match rule::already_so(&context, open.need) {
                 Some(why) => Ripe::Supersede(why),
                 None => Ripe::Decide,
             };
@@ -95,7 +95,7 @@ impl Step<'_> {
             fit::approvals(ledger, open).ok_or(Rejection::UnknownProposal { proposal: id })?;
         let number = next_number(ledger, &proposal.cluster)?;
         let made = (&proposal.cluster, number, now);
-        let grounds = Grounds::take(made, ledger, &self.state.observations, open.need);
+        let grounds = DecisionInputs::take(made, ledger, &self.state.observations, open.need);
         let leaf = Leaf::Decision(Decision {
             origin: ledger.history().origin().clone(),
             epoch: ledger.history().epoch(),
@@ -213,7 +213,7 @@ impl Step<'_> {
     }
 
     /// Updates the proposal's status in an answer after approvals were decided.
-    pub(crate) fn complete_standing(&self, mut outcome: Outcome) -> Outcome {
+    pub(crate) fn update_status(&self, mut outcome: Outcome) -> Outcome {
         if let Outcome::Voted { proposal, standing, .. }
         | Outcome::Opened { proposal, standing, .. } = &mut outcome
         {

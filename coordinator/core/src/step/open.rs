@@ -20,7 +20,7 @@ use crate::message::rejection::{Lift, Rejection, RuleRefused};
 use crate::proposal::{
     OPEN_FOR_MAX, OPEN_FOR_MIN, OPEN_PER_CLUSTER, OPEN_PER_PROPOSER, OpenProposal, fit,
 };
-use crate::rule::{self, Circumstances, Need, Scene, rule_name};
+use crate::rule::{self, Circumstances, Context, Need, rule_name};
 use crate::step::Step;
 
 /// The kind of proposer.
@@ -142,7 +142,7 @@ impl Step<'_> {
         if bars.is_full(&proposal.cluster) {
             return Err(Rejection::Overloaded {
                 cluster: proposal.cluster.clone(),
-                limit: Bars::MAX as u64,
+                limit: BARS_PER_CLUSTER as u64,
                 next_allowed: LogTime::MAX,
             });
         }
@@ -157,7 +157,7 @@ impl Step<'_> {
             .map_or(Span::ZERO, |policy| policy.veto);
         let decided = now.saturating_add(veto);
         let waits_end = if charter.keeps_start_window(proposal) {
-            decided.max(rule::grace_ends(&self.scene_of(proposal, id)?))
+            decided.max(rule::grace_ends(&self.context_of(proposal, id)?))
         } else {
             self.ledger()?.history().earliest_start(proposal, decided)
         };
@@ -182,9 +182,9 @@ impl Step<'_> {
             return Err(rejection);
         }
         check_readmission(ledger, proposal)?;
-        self.check_rung(proposal, id)?;
-        let scene = self.scene_of(proposal, id)?;
-        match rule::refusals_at_the_door(&scene).into_iter().next() {
+        self.check_attempt(proposal, id)?;
+        let context = self.context_of(proposal, id)?;
+        match rule::refusals_at_opening(&context).into_iter().next() {
             Some(rejection) => Err(rejection),
             None => Ok(()),
         }
@@ -192,7 +192,7 @@ impl Step<'_> {
 
     /// Rejects an attempt that was already made or can never be due, since it would block the
     /// target's next one. An attempt that only waits for its pause may open.
-    fn check_rung(&self, proposal: &Proposal, id: ProposalId) -> Result<(), Rejection> {
+    fn check_attempt(&self, proposal: &Proposal, id: ProposalId) -> Result<(), Rejection> {
         let why = match self.ledger()?.history().rung_due(proposal, self.now()) {
             Ok(()) | Err(RungNotDue::Pause { .. }) => return Ok(()),
             Err(why) => why,
@@ -231,16 +231,16 @@ impl Step<'_> {
     }
 
     fn need(&self, proposal: &Proposal, id: ProposalId) -> Result<Need, Rejection> {
-        Ok(rule::need(&self.scene_of(proposal, id)?))
+        Ok(rule::need(&self.context_of(proposal, id)?))
     }
 
     /// Returns the rules' context for a proposal that is not open yet.
-    fn scene_of<'s>(
+    fn context_of<'s>(
         &'s self,
         proposal: &'s Proposal,
         id: ProposalId,
-    ) -> Result<Scene<'s>, Rejection> {
-        Ok(Scene {
+    ) -> Result<Context<'s>, Rejection> {
+        Ok(Context {
             ledger: self.ledger()?,
             observations: &self.state.observations,
             outages: self.ledger()?.outages(),

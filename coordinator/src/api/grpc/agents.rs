@@ -19,7 +19,7 @@ use quorate_proto::{
 use tonic::{Request, Response, Status};
 
 use super::{Context, caller, own_text, parse, parse_optional, show};
-use crate::replica::handle::{Asked, ProposeError};
+use crate::replica::handle::{ProposeError, Submission};
 use crate::replica::{error, verify};
 
 /// The fact by which an agent takes a signed stop back.
@@ -69,7 +69,7 @@ impl Agents for Context {
         own_text(&caller, &claim.statement.agent)?;
         let cluster = claim.statement.cluster.clone();
         let body = Body::Claim(claim);
-        let asked = Asked {
+        let asked = Submission {
             body: body.clone(),
             caller: Some(caller.key_name()),
             request_id: super::request_id(&request.request_id)?,

@@ -147,5 +147,7 @@ async fn present(peer: u64, handle: &Handle, charter: Bytes) -> Result<PresentRe
     let mut client = peers.amendments(peer).map_err(|why| Status::unavailable(why.to_string()))?;
     let request = PresentRequest { envelope: Some(peers.desk().envelope(peer)), charter };
     let answer = timeout(ANSWER_WITHIN, client.present(request)).await;
-    answer.map_err(|_| Status::deadline_exceeded("the peer did not answer in time"))?.map(Response::into_inner)
+    answer
+        .map_err(|_| Status::deadline_exceeded("the peer did not answer in time"))?
+        .map(Response::into_inner)
 }

@@ -210,7 +210,7 @@ impl Automation for Context {
         let skip = usize::try_from(skip).unwrap_or(usize::MAX);
         let incidents = all.iter().skip(skip).take(page.size()).cloned().collect();
         let mut room = Room::of_page(page.size());
-        let incidents = self.with_ladders(incidents).await?.into_iter();
+        let incidents = self.with_playbooks(incidents).await?.into_iter();
         let incidents: Vec<_> = incidents.take_while(|shown| room.take(shown)).collect();
         let end = skip.saturating_add(incidents.len());
         let next_page_token = if end < all.len() && end > 0 {

@@ -182,10 +182,10 @@ fn live(machine: &Machine, cluster: &ClusterId, number: DecisionNumber) -> Live 
 }
 
 fn show(placed: &Placed, live: &Live, certified: u64, full: bool) -> pb::Decision {
-    let Placed { index, decision, bytes, story } = placed;
+    let Placed { index, decision, bytes, history } = placed;
     let proposal = &decision.proposal;
     let votes = decision.votes.lines.iter().map(|line| line.name.clone());
-    let (acknowledged_by, acknowledgement) = story.acknowledged.clone().unwrap_or_default();
+    let (acknowledged_by, acknowledgement) = history.acknowledged.clone().unwrap_or_default();
     pb::Decision {
         cluster: decision.cluster.to_string(),
         number: decision.number.get(),
@@ -205,31 +205,31 @@ fn show(placed: &Placed, live: &Live, certified: u64, full: bool) -> pb::Decisio
         leaf_index: *index,
         executions: executions(placed, live),
         approved_by: votes.collect(),
-        acknowledged: story.acknowledged.is_some(),
+        acknowledged: history.acknowledged.is_some(),
         acknowledged_by,
         acknowledgement,
         refused_by: Vec::new(),
         leaf: if full { bytes.clone() } else { Vec::new() },
         certificate: Vec::new(),
-        continued_by: story.continued_by.map_or(0, DecisionNumber::get),
+        continued_by: history.continued_by.map_or(0, DecisionNumber::get),
         ..pb::Decision::default()
     }
 }
 
 fn state(placed: &Placed, live: &Live, is_certified: bool) -> DecisionState {
-    let story = &placed.story;
-    if story.voided {
+    let history = &placed.history;
+    if history.voided {
         return DecisionState::Voided;
     }
-    if story.abandoned {
+    if history.abandoned {
         return DecisionState::Abandoned;
     }
-    if story.continued_by.is_some() {
+    if history.continued_by.is_some() {
         return DecisionState::Continued;
     }
     let executors = placed.decision.proposal.executor.len();
-    if !live.holds_slot && (!story.outcomes.is_empty() || executors == 0) {
-        return worst(story.outcomes.iter().map(|(_, report)| report.effect));
+    if !live.holds_slot && (!history.outcomes.is_empty() || executors == 0) {
+        return worst(history.outcomes.iter().map(|(_, report)| report.effect));
     }
     let is_open =
         |report: &Report| report.effect == Effect::Inconclusive || report.answer == Answer::Unknown;
@@ -237,7 +237,7 @@ fn state(placed: &Placed, live: &Live, is_certified: bool) -> DecisionState {
         return DecisionState::Inconclusive;
     }
     // The live state is read after the leaves: it may already have a report that they lack.
-    if !live.claims.is_empty() || !live.reports.is_empty() || !story.outcomes.is_empty() {
+    if !live.claims.is_empty() || !live.reports.is_empty() || !history.outcomes.is_empty() {
         return DecisionState::Executing;
     }
     if is_certified { DecisionState::Certified } else { DecisionState::Decided }
@@ -259,7 +259,7 @@ fn executions(placed: &Placed, live: &Live) -> Vec<pb::Execution> {
     let execution = |agent: &quorate_attest::id::KeyName| {
         let name = agent.to_string();
         let claim = live.claims.iter().find(|(of, _)| *of == name);
-        let leaf = placed.story.outcomes.iter().rev().find(|(_, report)| report.agent == *agent);
+        let leaf = placed.history.outcomes.iter().rev().find(|(_, report)| report.agent == *agent);
         let newest = live.reports.iter().rev().find(|report| report.agent == *agent);
         let report = leaf.map(|(_, report)| report).or(newest);
         pb::Execution {

@@ -29,11 +29,11 @@ const REFUSED: &str = "coordinators refused to certify it, because of a veto, a 
 
 impl Placed {
     fn reports(&self) -> impl Iterator<Item = &Report> {
-        self.story.outcomes.iter().map(|(_, report)| report)
+        self.history.outcomes.iter().map(|(_, report)| report)
     }
 
     fn is_answered(&self) -> bool {
-        self.story.outcomes.len() >= self.decision.proposal.executor.len()
+        self.history.outcomes.len() >= self.decision.proposal.executor.len()
     }
 
     /// Returns whether the decision after this one orders the rollback.
@@ -81,10 +81,10 @@ impl Context {
             let accepted = AcceptedLoss::of(&placed.decision.proposal);
             shown.outcome = format!("effective, accepted data loss: {accepted}");
         }
-        if let Some(cause) = placed.story.cancelled {
+        if let Some(cause) = placed.history.cancelled {
             shown.outcome = "cancelled".to_owned();
             causes.insert(0, cause.explain().to_owned());
-        } else if placed.story.voided {
+        } else if placed.history.voided {
             causes.insert(0, REFUSED.to_owned());
         }
         shown.cause = causes.join("; ");
@@ -99,8 +99,8 @@ impl Context {
             Some(report) if report.effect == Effect::Effective => None,
             Some(report) => self.recorded_notes(report).await.or(progress),
             None => {
-                let story = &placed.story;
-                let is_over = story.voided || story.abandoned || story.continued_by.is_some();
+                let history = &placed.history;
+                let is_over = history.voided || history.abandoned || history.continued_by.is_some();
                 let is_v2 = self.handle.in_force().is_some_and(|it| it.charter.is_v2());
                 if is_over || self.presence.liveness(agent, is_v2).0 != AgentState::Silent {
                     return progress;
@@ -126,7 +126,7 @@ impl Context {
     /// Returns the cause of the harm, and of a rollback that has not worked.
     async fn harm_and_rollback(&self, harm: &Placed, rollback: Option<&Placed>) -> Vec<String> {
         let mut causes = Vec::new();
-        for (_, report) in &harm.story.outcomes {
+        for (_, report) in &harm.history.outcomes {
             if report.effect != Effect::Harmful {
                 continue;
             }
@@ -156,10 +156,10 @@ impl Context {
 
     /// Returns the newest decision that continues `placed`.
     async fn last_continuation(&self, placed: &Placed) -> Result<Option<Placed>, Status> {
-        let (mut next, mut last) = (placed.story.continued_by, None);
+        let (mut next, mut last) = (placed.history.continued_by, None);
         for _ in 0..CHAIN_MAX {
             let Some(later) = self.linked(placed, next).await? else { break };
-            next = later.story.continued_by;
+            next = later.history.continued_by;
             last = Some(later);
         }
         Ok(last)
@@ -184,11 +184,11 @@ fn harm_outcome(rollback: &Placed) -> &'static str {
     let count = |effect| rollback.reports().filter(|report| report.effect == effect).count();
     // An executor that never started the action has nothing to roll back, and reports no effect.
     let (worked, idle) = (count(Effect::Effective), count(Effect::None));
-    if rollback.story.voided || rollback.story.abandoned {
+    if rollback.history.voided || rollback.history.abandoned {
         "harmful, not rolled back"
     } else if !rollback.is_answered() {
         "harmful, rolling back"
-    } else if worked > 0 && worked + idle == rollback.story.outcomes.len() {
+    } else if worked > 0 && worked + idle == rollback.history.outcomes.len() {
         "harmful, rolled back"
     } else {
         "harmful, rollback failed"

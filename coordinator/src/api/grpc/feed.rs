@@ -76,14 +76,14 @@ impl Newest {
 #[derive(Debug, Clone)]
 pub struct Feed {
     /// For each coordinator's share.
-    shares: Arc<[watch::Receiver<Arc<Told>>]>,
+    shares: Arc<[watch::Receiver<Arc<Update>>]>,
     /// The index of this coordinator's share.
     place: usize,
 }
 
 /// One update.
 #[derive(Debug, Default)]
-struct Told {
+struct Update {
     newest: Arc<Newest>,
     /// The number of watchers queued for it.
     waiting: AtomicU32,
@@ -91,7 +91,7 @@ struct Told {
 
 /// One watcher's subscription.
 pub(super) struct Listener {
-    told: watch::Receiver<Arc<Told>>,
+    told: watch::Receiver<Arc<Update>>,
     is_our_share: bool,
 }
 
@@ -127,12 +127,12 @@ impl Feed {
         let (mut tell, hear): (Vec<_>, Vec<_>) = groups.into_iter().unzip();
         let place = place % tell.len();
         tell.rotate_left(place);
-        let teller = Teller { handle, tell, newest: Newest::default(), waits: None };
+        let publisher = Publisher { handle, tell, newest: Newest::default(), waits: None };
         let certified = signer.certified();
         tokio::spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
-                ended = teller.run(certified) => if let Err(error) = ended {
+                ended = publisher.run(certified) => if let Err(error) = ended {
                     tracing::error!(%error, "the log feed stopped; watchers receive no more updates");
                 },
             }
@@ -148,16 +148,16 @@ impl Feed {
     }
 }
 
-struct Teller {
+struct Publisher {
     handle: Handle,
     /// The shares, in the order of notification.
-    tell: Vec<watch::Sender<Arc<Told>>>,
+    tell: Vec<watch::Sender<Arc<Update>>>,
     newest: Newest,
     /// Since when a leaf waits for its head.
     waits: Option<Instant>,
 }
 
-impl Teller {
+impl Publisher {
     async fn run(
         mut self,
         mut certified: watch::Receiver<Option<Arc<Certified>>>,
@@ -178,7 +178,7 @@ impl Teller {
                 }
                 self.waits = (self.newest.size < size).then(Instant::now);
                 let told =
-                    Arc::new(Told { newest: Arc::new(self.newest.clone()), ..Told::default() });
+                    Arc::new(Update { newest: Arc::new(self.newest.clone()), ..Update::default() });
                 self.tell.iter().for_each(|group| drop(group.send_replace(Arc::clone(&told))));
             }
             let due = self.waits.map(|since| since + TOGETHER);

@@ -20,7 +20,7 @@ pub(super) const TOGETHER_MAX: usize = 256;
 
 /// The events that followed a decision in the log.
 #[derive(Debug, Default)]
-pub(super) struct Story {
+pub(super) struct DecisionHistory {
     pub(super) outcomes: Vec<(u64, Report)>,
     pub(super) voided: bool,
     /// Set if the void is a cancellation.
@@ -35,7 +35,7 @@ pub(crate) struct Placed {
     pub(crate) index: u64,
     pub(crate) decision: Decision,
     pub(super) bytes: Vec<u8>,
-    pub(super) story: Story,
+    pub(super) history: DecisionHistory,
 }
 
 /// Loads the decisions at the ascending `indexes`, with their histories.
@@ -43,23 +43,23 @@ pub(super) fn place(view: &LeavesView, catalog: &Catalog, indexes: &[u64]) -> Ve
     let at = |&index: &u64| {
         let bytes = view.get(index).ok()??;
         let Leaf::Decision(decision) = Leaf::parse(&bytes).ok()? else { return None };
-        Some(Placed { index, decision, bytes, story: Story::default() })
+        Some(Placed { index, decision, bytes, history: DecisionHistory::default() })
     };
     let mut placed: Vec<Placed> = indexes.iter().filter_map(at).collect();
     for stretch in stretches(indexes) {
         leaves::forwards(view, stretch.start, stretch.end - stretch.start, |at, bytes| {
             let leaf = telling(bytes)?;
             for one in placed.iter_mut().filter(|one| after(one.index).contains(&at)) {
-                one.story.read(at, &leaf, &one.decision);
+                one.history.read(at, &leaf, &one.decision);
             }
             None::<()>
         });
     }
-    for Placed { index, decision, story, .. } in &mut placed {
+    for Placed { index, decision, history, .. } in &mut placed {
         let late = catalog.late(decision.cluster.as_str(), decision.number.get());
         for at in late.into_iter().filter(|at| *at >= after(*index).end) {
             if let Some(leaf) = view.get(at).ok().flatten().as_deref().and_then(telling) {
-                story.read(at, &leaf, decision);
+                history.read(at, &leaf, decision);
             }
         }
     }
@@ -85,7 +85,7 @@ fn telling(bytes: &[u8]) -> Option<Leaf> {
     }
 }
 
-impl Story {
+impl DecisionHistory {
     fn read(&mut self, at: u64, leaf: &Leaf, decision: &Decision) {
         match leaf {
             Leaf::Outcome(outcome)

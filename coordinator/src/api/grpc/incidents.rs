@@ -53,7 +53,7 @@ impl Context {
     }
 
     /// Adds each playbook's newest attempt, and whether it was escalated to operators.
-    pub(super) async fn with_ladders(
+    pub(super) async fn with_playbooks(
         &self,
         mut incidents: Vec<pb::Incident>,
     ) -> Result<Vec<pb::Incident>, Status> {

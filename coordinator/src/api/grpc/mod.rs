@@ -59,7 +59,7 @@ use crate::{
     replica::{
         authority,
         error::{self, malformed},
-        handle::{Asked, Handle, Written},
+        handle::{Handle, Submission, Written},
     },
     runtime::Readiness,
     signer::SignerHandle,
@@ -257,7 +257,7 @@ impl Context {
         })
     }
 
-    /// Reads the machine.
+    /// Reads the state machine.
     pub(crate) fn machine<T>(
         &self,
         read: impl FnOnce(&quorate_core::Machine) -> T,
@@ -289,7 +289,7 @@ impl Context {
         // The request may have arrived long after its headers were admitted.
         self.authorize(caller, &body)?;
         self.admit(&body)?;
-        let asked = Asked { body, caller: Some(caller.key_name()), request_id };
+        let asked = Submission { body, caller: Some(caller.key_name()), request_id };
         let written = self.handle.propose(asked).await;
         let written = written.map_err(|error| error::propose_status(error, &self.handle))?;
         match &written.outcome {

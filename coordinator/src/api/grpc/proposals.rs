@@ -215,8 +215,12 @@ fn unknown(id: &ProposalId) -> Status {
 }
 
 fn cursor(page: &Page) -> Result<Option<Cursor>, Status> {
-    let foreign =
-        || Status::from(Problem::new(ErrorCode::PageTokenInvalid, "the page token does not belong to this list"));
+    let foreign = || {
+        Status::from(Problem::new(
+            ErrorCode::PageTokenInvalid,
+            "the page token does not belong to this list",
+        ))
+    };
     match page.after().and_then(<[u8]>::split_first) {
         None => Ok(None),
         Some((b'l', index)) => {

@@ -183,9 +183,11 @@ pub(crate) fn role(role: RaftRole) -> CoordinatorRole {
 pub(crate) fn safety(coordinators: u32, faults: u32) -> String {
     match (coordinators, faults) {
         (_, 0) => "crash-safe; forks are detected, not prevented".to_owned(),
-        (5, 1) => "one Byzantine coordinator is tolerated; with two down Raft applies but nothing is \
+        (5, 1) => {
+            "one Byzantine coordinator is tolerated; with two down Raft applies but nothing is \
              certified"
-            .to_owned(),
+                .to_owned()
+        }
         (_, 1) => "one Byzantine coordinator is tolerated".to_owned(),
         (_, faults) => format!("{faults} Byzantine coordinators are tolerated"),
     }

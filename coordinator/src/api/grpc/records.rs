@@ -74,7 +74,10 @@ impl Context {
                 .into());
         };
         if proof.entry().ok() != Some(own.as_slice()) {
-            return Err(malformed(field, format!("leaf {index} of this log differs from the record's")));
+            return Err(malformed(
+                field,
+                format!("leaf {index} of this log differs from the record's"),
+            ));
         }
         let Ok(Leaf::Decision(decision)) = Leaf::parse(&own) else {
             return Err(malformed(field, format!("leaf {index} is not a decision")));

@@ -14,7 +14,7 @@ use quorate_attest::{
     vote::Verdict,
 };
 use quorate_core::{
-    BudgetLeft, Health, Machine, Observers, OpenProposal, Rejection, Standing, health,
+    BudgetLeft, Health, Machine, Observers, OpenProposal, ProposalStatus, Rejection, health,
 };
 use quorate_proto::pb::v1::{
     self as pb, ActionClass, MemberState, ProposalState, TallyState, ValidatorRole,
@@ -49,7 +49,7 @@ pub(crate) fn voter(charter: &Charter, name: &KeyName, excluded: &str) -> pb::Vo
 /// Converts the tally of a proposal.
 pub(crate) fn tally(
     charter: &Charter,
-    standing: &Standing,
+    standing: &ProposalStatus,
     equivocators: &BTreeSet<KeyName>,
 ) -> pb::Tally {
     let voters = |names: &[KeyName]| names.iter().map(|name| voter(charter, name, "")).collect();
@@ -64,7 +64,7 @@ pub(crate) fn tally(
 }
 
 /// Converts a tally without names.
-pub(crate) fn basic_tally(standing: &Standing) -> pb::Tally {
+pub(crate) fn basic_tally(standing: &ProposalStatus) -> pb::Tally {
     pb::Tally {
         state: match standing.tally.result {
             TallyResult::Pending => TallyState::Pending,
@@ -224,7 +224,7 @@ pub(crate) fn open_proposal(
 pub(crate) fn assessment(
     machine: &Machine,
     proposal: &Proposal,
-    standing: &Standing,
+    standing: &ProposalStatus,
     now: LogTime,
 ) -> pb::Assessment {
     let Some(ledger) = machine.state().ledger() else { return pb::Assessment::default() };
@@ -246,7 +246,7 @@ pub(crate) fn assessment(
     waiting_for.retain(|reason| !reason.is_pending_preflight());
     let mut blocks = refusals(&waiting_for, now);
     if let Some(age) = stale_facts(machine, cluster, now) {
-        blocks.iter_mut().for_each(|block| judge_by_stale_facts(block, age));
+        blocks.iter_mut().for_each(|block| mark_stale_facts(block, age));
     }
     fit_commands(machine, &id, &waiting_for, &mut blocks);
     pb::Assessment {
@@ -275,7 +275,7 @@ fn stale_facts(machine: &Machine, cluster: &ClusterId, now: LogTime) -> Option<S
 
 /// Marks a refusal that rests on stale facts. Agents refresh facts only while a proposal is open,
 /// so operators should not override such a refusal.
-fn judge_by_stale_facts(block: &mut pb::Refusal, age: Span) {
+fn mark_stale_facts(block: &mut pb::Refusal, age: Span) {
     if block.command.starts_with("quorate override ") {
         block.command.clear();
         let age = age.words();
@@ -419,14 +419,14 @@ mod tests {
             pb::Refusal { message: "n4 answers".to_owned(), command, ..pb::Refusal::default() }
         };
         let mut block = refusal("quorate override sign --rule partition-not-death");
-        judge_by_stale_facts(&mut block, Span::from_secs(3_725));
+        mark_stale_facts(&mut block, Span::from_secs(3_725));
         assert_eq!(block.command, "");
         assert_eq!(
             block.message,
             "n4 answers; facts are 1h2m5s old; agents refresh them once a proposal is open"
         );
         let mut other = refusal("quorate decision ack shop/1");
-        judge_by_stale_facts(&mut other, Span::from_secs(3_725));
+        mark_stale_facts(&mut other, Span::from_secs(3_725));
         assert_eq!(other, refusal("quorate decision ack shop/1"), "no rule is overridden here");
     }
 }

@@ -27,11 +27,11 @@ use tokio::{
 };
 
 pub use self::{
-    propose::{Asked, ProposeError, Written},
+    propose::{ProposeError, Submission, Written},
     read::ReadError,
 };
 use crate::{
-    admission::Places,
+    admission::Permits,
     replica::{
         raft::{Raft, roster::Roster},
         verify::InForce,
@@ -39,6 +39,9 @@ use crate::{
     runtime::clock::{self, Clock},
     transport::peers::Peers,
 };
+
+// Released names.
+pub use self::Submission as Asked;
 
 /// A handle to the replica. Cheap to clone.
 #[derive(Clone)]
@@ -84,7 +87,7 @@ pub struct Parts {
     /// Public addresses by id.
     pub clients: BTreeMap<u64, String>,
     /// The concurrency permits.
-    pub places: Places,
+    pub places: Permits,
     /// The timeout after which a silent leader or majority counts as gone.
     pub patience: Duration,
 }
@@ -123,7 +126,7 @@ impl Handle {
     }
 
     /// Returns the concurrency permits.
-    pub(crate) fn places(&self) -> &Places {
+    pub(crate) fn places(&self) -> &Permits {
         &self.inner.parts.places
     }
 
@@ -226,7 +229,7 @@ impl Handle {
         self.inner.parts.fault.get().map(|fault| fault.to_string())
     }
 
-    /// Reads the machine as it is now on this replica.
+    /// Reads this replica's current state.
     pub fn machine<T>(&self, read: impl FnOnce(&Machine) -> T) -> Result<T, ReadError> {
         let read = self.inner.parts.machine.read(read);
         read.map_err(|error| ReadError::Faulted { fault: error.to_string() })

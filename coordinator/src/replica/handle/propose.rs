@@ -24,12 +24,12 @@ use crate::{
 
 /// A write has to be answered within this time, all hops together; below the server's own limit.
 pub(crate) const WRITE_TIMEOUT: Duration = Duration::from_millis(4_500);
-/// How long a forwarded write may wait until this replica has applied it too.
+/// The longest wait for this replica to apply a forwarded write.
 const CATCH_UP: Duration = Duration::from_secs(1);
 
 /// A command body with its caller.
 #[derive(Debug, Clone)]
-pub struct Asked {
+pub struct Submission {
     /// The operation.
     pub body: Body,
     /// The authenticated caller; `None` for the coordinator itself.
@@ -38,7 +38,7 @@ pub struct Asked {
     pub request_id: Option<[u8; 16]>,
 }
 
-impl Asked {
+impl Submission {
     /// Creates a submission by this coordinator itself.
     pub fn internally(body: Body) -> Self {
         Self { body, caller: None, request_id: None }
@@ -63,7 +63,7 @@ fn encode_body(body: &Body) -> Vec<u8> {
 /// A write that was committed and applied.
 #[derive(Debug, Clone)]
 pub struct Written {
-    /// The machine's answer.
+    /// The state machine's answer.
     pub outcome: Result<Outcome, Rejection>,
     /// The leaves it added, as indexes.
     pub leaves: std::ops::Range<u64>,
@@ -113,7 +113,7 @@ pub enum ProposeError {
 
 impl Handle {
     /// Submits a command through the Raft log and returns its result.
-    pub async fn propose(&self, asked: Asked) -> Result<Written, ProposeError> {
+    pub async fn propose(&self, asked: Submission) -> Result<Written, ProposeError> {
         let deadline = Instant::now() + WRITE_TIMEOUT;
         let is_amendment = matches!(asked.body, Body::Amend(_));
         let written = match self.write_here(&asked, deadline).await {
@@ -129,7 +129,11 @@ impl Handle {
     }
 
     /// Appends on this replica, which has to lead.
-    async fn write_here(&self, asked: &Asked, deadline: Instant) -> Result<Written, WriteError> {
+    async fn write_here(
+        &self,
+        asked: &Submission,
+        deadline: Instant,
+    ) -> Result<Written, WriteError> {
         if let Some(fault) = self.faulted() {
             return Err(ProposeError::Faulted { fault }.into());
         }
@@ -169,7 +173,7 @@ impl Handle {
     /// trace. A quorum first confirms that this replica leads.
     async fn answer_without_entry(
         &self,
-        asked: &Asked,
+        asked: &Submission,
         request: Option<&Request>,
     ) -> Option<Written> {
         asked.caller.as_ref()?;
@@ -210,7 +214,7 @@ impl Handle {
     async fn forward(
         &self,
         leader: u64,
-        asked: Asked,
+        asked: Submission,
         deadline: Instant,
     ) -> Result<Written, ProposeError> {
         let not_leader = |why: String| ProposeError::NotLeader { leader, why };
@@ -276,7 +280,7 @@ impl Handle {
         };
         let place = self.places().enter(lane(&body)).map_err(|refused| Status::from(*refused))?;
         let body = forwarded::verify(self, verifiers, peer, caller.as_ref(), body).await?;
-        let asked = Asked { body, caller, request_id };
+        let asked = Submission { body, caller, request_id };
         let written = self.write_here(&asked, Instant::now() + WRITE_TIMEOUT).await;
         place.leave(written.is_ok());
         if matches!(asked.body, Body::Amend(_)) {

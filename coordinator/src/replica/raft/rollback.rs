@@ -31,7 +31,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 /// The extra time for the remaining peers after enough have answered.
 const GRACE: Duration = Duration::from_millis(300);
 /// The interval between log lines while waiting.
-const TELL_EVERY: Duration = Duration::from_secs(5);
+const LOG_EVERY: Duration = Duration::from_secs(5);
 /// Between two rounds.
 const ROUND_EVERY: Duration = Duration::from_millis(500);
 
@@ -149,7 +149,7 @@ pub async fn ask(
         if answered.len() >= need {
             return Ok(());
         }
-        if told.is_none_or(|told| told.elapsed() > TELL_EVERY) {
+        if told.is_none_or(|told| told.elapsed() > LOG_EVERY) {
             let have = answered.len();
             tracing::info!(
                 have,

@@ -29,7 +29,7 @@ use tokio::{
 };
 use tonic::{Request, Response, Status, Streaming};
 
-use super::skew_check::ClockDoor;
+use super::skew_check::SkewCheck;
 use crate::transport::envelope::EnvelopeRefused;
 use crate::{
     admission::{Connection, Verifiers},
@@ -46,7 +46,7 @@ const TERMS_AHEAD_MAX: u64 = 1 << 32;
 #[derive(Clone)]
 pub struct RaftServer {
     handle: Handle,
-    door: ClockDoor,
+    skew_check: SkewCheck,
     receiver: SnapshotReceiver,
     /// False until peers have confirmed that this disk was not rolled back.
     gate: watch::Receiver<bool>,
@@ -59,12 +59,12 @@ impl RaftServer {
     /// Serves the replica behind `handle`.
     pub fn new(
         handle: Handle,
-        door: ClockDoor,
+        skew_check: SkewCheck,
         receiver: SnapshotReceiver,
         gate: watch::Receiver<bool>,
         verifiers: Verifiers,
     ) -> Self {
-        Self { handle, door, receiver, gate, transfer: watch::Sender::new((0, 0)), verifiers }
+        Self { handle, skew_check, receiver, gate, transfer: watch::Sender::new((0, 0)), verifiers }
     }
 
     /// Returns the calling coordinator if it may campaign and lead.
@@ -117,7 +117,7 @@ impl RaftServer {
 
     /// Clears a vote request's transfer flag, which overrides leases, unless the current leader
     /// announced the transfer.
-    async fn judge_transfer(&self, request: &mut VoteRequest<TypeConfig>, peer: u64) {
+    async fn check_transfer(&self, request: &mut VoteRequest<TypeConfig>, peer: u64) {
         if !request.leadership_transfer {
             return;
         }
@@ -143,7 +143,9 @@ pub(crate) fn certified_peer<T>(request: &Request<T>, handle: &Handle) -> Result
         .extensions()
         .get::<Connection>()
         .and_then(|connection| connection.caller.coordinator(handle.network()))
-        .ok_or_else(|| Status::permission_denied("only coordinators of this network may use this service"))
+        .ok_or_else(|| {
+            Status::permission_denied("only coordinators of this network may use this service")
+        })
 }
 
 /// Counts a refused envelope, so that misconfiguration is visible, and returns its status.
@@ -199,10 +201,12 @@ impl raft_server::Raft for RaftServer {
         let peer = self.leading_peer(&request)?;
         let mut vote: VoteRequest<TypeConfig> = self.open(peer, request.get_ref())?;
         if vote.vote.leader_id().voted_for != peer {
-            return Err(Status::permission_denied("a coordinator may request votes only for itself"));
+            return Err(Status::permission_denied(
+                "a coordinator may request votes only for itself",
+            ));
         }
         self.check_term(peer, vote.vote.leader_id().term)?;
-        self.judge_transfer(&mut vote, peer).await;
+        self.check_transfer(&mut vote, peer).await;
         let answer = self.handle.raft().vote(vote).await.map_err(|stopped| fatal(&stopped))?;
         Ok(self.answer(peer, &answer))
     }
@@ -228,7 +232,9 @@ impl raft_server::Raft for RaftServer {
         let transfer: TransferLeaderRequest<TypeConfig> = self.open(peer, request.get_ref())?;
         let leader = transfer.from_leader();
         if !leader.is_committed() || leader.leader_id().voted_for != peer {
-            return Err(Status::permission_denied("only the current leader may transfer leadership"));
+            return Err(Status::permission_denied(
+                "only the current leader may transfer leadership",
+            ));
         }
         self.check_term(peer, leader.leader_id().term)?;
         self.transfer.send_replace((leader.leader_id().term, *transfer.to_node_id()));
@@ -313,14 +319,14 @@ impl Incoming {
             id.index <= applied
                 || last.is_some_and(|last| id.leader_id == last.leader_id && id.index <= last.index)
         };
-        self.server.door.admit_new(&request, holds).map_err(|ahead| {
+        self.server.skew_check.admit_new(&request, holds).map_err(|ahead| {
             counter!("quorate_raft_clock_refusals_total", "peer" => self.peer.to_string())
                 .increment(1);
             Status::aborted(ahead.to_string())
         })?;
         self.server.handle.hear(self.peer);
         if self.server.handle.follows(&request.vote) {
-            self.server.door.note(&request);
+            self.server.skew_check.note(&request);
             self.server.handle.hear_commit(request.leader_commit.map_or(0, |log_id| log_id.index));
         }
         if !request.entries.is_empty() {

@@ -6,7 +6,7 @@
 //! has caught up, so that they do not renew a useless lease.
 //!
 //! Old timestamps cannot be refused here, because entries legitimately arrive late after a
-//! partition. This module only records when the leader had no uncommitted entries ([`Calm`]), and
+//! partition. This module only records when the leader had no uncommitted entries ([`IdleLeader`]), and
 //! the signer does the rest.
 
 use std::sync::{
@@ -21,6 +21,9 @@ use tokio::{sync::watch, time::Instant};
 
 use crate::runtime::clock::Clock;
 
+// Released names.
+pub use self::{IdleLeader as Calm, SkewCheck as ClockDoor};
+
 /// The leader's entries lie ahead of this coordinator's clock.
 #[derive(Debug, Clone, Copy, thiserror::Error)]
 #[error("log time {ahead} is more than 2 s ahead of this coordinator's clock")]
@@ -31,7 +34,7 @@ pub struct AheadOfClock {
 
 /// A leader's message that ended exactly at its commit index, so it had no uncommitted entries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Calm {
+pub struct IdleLeader {
     /// The leader's term, in which it also committed the entry.
     pub term: u64,
     /// The commit index.
@@ -44,10 +47,10 @@ pub struct Calm {
 
 /// The skew check of one replica. Cheap to clone.
 #[derive(Debug, Clone)]
-pub struct ClockDoor {
+pub struct SkewCheck {
     clock: Clock,
     refused: Arc<Refused>,
-    calm: watch::Sender<Option<Calm>>,
+    calm: watch::Sender<Option<IdleLeader>>,
 }
 
 /// The last refused leader and entry. Separate atomics suffice: a torn read refuses or admits one
@@ -59,14 +62,14 @@ struct Refused {
     index: AtomicU64,
 }
 
-impl ClockDoor {
+impl SkewCheck {
     /// Creates a check against `clock`.
     pub fn new(clock: Clock) -> Self {
         Self { clock, refused: Arc::default(), calm: watch::Sender::new(None) }
     }
 
     /// Returns a watch of the newest message without uncommitted entries.
-    pub fn calm(&self) -> watch::Receiver<Option<Calm>> {
+    pub fn calm(&self) -> watch::Receiver<Option<IdleLeader>> {
         self.calm.subscribe()
     }
 
@@ -80,7 +83,7 @@ impl ClockDoor {
         };
         if commit.leader_id.term == term {
             let (at, heard) = (self.clock.now(), Instant::now());
-            self.calm.send_replace(Some(Calm { term, index: commit.index, at, heard }));
+            self.calm.send_replace(Some(IdleLeader { term, index: commit.index, at, heard }));
         }
     }
 
@@ -154,10 +157,10 @@ mod tests {
     #[test]
     fn a_message_is_calm_that_ends_at_what_its_leader_committed_itself() {
         let clock = Clock::system();
-        let door = ClockDoor::new(clock.clone());
-        let calm = door.calm();
+        let skew_check = SkewCheck::new(clock.clone());
+        let calm = skew_check.calm();
         let note = |request: AppendEntriesRequest<TypeConfig>, commit: Option<LogId>| {
-            door.note(&AppendEntriesRequest { leader_commit: commit, ..request });
+            skew_check.note(&AppendEntriesRequest { leader_commit: commit, ..request });
             calm.borrow().map(|calm| (calm.term, calm.index))
         };
         let at = |term, index| Some(LogId::new_term_index(term, index));
@@ -174,23 +177,23 @@ mod tests {
     fn an_entry_from_the_future_that_is_held_may_come_again() {
         let clock = Clock::system();
         let far = clock.now().saturating_add(Span::from_secs(3_600));
-        let door = ClockDoor::new(clock.clone());
-        assert!(door.admit_new(&append(3, &[far, clock.now()]), |id| id.index <= 1).is_ok());
-        assert!(door.admit_new(&append(3, &[far, far]), |id| id.index <= 1).is_err());
+        let skew_check = SkewCheck::new(clock.clone());
+        assert!(skew_check.admit_new(&append(3, &[far, clock.now()]), |id| id.index <= 1).is_ok());
+        assert!(skew_check.admit_new(&append(3, &[far, far]), |id| id.index <= 1).is_err());
     }
 
     #[test]
     fn the_future_is_refused_and_its_leaders_heartbeats_with_it() {
         let shift = Arc::new(AtomicI64::new(0));
         let clock = Clock::shifted(Arc::clone(&shift));
-        let door = ClockDoor::new(clock.clone());
+        let skew_check = SkewCheck::new(clock.clone());
         let near = clock.now().saturating_add(Span::from_millis(1_000));
         let far = clock.now().saturating_add(Span::from_millis(60_000));
-        assert!(door.admit(&append(3, &[near])).is_ok());
-        assert!(door.admit(&append(3, &[near, far])).is_err());
-        assert!(door.admit(&append(3, &[])).is_err(), "a heartbeat keeps no lease for it");
-        assert!(door.admit(&append(4, &[])).is_ok(), "another leader");
+        assert!(skew_check.admit(&append(3, &[near])).is_ok());
+        assert!(skew_check.admit(&append(3, &[near, far])).is_err());
+        assert!(skew_check.admit(&append(3, &[])).is_err(), "a heartbeat keeps no lease for it");
+        assert!(skew_check.admit(&append(4, &[])).is_ok(), "another leader");
         shift.store(59_000, Ordering::Relaxed);
-        assert!(door.admit(&append(3, &[])).is_ok(), "our clock has caught up");
+        assert!(skew_check.admit(&append(3, &[])).is_ok(), "our clock has caught up");
     }
 }

@@ -163,8 +163,8 @@ mod tests {
     #[test]
     fn a_leader_without_a_majority_speaks_and_makes_way_in_turn() {
         let config = RaftConfig::default();
-        let turns = [0, 1, 2, 3].map(|turn| makes_way(config.patience() * turn, &config));
-        assert_eq!(turns, [false, true, false, true]);
+        let retry_delays = [0, 1, 2, 3].map(|turn| makes_way(config.patience() * turn, &config));
+        assert_eq!(retry_delays, [false, true, false, true]);
         assert!(!makes_way(config.election_max() * 2, &config), "disks may stall");
     }
 }

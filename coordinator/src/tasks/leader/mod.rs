@@ -32,7 +32,7 @@ use tokio_util::sync::CancellationToken;
 
 use self::{cancels::Cancels, clock::ClockGuard};
 use crate::{
-    replica::handle::{Asked, Handle},
+    replica::handle::{Handle, Submission},
     signer::SignerHandle,
 };
 
@@ -210,7 +210,7 @@ impl Parts {
 
     /// Proposes for ourselves.
     async fn propose(&self, body: Body) -> Proposed {
-        match self.handle.propose(Asked::internally(body)).await {
+        match self.handle.propose(Submission::internally(body)).await {
             Ok(written) => match written.outcome {
                 Ok(_) => Proposed::Applied,
                 Err(rejection) => {
@@ -292,7 +292,7 @@ pub async fn support(handle: Handle, stop: CancellationToken) {
             Ok(Some(Some(version))) if version >= MachineVersion::SUPPORTED => return,
             Ok(Some(_)) => {
                 let version = MachineVersion::SUPPORTED;
-                let asked = Asked::internally(Body::Support { coordinator, version });
+                let asked = Submission::internally(Body::Support { coordinator, version });
                 if let Err(error) = handle.propose(asked).await {
                     tracing::debug!(%error, "the supported version is not reported yet");
                 }

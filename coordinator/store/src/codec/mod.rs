@@ -149,7 +149,9 @@ pub enum CodecError {
         reason: String,
     },
     /// An entry's command needs a newer rules version. This replica must stop.
-    #[error("the command needs rules version {needed}, but this binary supports {supported}; upgrade it")]
+    #[error(
+        "the command needs rules version {needed}, but this binary supports {supported}; upgrade it"
+    )]
     TooNew {
         /// The version the command asks for.
         needed: u32,

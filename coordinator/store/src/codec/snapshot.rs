@@ -23,11 +23,11 @@ const CHUNK_LEAVES_MAX: usize = ROW_BYTES / 4;
 pub struct SnapshotHeader {
     /// The last entry it contains, and the membership at that point.
     pub meta: SnapshotMeta,
-    /// The length of the machine's state.
+    /// The length of the state.
     pub state_bytes: u64,
-    /// SHA-256 of the machine's state.
+    /// SHA-256 of the state.
     pub state_digest: [u8; 32],
-    /// The number of leaves the machine has produced.
+    /// The number of leaves.
     pub leaves: u64,
     /// The Merkle root over exactly these leaves.
     pub root: Hash,

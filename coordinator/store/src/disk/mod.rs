@@ -22,7 +22,7 @@ pub enum StoreFile {
     Raft,
     /// The leaves of the decision log and their Merkle nodes: `leaves.redb`.
     Leaves,
-    /// What this coordinator signed: `sign_once.redb`. In no snapshot and no backup.
+    /// This coordinator's signatures: `sign_once.redb`. In no snapshot and no backup.
     SignOnce,
 }
 

@@ -66,7 +66,7 @@ impl Quota {
     /// An I/O error, including a missing file.
     pub fn measure(&self) -> io::Result<StoreUsage> {
         let Some(directory) = &self.directory else {
-            return Ok(judge(0, self.configured, None));
+            return Ok(usage_of(0, self.configured, None));
         };
         let mut used = 0;
         for file in StoreFile::ALL {
@@ -78,7 +78,7 @@ impl Quota {
             used: bytes(volume.f_blocks.saturating_sub(volume.f_bfree)),
             free: bytes(volume.f_bavail),
         };
-        Ok(judge(used, self.configured, Some(volume)))
+        Ok(usage_of(used, self.configured, Some(volume)))
     }
 
     /// Recreates a missing ballast file, unless the quota is exceeded.
@@ -95,7 +95,7 @@ impl Quota {
 }
 
 /// Computes the quota: the files' size plus what they may still take of the volume.
-fn judge(used: u64, configured: Option<u64>, volume: Option<Volume>) -> StoreUsage {
+fn usage_of(used: u64, configured: Option<u64>, volume: Option<Volume>) -> StoreUsage {
     let given = |left: u64| used.saturating_add(left);
     let quota = match (configured, volume) {
         (Some(bytes), Some(volume)) => bytes.min(given(volume.free.saturating_sub(HEADROOM_BYTES))),
@@ -141,23 +141,23 @@ mod tests {
     #[test]
     fn configured_bytes_count_instead_of_the_share_but_never_beyond_the_headroom() {
         let full = Some(Volume { used: 95 * GIB, free: 5 * GIB });
-        assert_eq!(judge(GIB, Some(2 * GIB), full).quota, 2 * GIB);
-        assert!(!judge(GIB, Some(2 * GIB), full).is_exceeded());
-        assert!(judge(2 * GIB, Some(2 * GIB), full).is_exceeded());
+        assert_eq!(usage_of(GIB, Some(2 * GIB), full).quota, 2 * GIB);
+        assert!(!usage_of(GIB, Some(2 * GIB), full).is_exceeded());
+        assert!(usage_of(2 * GIB, Some(2 * GIB), full).is_exceeded());
         let fuller = Some(Volume { used: 99 * GIB, free: HEADROOM_BYTES + 7 });
-        assert_eq!(judge(GIB, Some(2 * GIB), fuller).quota, GIB + 7);
+        assert_eq!(usage_of(GIB, Some(2 * GIB), fuller).quota, GIB + 7);
         let last = Some(Volume { used: 99 * GIB, free: HEADROOM_BYTES });
-        assert!(judge(GIB, Some(2 * GIB), last).is_exceeded());
-        assert_eq!(judge(GIB, None, None).quota, u64::MAX);
+        assert!(usage_of(GIB, Some(2 * GIB), last).is_exceeded());
+        assert_eq!(usage_of(GIB, None, None).quota, u64::MAX);
     }
 
     #[test]
     fn without_configured_bytes_the_share_of_the_volume_counts_whoever_filled_it() {
         let at = |used| Some(Volume { used: used * GIB, free: (1000 - used) * GIB });
-        assert_eq!(judge(GIB, None, at(500)).quota, 301 * GIB);
-        assert!(!judge(GIB, None, at(799)).is_exceeded());
-        assert!(judge(GIB, None, at(800)).is_exceeded());
-        assert!(judge(GIB, None, at(801)).is_exceeded());
+        assert_eq!(usage_of(GIB, None, at(500)).quota, 301 * GIB);
+        assert!(!usage_of(GIB, None, at(799)).is_exceeded());
+        assert!(usage_of(GIB, None, at(800)).is_exceeded());
+        assert!(usage_of(GIB, None, at(801)).is_exceeded());
     }
 
     #[test]

@@ -55,7 +55,7 @@ pub struct Raised {
     pub alarm: Alarm,
 }
 
-/// Reads the machine from anywhere. Cheap to clone.
+/// A handle for reading the state machine. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct MachineHandle {
     messages: mpsc::Sender<Message>,
@@ -67,7 +67,7 @@ pub struct MachineHandle {
 }
 
 impl MachineHandle {
-    /// Runs `read` on the machine as it is between two batches of entries.
+    /// Runs `read` on the state machine between two batches of entries.
     ///
     /// # Errors
     /// The fault, if this replica has stopped.

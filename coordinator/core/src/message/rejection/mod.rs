@@ -191,8 +191,10 @@ pub enum Rejection {
         next_allowed: LogTime,
     },
     /// The key signed two conflicting votes. Evidence is recorded and neither counts.
-    #[error("{key} signed conflicting statements on {proposal}: neither counts, evidence at leaf \
-         {evidence}")]
+    #[error(
+        "{key} signed conflicting statements on {proposal}: neither counts, evidence at leaf \
+         {evidence}"
+    )]
     Equivocation {
         /// The key's name.
         key: KeyName,
@@ -219,7 +221,9 @@ pub enum Rejection {
         evidence: Option<LeafIndex>,
     },
     /// The agent's journal was rolled back or replaced since its last claim.
-    #[error("the journal of {agent} is {instance} at {have}, but the log records {held} at {recorded}")]
+    #[error(
+        "the journal of {agent} is {instance} at {have}, but the log records {held} at {recorded}"
+    )]
     JournalRolledBack {
         /// The agent.
         agent: KeyName,
