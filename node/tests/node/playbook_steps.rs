@@ -81,6 +81,7 @@ const OPENED: &[Opened] = &[
     ("s40", "isolate", "key:quorate.example/validator-3", &["member n3"]),
     ("s40", "revoke", "key:quorate.example/validator-3", &["old-key 02aa", "new-key 02bb"]),
     ("s41", "force", "member:n1", &["height 7"]),
+    ("view-change", "restart-consensus", "member:n1", &["height 7"]),
     ("s43", "fence", "member:n1", &["ttl-ms 3600000"]),
     ("s43", "failover", "member:n1", &["from n1", "to n2"]),
 ];

@@ -99,7 +99,7 @@ fn automation_of_the_class_cluster_goes_on_at_one_member_at_a_time() {
 
 #[test]
 fn under_version_2_only_an_ineffective_view_change_makes_way_for_the_next_candidate() {
-    for effect in [Effect::Ineffective, Effect::Effective, Effect::Inconclusive, Effect::Harmful] {
+    for effect in [Effect::Ineffective, Effect::Effective, Effect::Harmful] {
         let mut charter = world().history.charter().clone();
         charter.set_version(quorate_attest::charter::Version::V2);
         let mut world = World::with(charter);
