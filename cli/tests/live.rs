@@ -298,7 +298,7 @@ fn a_veto_reaches_every_coordinator_and_ends_the_proposal() {
     let id = deployment.propose("will be vetoed");
     let veto = ["proposal", "veto", &id, "--reason", "not today", "--context", "ben", "-o", "json"];
     let ran = deployment.quorate(&veto);
-    assert!(ran.err.contains("held by 3 of 3"), "{}", ran.err);
+    assert!(ran.err.contains("received by 3 of 3"), "{}", ran.err);
     let view: serde_json::Value = serde_json::from_str(&ran.good()).expect("JSON");
     assert_eq!(view["proposal"]["state"], "PROPOSAL_STATE_VETOED", "{view}");
     deployment.quorate(&["vote", "approve", &id, "-o", "json"]).refused(7, "PROPOSAL_CLOSED");

@@ -28,7 +28,8 @@ use quorate_attest::id::{AdapterName, ClusterId, Domain, MemberId, NetworkName};
 use quorate_attest::log_time::Span;
 use quorate_node::playbook::Playbook;
 
-pub(crate) use address::{HostPort, parse_host};
+use address::is_same_host;
+pub(crate) use address::{HostPort, is_loopback, parse_host};
 pub(crate) use charter::{Budget, Policy, coordinator_threshold, faults_default};
 pub(crate) use recovery_time::RecoveryTime;
 pub(crate) use warnings::warning_lines;
@@ -77,7 +78,7 @@ pub(crate) fn addresses(hosts: &[String], count: u16, port: u16) -> Option<Vec<A
             [one] => one,
             several => several.get(usize::from(at))?,
         };
-        let before = all.iter().filter(|other| other.host == *host).count();
+        let before = all.iter().filter(|other| is_same_host(&other.host, host)).count();
         let client_port = port.checked_add(u16::try_from(before).ok()?.checked_mul(2)?)?;
         let peer_port = client_port.checked_add(1)?;
         all.push(Addresses { host: host.clone(), client_port, peer_port });
@@ -198,6 +199,7 @@ mod tests {
         };
         assert_eq!(ports(&["127.0.0.1"], 3), Some(vec![(7700, 7701), (7702, 7703), (7704, 7705)]));
         assert_eq!(ports(&["a", "b", "c"], 3), Some(vec![(7700, 7701); 3]));
+        assert_eq!(ports(&["localhost", "127.0.0.1", "LocalHost"], 3), ports(&["a"], 3));
         assert_eq!(ports(&["a", "b"], 3), None, "one host, or one for each");
         let six = Addresses { host: "::1".to_owned(), client_port: 7700, peer_port: 7701 };
         assert_eq!(six.client(), "[::1]:7700");

@@ -99,9 +99,11 @@ fn an_ipv6_host_may_be_in_brackets() {
 fn files_of_the_members_hosts_need_not_exist_and_doubtful_options_get_a_warning() {
     let directory = tempfile::tempdir().expect("a directory");
     let files = ["--member-ca=/no/ca", "--user=root", "--password-file=/no/password"];
-    let doubtful = ["--command=etcd --name '{name}'", "--data-dir=/{member}", "--hosts=a,b,c,d"];
+    let doubtful = ["--command=etcd --name '{name}'", "--data-dir=/{member}", "--hosts=a,b,::1,d"];
     let said = init(directory.path(), "etcd", &[&files[..], &doubtful].concat()).good();
-    for warning in ["d is unused", "its quotes", "{name} is not replaced"] {
+    for warning in
+        ["d is unused", "reach a coordinator at ::1", "its quotes", "{name} is not replaced"]
+    {
         assert!(said.contains(warning), "{said}");
     }
     let folder = fs::read_dir(directory.path().join("prod/agent-n1")).expect("a directory");

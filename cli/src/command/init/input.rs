@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::InitArgs;
 use crate::failure::Failure;
-use crate::layout::{Deployment, HostPort};
+use crate::layout::{Deployment, HostPort, is_loopback};
 
 /// Refuses repeated names, port 0, and a member at a coordinator's address.
 pub(super) fn check(args: &InitArgs, deployment: &Deployment) -> Result<(), Failure> {
@@ -42,6 +42,13 @@ pub(super) fn warnings(args: &InitArgs) -> Vec<String> {
             unused.join(", ")
         ));
     }
+    let is_wildcard = |host: &&String| matches!(host.as_str(), "0.0.0.0" | "::");
+    let is_spread = args.hosts.iter().any(|host| !is_loopback(host));
+    let local =
+        args.hosts.iter().find(|host| is_wildcard(host) || (is_spread && is_loopback(host)));
+    warnings.extend(local.map(|host| {
+        format!("--hosts: other hosts cannot reach a coordinator at {host}; give its real address")
+    }));
     if args.command.as_ref().is_some_and(|command| command.contains(['"', '\''])) {
         warnings.push(
             "--command is split at spaces and its quotes are passed on as they are; edit `command` \

@@ -133,7 +133,7 @@ impl View for Whole {
             ("evidence", self.evidence.join(" ")),
             ("charter line", self.charter_line.clone()),
         ]);
-        for (heading, lines) in [("Begins", &self.begins), ("Ladder", &self.steps)] {
+        for (heading, lines) in [("Triggers", &self.begins), ("Steps", &self.steps)] {
             paper.heading(heading);
             lines.iter().for_each(|line| paper.line(format_args!("  {line}")));
         }

@@ -36,10 +36,11 @@ pub(crate) fn coordinator(config: &Path, printer: Printer) -> Done {
     check_purpose(&loaded.charter, Purpose::Real)?;
     let server = Server::coordinator(&loaded);
     Coordinator::check(&loaded).map_err(|error| {
-        if matches!(error, CheckError::Store(_)) {
-            return server.data_lost(loaded.id, &error);
+        match (matches!(error, CheckError::Store(_)), loaded.data_dir.exists()) {
+            (true, true) => server.data_lost(loaded.id, &error),
+            (true, false) => server.not_started(&error),
+            (false, _) => invalid(config, &error),
         }
-        invalid(config, &error)
     })?;
     printer.print(&Checked { config, daemon: server.name, warnings: Vec::new() })?;
     Ok(Exit::Ok)
