@@ -14,7 +14,7 @@ use quorate_attest::shell;
 use quorate_attest::text::Statement;
 
 use crate::evaluate;
-use crate::ledger::{Bars, question};
+use crate::ledger::{BARS_PER_CLUSTER, question};
 use crate::message::outcome::{Ending, Novelty, Outcome};
 use crate::message::rejection::{Lift, Rejection, RuleRefused};
 use crate::proposal::{
