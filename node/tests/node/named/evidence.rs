@@ -124,8 +124,9 @@ async fn neo_evidence_counts_only_against_its_signer_on_its_chain_while_it_is_re
     assert_refused(&*neo(MAGIC, 10).await, "n2", &real, "the chain is at 10").await;
 
     let target = "member:n2".parse().expect("a word");
-    let other_bytes = check.verify(&target, (&Digest::of(b"other"), Some(real.as_bytes())), SOON);
-    assert!(other_bytes.await.expect_err("another digest").contains("no coordinator returned"));
+    let other_bytes =
+        check.verify(&target, (&Digest::of(b"other"), Some(real.as_bytes())), SOON).await;
+    assert!(other_bytes.expect_err("another digest").contains("no coordinator returned"));
 }
 
 #[tokio::test]
