@@ -281,6 +281,7 @@ impl Config {
             Some(process) => adapters.with(Arc::new(process)),
             None => adapters,
         };
+        let adapters = adapters.with_addresses(&probe.peers);
         Ok(adapters.judging_restarts().with_evidence(self.evidence.clone()))
     }
 

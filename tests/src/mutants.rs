@@ -457,6 +457,12 @@ pub const ALL: &[Planted] = &[
         "a voter that was added outside the charter does not raise the quorum",
     ),
     planted(
+        "address-is-no-member",
+        "floor",
+        "by-address",
+        "a member that is banned by its address is not counted as out",
+    ),
+    planted(
         "quorum-floor-not-asked",
         "floor",
         "debate",

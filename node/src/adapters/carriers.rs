@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use quorate_attest::id::{AdapterName, Word};
+use quorate_attest::agent_statement::Fact;
+use quorate_attest::id::{AdapterName, MemberId, Word};
 use quorate_attest::remediation::{Class, Kind};
 
 use super::restart::JudgedRestart;
 use super::{Adapter, Carrier, Description, EvidenceCheck, PrepareRefused};
 use crate::gate::{GateConfig, ReadmitAdapter};
+use crate::probe::Probe;
 
 /// The adapters of one agent, by the kinds they carry out.
 #[derive(Debug, Clone, Default)]
@@ -18,6 +20,8 @@ pub struct Adapters {
     tables: BTreeSet<String>,
     /// The host and the data directory of this agent's member.
     place: Option<(Word, Word)>,
+    /// The facts `address <member> <host>`.
+    addresses: BTreeSet<Fact>,
     /// The check of evidence for bans.
     evidence: Option<Arc<EvidenceCheck>>,
 }
@@ -69,6 +73,28 @@ impl Adapters {
     /// Returns the check of evidence for bans, if one is configured.
     pub(crate) const fn evidence(&self) -> Option<&Arc<EvidenceCheck>> {
         self.evidence.as_ref()
+    }
+
+    /// Records the hosts at which `peers` are probed, if this agent can ban. A loopback address
+    /// identifies no member.
+    #[must_use]
+    pub(crate) fn with_addresses(mut self, peers: &[(MemberId, Probe)]) -> Self {
+        let is_loopback = |host: &str| {
+            let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+            host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
+        };
+        let can_ban = self.by_kind.contains_key(&Kind::BanPeer);
+        for (member, probe) in peers.iter().filter(|_| can_ban) {
+            for host in probe.hosts().into_iter().filter(|host| !is_loopback(host)) {
+                self.addresses.extend(format!("address {member} {host}").parse::<Fact>());
+            }
+        }
+        self
+    }
+
+    /// Returns the facts by which the floor rules recognize a ban of a member's address.
+    pub fn addresses(&self) -> impl Iterator<Item = &Fact> {
+        self.addresses.iter()
     }
 
     /// Returns the host and the directory that a readmission of this agent's member must name.

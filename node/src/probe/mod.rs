@@ -117,6 +117,21 @@ pub enum Probe {
     All(Vec<Probe>),
 }
 
+impl Probe {
+    /// Returns the hosts that it connects to. An IPv6 address keeps its brackets.
+    pub(crate) fn hosts(&self) -> Vec<&str> {
+        let authority = match self {
+            Self::Tcp(authority) | Self::Grpc(authority, _) => authority.as_str(),
+            Self::Http(address) | Self::JsonRpc(address, _) => address.server().authority(),
+            Self::Remote(remote) => remote.server.authority(),
+            Self::All(probes) => return probes.iter().flat_map(Self::hosts).collect(),
+            Self::Process(_) | Self::Command(_) => return Vec::new(),
+        };
+        let has_port = |(_, port): &(&str, &str)| !port.ends_with(']');
+        vec![authority.rsplit_once(':').filter(has_port).map_or(authority, |(host, _)| host)]
+    }
+}
+
 fn is_authority(text: &str) -> bool {
     text.rsplit_once(':').is_some_and(|(host, port)| {
         !host.is_empty()

@@ -60,7 +60,9 @@ impl Watchman {
             }
             report_roster(&view, &self.cluster, &mut facts);
             let abstentions = beliefs.abstentions.facts().filter(|_| history.charter().is_v2());
-            facts = fit(facts, abstentions, &self.member, history.charter().version());
+            let addresses = self.adapters.addresses().filter(|_| history.charter().is_v2());
+            let optional = addresses.cloned().chain(abstentions);
+            facts = fit(facts, optional, &self.member, history.charter().version());
         }
         (said, facts)
     }

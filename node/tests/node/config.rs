@@ -183,3 +183,17 @@ fn a_bad_included_file_is_refused_by_name() {
         assert!(refused.contains(said), "{refused}");
     }
 }
+
+#[test]
+fn an_agent_that_can_ban_reports_the_hosts_of_its_peers() {
+    let peers = "[[peer]]\nmember = \"n3\"\n\
+                 probe = [\"http://n3.example:80/\", \"redis://[2001:db8::3]:6379\"]\n";
+    let reported = |text: &str| -> Vec<String> {
+        let config = load(&format!("{text}{peers}")).expect("a whole file");
+        let adapters = config.adapters(&Default::default()).expect("its adapters");
+        adapters.addresses().map(ToString::to_string).collect()
+    };
+    assert_eq!(reported(WHOLE), ["address n3 [2001:db8::3]", "address n3 n3.example"]);
+    let list = "[adapter.ban-list]\nurl = \"http://127.0.0.1:9001/bans\"";
+    assert!(reported(&WHOLE.replace(list, "")).is_empty());
+}

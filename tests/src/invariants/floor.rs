@@ -96,19 +96,24 @@ impl Floor {
             return Err(format!("{dead} is declared dead, and worked just now"));
         }
         let kind = proposal.word("kind");
-        let target = proposal.word("target").strip_prefix("member:").unwrap_or_default().to_owned();
+        let target = proposal.word("target");
+        // A member's address is `<member>.example`.
+        let banned = target.strip_prefix("peer:").and_then(|host| host.strip_suffix(".example"));
+        let is_banned = kind == "ban-peer" && banned.is_some();
+        let target = target.strip_prefix("member:").or(banned).unwrap_or_default().to_owned();
         // Who does not work anyway, as far as anybody knows, is not taken away. Who is out for a while may
         // be back, or never have left.
         let is_away = self.down.contains_key(&target)
             || self.back.get(&target).is_some_and(|back| time < back + self.rule("freshness"));
-        let judged = if DISTURBING.contains(&kind) && !is_away {
+        let judged = if (DISTURBING.contains(&kind) || is_banned) && !is_away {
             self.enough(number, &target, time)
         } else {
             Ok(())
         };
         let lasts = proposal.words("param").find_map(|param| param.strip_prefix("ttl-ms "));
-        let takes_out_ms =
-            (kind == "isolate-member").then(|| lasts.and_then(|ms| ms.parse().ok())).flatten();
+        let takes_out_ms = (kind == "isolate-member" || is_banned)
+            .then(|| lasts.and_then(|ms| ms.parse().ok()))
+            .flatten();
         let deed = Deed {
             brings_back: kind == "unisolate-member",
             drops_undo: self.is_out(&target, time),

@@ -51,6 +51,8 @@ pub struct Council {
     pub dark: BTreeSet<String>,
     /// Voters that the charter does not list. None of them works.
     pub outside: BTreeSet<String>,
+    /// Whether agents report the address `<member>.example` of each member.
+    pub reports_addresses: bool,
     /// After how long without work that is known of a member.
     pub known_down_after: Span,
     /// Every certified decision, with its place in the log.
@@ -97,6 +99,7 @@ impl Council {
             down: BTreeMap::new(),
             dark: BTreeSet::new(),
             outside: BTreeSet::new(),
+            reports_addresses: false,
             decisions: Vec::new(),
             known_down_after: Span::from_secs(20),
             machines: ids.iter().map(|id| (*id, Machine::new())).collect(),

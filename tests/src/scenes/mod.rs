@@ -19,6 +19,7 @@ pub mod desk;
 pub mod people;
 
 mod blind_spot;
+mod by_address;
 mod cached_heads;
 mod crash;
 mod cut_off;
@@ -62,7 +63,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 35] = [
+pub const ALL: [Scene; 36] = [
     scene("debate", "everybody proposes, votes, vetoes and reports at once", debate::play),
     scene("rush", "everything is approved at once, and the budget alone says no", rush::play),
     scene("rush-and-reset", "the same, across resets of the log's time", rush::across_resets),
@@ -102,6 +103,7 @@ pub const ALL: [Scene; 35] = [
         late_undo::play,
     ),
     scene("returning", "an agent returns after bans, some of which have ended", returning::play),
+    scene("by-address", "members are banned one by one, by their addresses", by_address::play),
     scene("crash", "an agent is killed in the middle of its work, again and again", crash::play),
     scene("twin", "an agent's disk is copied after its claim, and takes its place", twin::play),
     scene("one-word", "the same, and a lying coordinator calls the claim free", twin::lied_to),

@@ -103,6 +103,10 @@ impl Council {
         let voter = |name: &String| -> Fact {
             format!("voter {name} unreachable").parse().expect("a fact")
         };
+        let address = |member: &&str| -> Fact {
+            format!("address {member} {member}.example").parse().expect("a fact")
+        };
+        let addressed = if self.reports_addresses { &MEMBERS[..] } else { &[] };
         self.court.see(&Event::OutsideVoters(self.outside.len()));
         let observe = |by: &&str| {
             let fact = |member: &&str| -> Fact {
@@ -116,7 +120,12 @@ impl Council {
                 agent: signer.vkey().name().clone(),
                 sequence: Sequence::new(self.now.get()).expect("a sequence"),
                 observed: self.now,
-                fact: MEMBERS.iter().map(fact).chain(self.outside.iter().map(voter)).collect(),
+                fact: addressed
+                    .iter()
+                    .map(address)
+                    .chain(MEMBERS.iter().map(fact))
+                    .chain(self.outside.iter().map(voter))
+                    .collect(),
             })
         };
         let said: Vec<Signed<Observe>> =

@@ -1,12 +1,14 @@
 //! Counts the members that remain after an action, for the two floor rules.
 
+use std::collections::BTreeSet;
+
 use quorate_attest::charter::QuorumKind;
-use quorate_attest::id::MemberId;
+use quorate_attest::id::{MemberId, Word};
 use quorate_attest::remediation::Kind;
 
 use crate::ledger::{Outage, Place, place};
 use crate::observation::Health;
-use crate::rule::Context;
+use crate::rule::{Context, addresses};
 
 /// The members that count now, and after the action.
 pub(super) struct Floor {
@@ -44,9 +46,20 @@ pub(super) fn of(context: &Context<'_>) -> Option<Floor> {
     let may_be_member = |target, kind| is_bft && kind == Kind::BanPeer && named(target).is_none();
     let target = named(&proposal.target);
     let is_unnamed = may_be_member(&proposal.target, proposal.kind);
-    if target.is_none() && !is_unnamed {
+    // In other clusters, a banned address costs the members that agents probe there.
+    let members_at = |banned: &Word, kind| {
+        let is_address =
+            kind == Kind::BanPeer && charter.member_named(&proposal.cluster, banned).is_none();
+        if is_address && !is_bft { addresses::members_at(context, banned) } else { BTreeSet::new() }
+    };
+    let mut hit = members_at(&proposal.target, proposal.kind);
+    hit.extend(target.clone());
+    if hit.is_empty() && !is_unnamed {
         return None;
     }
+    let outages = context.outages.of(&proposal.cluster, context.now);
+    let cut: BTreeSet<MemberId> =
+        outages.flat_map(|(out, kind, _)| members_at(out, kind)).collect();
     let outages = context.outages.of(&proposal.cluster, context.now);
     let banned =
         outages.filter(|(out, kind, _)| **out != proposal.target && may_be_member(out, *kind));
@@ -55,9 +68,10 @@ pub(super) fn of(context: &Context<'_>) -> Option<Floor> {
     let is_removed = |member: &_| context.outages_of(member).any(|outage| outage == removed);
     let members: Vec<MemberId> =
         context.roster().into_iter().filter(|member| !is_removed(member)).collect();
-    let counted =
-        members.iter().filter(|m| Some(*m) != target.as_ref() && context.counts(m)).count();
-    let takes = target.as_ref().map_or(Takes::Something, |target| takes(context, target));
+    let stays = |member: &&MemberId| !hit.contains(*member) && !cut.contains(*member);
+    let counted = members.iter().filter(stays).filter(|member| context.counts(member)).count();
+    let costs = is_unnamed || hit.iter().any(|member| takes(context, member) == Takes::Something);
+    let takes = if costs { Takes::Something } else { Takes::Nothing };
     let target = target.map_or_else(|| proposal.target.to_string(), |member| member.to_string());
     Some(Floor { target, voters: members.len(), left: counted.saturating_sub(unnamed), takes })
 }

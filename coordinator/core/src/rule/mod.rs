@@ -39,6 +39,7 @@
 //! | `view-forward` | | forcing a view that is not ahead of every reported one |
 
 mod abandon_wait;
+mod addresses;
 mod backup_pinned;
 mod ban_cap;
 mod context;

@@ -250,8 +250,8 @@ fn read_fact(fact: &str) -> Fact {
         return line.parse().expect("a fact");
     }
     let line = match (fact.split_once(':'), fact.split_once('=')) {
-        (Some((member, state)), _) => format!("member {member} {state}"),
-        (None, Some((key, value))) => format!("{key} {}", value.replace('=', " ")),
+        (Some((member, state)), None) => format!("member {member} {state}"),
+        (_, Some((key, value))) => format!("{key} {}", value.replace('=', " ")),
         (None, None) => panic!("{fact} is no fact"),
     };
     line.parse().expect("a fact")
