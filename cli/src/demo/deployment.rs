@@ -34,7 +34,7 @@ fn policy(members: usize) -> Policy {
         }
     }
     let cluster = Budget { cooldown_ms: 0, ..policy.cluster };
-    Policy { skew_ms: 1_000, max_age_ms: 12_000, veto_ms: GRACE_MS, cluster, ..policy }
+    Policy { skew_ms: 1_000, max_age_ms: 10_000, veto_ms: GRACE_MS, cluster, ..policy }
 }
 
 /// Returns the data directory of a member.

@@ -94,11 +94,10 @@ impl Narrator {
         let (short, default) = (&deployment.policy, Policy::real(members.len()));
         let text = format!(
             "Quorate {version} demo. NOT FOR PRODUCTION: its signatures are valid nowhere else.\n\
-             The guarded system is a toy blockchain with the members {members}. Quorate is the real one:\n\
-             each member has an agent that observes, votes and acts, and the operators are {operators}.\n\
-             {threshold} of {count} coordinators certify each decision. {tolerance}\n\
-             Timers are shortened: the veto window is {veto} instead of {default_veto}, and cooldowns between \
-             bans and view changes are off.\n\
+             The members {members} are a toy blockchain. Everything else is the real Quorate.\n\
+             Each member has an agent that observes, votes and acts. The operators are {operators}.\n\
+             {threshold} of {count} coordinators must sign each decision. {tolerance}\n\
+             Timers are shortened, for example the veto window from {default_veto} to {veto}.\n\
              Watch from another shell: {status}",
             version = env!("CARGO_PKG_VERSION"),
             members = list(&members),

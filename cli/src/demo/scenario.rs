@@ -1,6 +1,6 @@
 //! The demo's script. It injects faults and types the operators' commands; Quorate does the rest.
 //!
-//! Every step waits for a condition on the coordinators or on the members, never for a time.
+//! Every step waits for a condition on the coordinators or on the members.
 
 mod ban;
 mod recovery;
@@ -244,7 +244,7 @@ impl Scenario<'_> {
         };
         let text = match by_role("/operator/").as_str() {
             "" => format!("The agents of {} approve. No operator votes.", by_role("/agent/")),
-            operators => format!("The operators {operators} have approved, and nobody has vetoed."),
+            operators => format!("The veto window ends. The votes of {operators} stand."),
         };
         self.report_proposal("vote", &decision.proposal_id, &text).await?;
         let text = format!(

@@ -1,6 +1,8 @@
 //! All hosts but one are lost. Operators declare them dead, the leader is killed meanwhile, the
 //! survivor starts with `--single`, and an old member that returns is refused.
 
+use std::time::Duration;
+
 use serde_json::json;
 
 use super::{PRIMARY, SURVIVOR, Scenario, require};
@@ -43,12 +45,9 @@ impl Scenario<'_> {
             require(cast.is_ok() || self.proposal(&id).await?.approved.is_some(), cast)
         })
         .await?;
+        self.narrator.say("delay", &format!("{} can still veto, but does not.", OPERATORS[2]))?;
         let not_before = ms(self.certified(KIND).await?.not_before.as_ref()).unwrap_or(0);
-        let text = format!(
-            "{SURVIVOR}'s agent waits {}, until no lost host can still hold a permission to start.",
-            span(not_before.saturating_sub(now_ms()))
-        );
-        self.narrator.say("delay", &text)?;
+        self.count_down(not_before).await?;
         let text =
             format!("It stops {SURVIVOR}, copies its data and starts it. The gate adds --single.");
         self.executed(KIND, &text).await?;
@@ -56,6 +55,26 @@ impl Scenario<'_> {
         let text = format!("{SURVIVOR} still has its {height} blocks and appends new ones alone.");
         self.narrator.report("healed", &text, json!(healed))?;
         Ok(height)
+    }
+
+    /// Explains the wait before the start, and shows that the survivor is untouched meanwhile.
+    async fn count_down(&self, not_before: u64) -> Result<(), Failure> {
+        const STEP_MS: u64 = 4_000;
+        let left = || not_before.saturating_sub(now_ms());
+        let text = format!(
+            "{SURVIVOR}'s agent waits {}, until no lost host can still hold a permission to start.",
+            span(left())
+        );
+        self.narrator.say("delay", &text)?;
+        while left() > STEP_MS + 1_000 {
+            tokio::time::sleep(Duration::from_millis(STEP_MS)).await;
+            if let Ok(now) = self.member(SURVIVOR).await {
+                let text =
+                    format!("{} to go. {SURVIVOR} is at height {}.", span(left()), now.height);
+                self.narrator.say("delay", &text)?;
+            }
+        }
+        Ok(())
     }
 
     /// Opens the declaration with the first operator's vote, and returns its id.
@@ -71,8 +90,12 @@ impl Scenario<'_> {
         command.extend(options.iter().map(String::as_str));
         command.extend(["--expect-answering=1", "--reason", "quorum lost", "--approve"]);
         let id = self.propose(&command).await?;
-        self.report_proposal("proposed", &id, "This is irreversible, so it needs two operators.")
-            .await?;
+        self.report_proposal(
+            "proposed",
+            &id,
+            "It opens once no recent report shows those hosts alive. It needs two operators.",
+        )
+        .await?;
         Ok(id)
     }
 
