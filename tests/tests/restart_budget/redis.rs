@@ -56,7 +56,7 @@ fn a_frozen_server_is_replaced_without_an_operator() {
     let frozen = guarded.deployment.pid("n2").expect("a pid file");
     guarded.freeze("n2");
     let decision = || guarded.deployment.json(&["decision", "show", "1"]);
-    let is_effective = || decision()["decision"]["state"] == "DECISION_STATE_EFFECTIVE";
+    let is_effective = || decision()["state"] == "DECISION_STATE_EFFECTIVE";
     wait_until("the restart is effective", WITHIN, is_effective);
     assert!(guarded.serves("n2"));
     assert_ne!(guarded.deployment.pid("n2"), Some(frozen));
