@@ -71,8 +71,7 @@ pub const METRICS: &[Metric] = &[
     row("quorate_call_seconds", Histogram, &["method"], Each, "Time from a call's headers to its answer's headers."),
     row("quorate_calls_limited_total", Counter, &["reason"], Each, "Calls refused before Raft: CALLER_LIMITED or OVERLOADED."),
     row("quorate_calls_total", Counter, &["method", "code"], Each, "Calls answered, by method and gRPC or HTTP code."),
-    row("quorate_clock_calm_timestamp_seconds", Gauge, &[], Each, "When this coordinator last saw the leader without uncommitted entries. It refuses that \
-         leader's decisions dated more than 10 s earlier."),
+    row("quorate_clock_calm_timestamp_seconds", Gauge, &[], Each, "When this coordinator last saw the leader without uncommitted entries. It refuses that leader's decisions dated more than 10 s earlier."),
     row("quorate_clock_jumps_total", Counter, &[], Each, "Jumps of the wall clock against the monotonic clock, backwards or by more than 2 s."),
     row("quorate_clock_offset_seconds", Gauge, &["peer"], Each, "That coordinator's clock minus this one's, less the time its last message travelled; positive is ahead."),
     row("quorate_connections", Gauge, &[], Each, "Open connections, all listeners."),
@@ -84,8 +83,7 @@ pub const METRICS: &[Metric] = &[
     row("quorate_drill_running", Gauge, &["cluster"], Replicated, "1 while a drill is running."),
     row("quorate_equivocations_total", Counter, &[], Replicated, "Evidence leaves: two conflicting signed statements."),
     row("quorate_escalations", Gauge, &["cluster"], Replicated, "Incidents escalated to operators after their playbook failed, until they are closed."),
-    row("quorate_incidents_overdue", Gauge, &["cluster", "timer"], Replicated, "Incidents that missed a deadline of their playbook (first-response, rto-target, rto-max, \
-         resolution)."),
+    row("quorate_incidents_overdue", Gauge, &["cluster", "timer"], Replicated, "Incidents that missed a deadline of their playbook (first-response, rto-target, rto-max, resolution)."),
     row("quorate_incidents_unverified", Gauge, &["cluster"], Replicated, "Incidents that were recovered from and whose evidence is missing: an operator has to close them."),
     row("quorate_log_applied_size", Gauge, &[], Each, "Leaves this coordinator's own state machine has applied."),
     row("quorate_log_certified_size", Gauge, &[], Each, "Size of the newest head with k cosignatures this coordinator knows."),
@@ -105,8 +103,7 @@ pub const METRICS: &[Metric] = &[
     row("quorate_raft_term", Gauge, &[], Each, "Raft's present term."),
     row("quorate_raft_trails_leader_entries", Gauge, &["peer"], Leader, "Log entries a peer is behind the leader."),
     row("quorate_records_bytes", Gauge, &[], Each, "Bytes of the records of executed decisions, beside the store."),
-    row("quorate_slot_deadline_seconds", Gauge, &["cluster"], Replicated, "Seconds after which a held slot counts as stuck: the end of the start window, or the \
-         charter's rule `stuck`."),
+    row("quorate_slot_deadline_seconds", Gauge, &["cluster"], Replicated, "Seconds after which a held slot counts as stuck: the end of the start window, or the charter's rule `stuck`."),
     row("quorate_slot_held_seconds", Gauge, &["cluster"], Replicated, "How long the slot of a cluster has been held."),
     row("quorate_store_bytes", Gauge, &[], Each, "Bytes of the data directory."),
     row("quorate_store_fsync_seconds", Histogram, &[], Each, "Time of one durable commit of the Raft log."),

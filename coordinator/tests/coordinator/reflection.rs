@@ -13,10 +13,11 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-const SERVICES: [&str; 9] = [
+const SERVICES: [&str; 10] = [
     "Agents",
     "Automation",
     "Charters",
+    "Evidence",
     "Executors",
     "Log",
     "Proposals",

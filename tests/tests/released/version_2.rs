@@ -20,7 +20,7 @@ fn copy() -> WorkingCopy {
 async fn the_store_opens_and_the_export_replays_to_the_same_hash() {
     let copy = copy();
     let hash = ledger_hash(&copy.path("replay.json"));
-    let machine = machine_of(&copy, 1, 207).await;
+    let machine = machine_of(&copy, 1, 200).await;
     assert_eq!(machine.ledger_hash().map(|hash| hash.to_string()).as_ref(), Some(&hash));
     assert_eq!(machine.snapshot()[0], 2);
 
