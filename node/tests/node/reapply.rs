@@ -5,12 +5,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::{Charter, Version};
+use quorate_attest::charter::Version;
 use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::remediation::Kind;
-use quorate_attest::signed::Signed;
 use quorate_node::adapters::Adapters;
 use quorate_node::clock::Clock;
 use quorate_node::reapply::{self, Checks};
@@ -20,7 +19,7 @@ use quorate_node::undo::{self, Retries};
 use crate::common::adapter::configured;
 use crate::common::scene::{Play, Stage};
 use crate::common::stand_in::StandIn;
-use crate::common::world::{World, note_signer};
+use crate::common::world::World;
 use crate::resume::over_with;
 
 /// A FAKE ban list with one entry. Its precondition always holds, as that of a careless program does.
@@ -54,14 +53,7 @@ struct Site {
 impl Site {
     fn new(version: Version) -> Self {
         let mut world = World::new();
-        let former = world.history.charter();
-        let epoch = former.epoch.next().expect("an epoch");
-        let mut next = Charter { epoch, previous: Some(former.id()), ..former.clone() };
-        if version > Version::V1 {
-            next.set_version(version);
-        }
-        let lines = ["ana", "ben"].map(|id| note_signer("operator", id).sign(&next)).to_vec();
-        world.append(&Leaf::Charter(Signed::new(next, lines)));
+        world.amend_to(version);
         let (directory, coordinators) =
             (tempfile::tempdir().expect("directory"), StandIn::default());
         let quorum = Arc::new(coordinators.clone());

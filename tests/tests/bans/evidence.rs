@@ -125,7 +125,12 @@ async fn evidence_bans_once_with_an_agent_lost_and_is_served_by_a_coordinator_th
     assert_eq!(served.await.evidence, b"signed: a, b");
     assert_eq!(deployment.stdout("o1", &["evidence", "get", "1"]), b"signed: a, b");
     assert_eq!(WholeLog::read(&operator).await.decisions().len(), 1);
+}
 
+#[tokio::test(flavor = "multi_thread")]
+async fn evidence_is_bounded_and_stored_only_with_a_proposal() {
+    let deployment = start(Options::of(3)).await;
+    let operator = deployment.operator("o1");
     let request = |target: &str, bytes: usize| SubmitEvidenceRequest {
         cluster: deployment.cluster.to_string(),
         target: target.to_owned(),

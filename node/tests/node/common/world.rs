@@ -1,7 +1,7 @@
 //! A small deployment with real keys: a charter, and a log whose every leaf is judged and cosigned.
 
 use quorate_attest::agent_statement::Report;
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{Charter, Version};
 use quorate_attest::checkpoint::Checkpoint;
 use quorate_attest::head::CosignedHead;
 use quorate_attest::history::History;
@@ -293,6 +293,18 @@ impl World {
             report: report.clone(),
         };
         self.append(&Leaf::Outcome(outcome))
+    }
+
+    /// Puts the next charter in force, unchanged but for its rules version.
+    pub(crate) fn amend_to(&mut self, version: Version) {
+        let former = self.history.charter();
+        let epoch = former.epoch.next().expect("an epoch");
+        let mut next = Charter { epoch, previous: Some(former.id()), ..former.clone() };
+        if version > Version::V1 {
+            next.set_version(version);
+        }
+        let lines = ["ana", "ben"].map(|id| note_signer("operator", id).sign(&next)).to_vec();
+        self.append(&Leaf::Charter(Signed::new(next, lines)));
     }
 
     pub(crate) fn advance(&mut self, span: Span) {

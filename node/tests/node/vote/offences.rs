@@ -1,5 +1,6 @@
 //! One offence bans once. Each question goes to a new watchman, so only the file remembers.
 
+use quorate_attest::charter::Version;
 use quorate_attest::id::{Digest, Sentence};
 use quorate_attest::leaf::{Leaf, Void, VoidCause};
 use quorate_attest::log_time::Span;
@@ -26,7 +27,10 @@ impl Observer {
     fn new() -> Self {
         let directory = tempfile::tempdir().expect("a directory");
         script(directory.path(), "hook", r#"echo '{"proven": true, "offence": "height/7"}'"#);
-        Self { world: World::new(), directory }
+        let mut world = World::new();
+        // Only version 2 publishes abstentions.
+        world.amend_to(Version::V2);
+        Self { world, directory }
     }
 
     fn ban(&mut self, target: &str, evidence: &str) -> Proposal {
