@@ -9,18 +9,31 @@ use quorate_attest::history::History;
 use quorate_attest::id::Word;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::remediation::Kind;
+use tokio::sync::mpsc;
 
 use super::automatic::Wish;
 use super::found::Found;
-use super::{Beliefs, Watchman};
+use super::{Beliefs, News, Watchman};
 
 const KIND: Kind = Kind::ForceViewChange;
-/// The time that a candidate's agent has to propose before the next one may.
-const TURN: Span = Span::from_secs(2);
+/// The time that a candidate's agent has to propose before the next one may. It is just under two
+/// default rounds, so that jitter does not add a third.
+const TURN: Span = Span::from_millis(1_900);
 
 impl Watchman {
+    /// Opens a view change if it is this agent's turn.
+    pub(super) fn open_view_change(&self, beliefs: &mut Beliefs, tell: &mpsc::Sender<News>) {
+        let now = self.clock.now();
+        let view = self.view.borrow().clone();
+        let Some(history) = self.may_open(&view, now) else { return };
+        beliefs.opening.retain(|_, until| now < *until);
+        if let Some((target, wish)) = self.next_candidate(beliefs, history, now) {
+            self.open(beliefs, history, (&target, wish), tell);
+        }
+    }
+
     /// Returns the view change that this agent should propose now, with its target.
-    pub(super) fn next_candidate(
+    fn next_candidate(
         &self,
         beliefs: &Beliefs,
         history: &History,

@@ -116,15 +116,12 @@ impl Watchman {
         }
     }
 
-    /// Opens what is due for each finding that nobody has proposed yet.
+    /// Opens what is due for each finding that has no proposal yet, except for view changes.
     pub(super) fn open_what_is_found(&self, beliefs: &mut Beliefs, tell: &mpsc::Sender<News>) {
         let now = self.clock.now();
         let view = self.view.borrow().clone();
         let Some(history) = self.may_open(&view, now) else { return };
         let places: Vec<(Kind, Word)> = beliefs.found.keys().cloned().collect();
-        if let Some((target, wish)) = self.next_candidate(beliefs, history, now) {
-            self.open(beliefs, history, (&target, wish), tell);
-        }
         let staggered = now.saturating_sub(self.stagger(history.charter()));
         for (kind, target) in places.into_iter().filter(|(kind, _)| *kind != Kind::ForceViewChange)
         {

@@ -338,7 +338,10 @@ impl Watchman {
                 beliefs.guard.note(result);
             }
             News::Starting(is_starting) => beliefs.is_starting = is_starting,
-            News::Found(found) => self.take_found(beliefs, found),
+            News::Found(found) => {
+                self.take_found(beliefs, found);
+                self.open_view_change(beliefs, tell);
+            }
             News::Opened { question } => {
                 // Not again at once, whatever came of it: the machine has its reasons.
                 let pause = Span::from_secs(automatic::REOPEN_SECONDS);

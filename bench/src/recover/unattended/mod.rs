@@ -82,7 +82,8 @@ pub(super) async fn run(options: &Options, binary: &Path, directory: &Path) -> U
 }
 
 async fn once(scenario: &Scenario, binary: PathBuf, directory: &Path) -> Result<f64> {
-    let own = tempfile::tempdir_in(directory).context("cannot create the run's directory")?;
+    let own = tempfile::Builder::new().prefix(scenario.name).tempdir_in(directory);
+    let own = own.context("cannot create the run's directory")?.keep();
     let measure = scenario.measure;
-    tokio::task::spawn_blocking(move || measure(&binary, own.path())).await?
+    tokio::task::spawn_blocking(move || measure(&binary, &own)).await?
 }

@@ -159,12 +159,13 @@ impl NeoAdapter {
             // An idle chain is normal, and a lost validator is reported by the probes.
             let is_blocked = *held == Held::Unknown || name == "not-committed";
             if is_blocked && self.warned_at.swap(height, Ordering::Relaxed) != height {
-                tracing::warn!(
-                    height,
-                    name,
-                    fact,
-                    "cannot propose a view change for this validator"
-                );
+                let what = "cannot propose a view change for this validator";
+                if *held == Held::Unknown {
+                    tracing::warn!(height, name, fact, "{what}");
+                } else {
+                    // This also happens in the round that ends a stall.
+                    tracing::info!(height, name, fact, "{what}");
+                }
             }
             return None;
         }
