@@ -80,7 +80,8 @@ impl Cluster {
     /// Keeps the directory of a failed demo, and names it in the failure.
     pub(super) fn keep_after(&self, failure: Failure) -> Failure {
         self.is_kept.set(true);
-        failure.with("kept", self.root.display())
+        let root = self.root.display();
+        failure.with("kept", &root).help(format!("all files are kept; the logs are in {root}/logs"))
     }
 
     pub(super) fn client_config(&self) -> PathBuf {
@@ -181,6 +182,7 @@ impl Cluster {
         connection.identity = None;
         connection.endpoints = Vec::new();
         connection.stale = false;
+        connection.timeout = COMMAND_MAX;
         env.session()
     }
 

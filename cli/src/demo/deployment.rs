@@ -47,7 +47,7 @@ fn member(
     ports: Ports,
     (name, address): (String, SocketAddr),
 ) -> Result<Member, Box<dyn std::error::Error>> {
-    let program = std::env::current_exe()?.display().to_string();
+    let program = super::process::program()?.display().to_string();
     let data = data_directory(root, &name).display().to_string();
     let mut command = vec![program.clone(), "demo".to_owned(), "member".to_owned()];
     command.extend([

@@ -5,6 +5,7 @@ use std::io;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use quorate_proto::file;
@@ -16,9 +17,17 @@ const POLL: Duration = Duration::from_millis(250);
 #[derive(Debug)]
 pub(super) struct Process(Child);
 
+/// Returns the path of this program as it was at the first call. Once a rebuild has replaced the file,
+/// the kernel reports a path that does not exist.
+pub(super) fn program() -> io::Result<&'static Path> {
+    static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
+    let current = std::env::current_exe()?;
+    Ok(PROGRAM.get_or_init(|| current).as_path())
+}
+
 /// Returns a command that runs this program without the user's Quorate settings.
 pub(super) fn quorate(arguments: &[impl AsRef<str>]) -> io::Result<Command> {
-    let mut command = Command::new(std::env::current_exe()?);
+    let mut command = Command::new(program()?);
     for (name, _) in std::env::vars_os() {
         if name.to_string_lossy().starts_with("QUORATE_") && name != "QUORATE_LOG" {
             command.env_remove(name);

@@ -14,8 +14,8 @@ use quorate_proto::client::Client;
 use quorate_proto::pb::v1::get_certificate_request::Of;
 use quorate_proto::pb::v1::{
     Decision, DecisionState, GetCertificateRequest, GetProposalRequest, GetStatusRequest,
-    GetStatusResponse, Head, ListAgentsRequest, ListDecisionsRequest, ListProposalsRequest,
-    MemberState, Proposal,
+    GetStatusResponse, Head, ListDecisionsRequest, ListPositionsRequest, ListProposalsRequest,
+    Proposal,
 };
 use serde_json::json;
 
@@ -79,6 +79,11 @@ impl Scenario<'_> {
         heads.extend(self.status().await?.head);
         let lost_at = Box::pin(self.recover()).await?;
         self.old_member_returns().await?;
+        self.until("the whole log to be certified", async || {
+            let status = self.status().await.map_err(|why| why.message.clone())?;
+            require(status.head.is_some_and(|head| head.size == status.log_size), status.log_size)
+        })
+        .await?;
         Ok(Record { banned, spared, next_allowed, stalled_at, lost_at, heads })
     }
 
@@ -162,17 +167,18 @@ impl Scenario<'_> {
             let is_connected = |it: &toy::Status| it.peers.values().all(|peer| peer == "up");
             self.member_until(name, "the members to connect", is_connected).await?;
         }
-        let leader = self.status().await?.leader_id;
+        self.status().await?;
         members.iter().try_for_each(|name| self.cluster.start_agent(name))?;
-        self.until("the agents' first reports", async || {
-            let request = ListAgentsRequest { cluster: CLUSTER.to_owned(), ..Default::default() };
-            let agents = self.client.list_agents(request).await.map_err(|why| chain(&why))?.agents;
-            let up = agents.iter().filter(|agent| agent.member_state() == MemberState::Up);
-            require(up.count() == members.len(), &agents)
+        // Idle agents repeat their member's height every second, so this survives a leader change.
+        self.until("the agents to report their members' heights", async || {
+            let request =
+                ListPositionsRequest { cluster: CLUSTER.to_owned(), ..Default::default() };
+            let notes = self.client.list_positions(request).await.map_err(|why| chain(&why))?.notes;
+            require(notes.len() == members.len(), notes.len())
         })
         .await?;
-        let text =
-            format!("Coordinator {leader} is the leader. All agents report their members up.");
+        let leader = self.status().await?.leader_id;
+        let text = format!("Coordinator {leader} is the leader. All agents report to it.");
         self.narrator.say("up", &text)?;
         self.show_progress(PRIMARY, &format!("{PRIMARY} is the primary and appends blocks.")).await
     }

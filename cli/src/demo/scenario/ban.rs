@@ -44,6 +44,10 @@ impl Scenario<'_> {
         self.narrator.report("evidence", &text, json!({ "leafIndex": leaf, "key": member }))?;
         let text = format!("The other agents add {member} to their members' ban lists.");
         self.executed(KIND, &text).await?;
+        // An agent that was too slow to be named as an executor applies the ban afterwards.
+        for peer in self.cluster.members().iter().filter(|peer| *peer != member) {
+            self.member_until(peer, "the ban on every member", |it| !it.banned.is_empty()).await?;
+        }
         self.show_progress(SURVIVOR, &format!("{member} receives no more blocks.")).await
     }
 

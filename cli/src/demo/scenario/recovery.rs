@@ -62,7 +62,7 @@ impl Scenario<'_> {
         const STEP_MS: u64 = 4_000;
         let left = || not_before.saturating_sub(now_ms());
         let text = format!(
-            "{SURVIVOR}'s agent waits {}, until no lost host can still hold a permission to start.",
+            "{SURVIVOR}'s agent waits at least {}, until no lost host can still hold a permission to start.",
             span(left())
         );
         self.narrator.say("delay", &text)?;
