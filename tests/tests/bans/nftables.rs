@@ -6,7 +6,7 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_tests::deployment::Options;
+use quorate_tests::deployment::{Options, Pace};
 use quorate_tests::namespaces::Namespaces;
 use quorate_tests::process::{Process, Spec};
 use quorate_tests::scenario::WITHIN;
@@ -54,7 +54,7 @@ fn dials_out(host: &Namespaces, ip: &str, port: u16) -> bool {
 #[ignore = "needs root, nftables and redis-server; .ci/run runs this"]
 async fn nftables_cuts_p2p_traffic_survives_a_reboot_and_expires_without_the_agent() {
     let host = Namespaces::new(1).expect("a network namespace");
-    let mut deployment = Options::of(3).build();
+    let mut deployment = Options { pace: Pace::AsInit, ..Options::of(3) }.build();
     let (p2p, own) = (ports::block(2), host.own_address());
     let rpc = p2p + 1;
     let _services = [p2p, rpc].map(|port| serve(&host, &deployment.root, port));

@@ -3,7 +3,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
-use quorate_tests::deployment::Options;
+use quorate_tests::deployment::{Options, Pace};
 use quorate_tests::process::{Process, Spec};
 use quorate_tests::scenario::WITHIN;
 use quorate_tests::{ports, wait};
@@ -85,7 +85,7 @@ impl Node {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs litecoind; .ci/run installs it and runs this"]
 async fn setban_disconnects_a_peer_and_an_absent_agent_catches_up() {
-    let mut deployment = Options::of(3).build();
+    let mut deployment = Options { pace: Pace::AsInit, ..Options::of(3) }.build();
     let root = deployment.root.clone();
     let first = Node::start(&root, "cookie", &[]).await;
     let second = Node::start(&root, "password", &PASSWORD).await;

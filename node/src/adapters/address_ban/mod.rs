@@ -97,7 +97,7 @@ impl<B: Blocker> AddressBan<B> {
         let peer = self.members.peer(target)?;
         let ports: Vec<u16> = peer.endpoints.iter().filter_map(|it| it.port).collect();
         self.blocker.check(target, &ports).map_err(|why| refuse(target, why))?;
-        let blocked = self.blocked(each).await.map_err(unmeasured)?;
+        let blocked = self.blocked(deadline).await.map_err(unmeasured)?;
         let resolved = peer.resolve(each).await;
         if action.kind == Kind::UnbanPeer {
             // A host name may have had other addresses when it was banned.
