@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use quorate_attest::certificate::{Trusted, verify_certificate};
 use quorate_attest::shell;
-use quorate_proto::client::Client;
+use quorate_proto::client::{Client, Route};
 use quorate_proto::pb::v1::get_certificate_request::Of;
 use quorate_proto::pb::v1::{
     Decision, DecisionState, GetCertificateRequest, GetProposalRequest, GetStatusRequest,
@@ -173,7 +173,12 @@ impl Scenario<'_> {
         self.until("the agents to report their members' heights", async || {
             let request =
                 ListPositionsRequest { cluster: CLUSTER.to_owned(), ..Default::default() };
-            let notes = self.client.list_positions(request).await.map_err(|why| chain(&why))?.notes;
+            let notes = self
+                .client
+                .list_positions(Route::Leader, request)
+                .await
+                .map_err(|why| chain(&why))?
+                .notes;
             require(notes.len() == members.len(), notes.len())
         })
         .await?;
