@@ -4,6 +4,7 @@
 //! parsed here, once.
 
 mod include;
+pub(crate) mod peer_statements;
 mod probe;
 
 use std::collections::BTreeMap;
@@ -15,16 +16,16 @@ use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use serde::Deserialize;
 use thiserror::Error;
 
+use crate::action::Permits;
 use crate::adapters::{
-    self, AdapterConfigError, Adapters, EvidenceCheck, EvidenceTable, ProcessAdapter,
-    ProcessConfig, Site,
+    self, AdapterConfigError, Adapters, EvidenceCheck, EvidenceTable, ProcessAdapter, Site,
 };
-use crate::gate::{GateConfig, Permits};
-use crate::offline::PeerStatementsConfig;
+use crate::host::{GateConfig, ProcessConfig};
 use crate::probe::{Fence, ProbeAddressInvalid};
 
-pub use self::probe::ProbeConfig;
+pub use self::peer_statements::{PeerAgent, PeerStatementsConfig};
 use self::probe::{FenceTable, PeerTable, ProbeTable};
+pub use crate::probe::ProbeConfig;
 
 /// Why a configuration is refused.
 #[derive(Debug, Error)]

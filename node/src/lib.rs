@@ -1,65 +1,54 @@
-//! The agent: it runs beside one member of a guarded cluster, sees, votes, and acts at most once.
+//! The agent: it runs beside one member of a guarded cluster, monitors, votes, and executes each
+//! decision at most once.
 //!
-//! It trusts nobody's word. What it does, it does under a certificate it verified itself, below a
-//! log it tailed and judged itself, after a claim the quorum confirmed, with its own journal durable
-//! before each step. What it reports, it measured against a witness taken before the action.
+//! The agent acts only on a certificate and a log that it has verified itself, and only after the
+//! coordinators have confirmed its claim. Its journal is durable before each step. It reports the
+//! effect that it measured against a witness taken before the action.
 //!
-//! In reading order:
+//! Each module imports only from those before it:
 //!
-//! * [`detect`], [`probe`]: what is seen of the members, and when it becomes a suspicion.
-//!   [`transport`]: how probes and adapters connect, with TLS and credentials.
-//! * [`watchman`], [`observe`], [`vote`]: suspicions and votes as signed words; the guard, so that no
-//!   two texts are ever signed for one question. [`plan`]: what exactly is voted on.
-//!   [`executors`]: which agents carry it out.
-//! * [`playbook`]: which remediations answer an incident, in which order: data that the charter pins.
-//! * [`trust`], [`tail`]: the pinned charter, the verified log, what it says now.
-//! * [`journal`], [`fence`]: what was accepted, started and done; which orders are taken at all.
-//! * [`execute`], [`witness`], [`adapters`]: prepare, claim, `started`, execute, verify, `done`.
-//! * [`preflight`]: check-ins, the member's position, and the checks that operators see before a vote.
-//! * [`record`]: what is kept of each executed decision, before its report is signed.
-//! * [`report`], [`undo`], [`work`]: what is sent, what takes itself back, one thing at a time.
-//!   [`reapply`]: bans in force that this host lacks.
-//! * [`hold`], [`stopper`]: the own member kept stopped, and who must have heard before it starts again.
-//! * [`launch`]: a member's start settings, which the gate inspects and overrides.
+//! * [`host`]: the clock, the member's process and data directory.
+//! * [`transport`]: connections to members, with TLS and credentials.
+//! * [`probe`]: health checks and failure detection.
+//! * [`action`]: the adapter trait, plans and witnesses.
+//! * [`playbook`]: which remediations answer an incident, in which order.
+//! * [`journal`]: the durable record of accepted, started and finished orders.
+//! * [`log`]: requests to the coordinators, and verification of their log.
+//! * [`adapters`]: the built-in adapters.
+//! * [`config`]: the configuration file.
 //! * [`offline`]: peer statements and emergency permits, for starts while the coordinators are down.
-//! * [`quorum`], [`link`]: what is asked of the coordinators. [`config`], [`app`]: the wiring.
+//! * [`gate`]: decides whether the member may start, and keeps it stopped.
+//! * [`voter`]: observations, automatic proposals and votes.
+//! * [`execute`]: prepares, claims, executes, verifies, reports and undoes.
+//! * [`app`]: starts and stops the rest. Start reading here.
 //!
-//! This crate knows neither the decision machine nor the store. **single-effect** and
-//! **no-double-execution** rest on `fence.rs`, `journal/` and `execute/` here, and on the slot and the
-//! claims there.
+//! This crate depends on neither the state machine nor the store. **single-effect** and
+//! **no-double-execution** rest on [`journal`] and [`execute`], and on the coordinators' slot and claims.
 
+pub mod action;
 pub mod adapters;
 pub mod app;
-pub mod clock;
 pub mod config;
-pub mod detect;
 pub mod execute;
-pub mod executors;
-pub mod fence;
 pub mod gate;
-pub mod hold;
+pub mod host;
 pub mod journal;
-pub mod launch;
-pub mod link;
-pub mod observe;
+pub mod log;
 pub mod offline;
-pub mod plan;
 pub mod playbook;
-pub mod preflight;
 pub mod probe;
-pub mod quorum;
-pub mod reapply;
-pub mod record;
-pub mod report;
-pub mod stopper;
-pub mod tail;
 pub mod transport;
-pub mod trust;
-pub mod undo;
-pub mod vote;
-pub mod watchman;
-pub mod witness;
-pub mod work;
+pub mod voter;
 
 pub use app::{Agent, AgentError, Running};
 pub use config::{Config, ConfigError};
+
+// Released paths.
+pub use action::{plan, witness};
+pub use execute::{record, report, undo, work};
+pub use gate::stopper;
+pub use host::{clock, hold};
+pub use journal::fence;
+pub use log::{link, quorum, tail, trust};
+pub use probe::detect;
+pub use voter::{monitor as watchman, observe, vote};

@@ -44,6 +44,11 @@ const LAYERS: &[(&str, &str)] = &[
         "runtime disk types codec fault table writer leaves raft_log snapshot state_machine \
          sign_once store solo",
     ),
+    (
+        "node/src",
+        "host transport probe action playbook journal log adapters config offline gate voter \
+         execute app",
+    ),
 ];
 
 fn root() -> PathBuf {

@@ -11,7 +11,7 @@ use quorate_attest::shell;
 use quorate_node::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::gate::{Allowed, Gate, Means, Refusal, Start, join_only};
-use quorate_node::launch::{FORCE_NEW_CLUSTER, Launch, LaunchError};
+use quorate_node::host::launch::{FORCE_NEW_CLUSTER, Launch, LaunchError};
 use quorate_proto::error_code::ErrorCode;
 use serde::Serialize;
 

@@ -26,12 +26,10 @@ use self::lists::BANNED;
 pub(super) use self::lists::Lists;
 pub(super) use self::shown::Shown;
 use self::shown::by_publication;
-use super::{
-    Action, Adapter, Description, Execution, Finding, Held, Observation, Order, Parameters,
-    Precondition, PrepareRefused, Prepared, Verdict,
+use crate::action::{
+    Action, Adapter, Description, Execution, Finding, Held, Measure, Observation, Order,
+    Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::plan::Plan;
-use crate::witness::{Measure, Witness};
 
 pub(super) const PARAMETERS: Parameters = Parameters::none(&[Kind::BanPeer, Kind::UnbanPeer]);
 

@@ -11,9 +11,9 @@ use async_trait::async_trait;
 use quorate_attest::id::Word;
 use serde::Deserialize;
 
-use super::Adapter;
 use super::ban::{BanAdapter, BanList, Lists, Wanted, WriteFailed};
 use super::registry::{AdapterConfigError, Site, Table};
+use crate::action::Adapter;
 use crate::transport::HttpAddress;
 
 /// The member's ban list: the table `[adapter.ban-list]`.

@@ -8,8 +8,9 @@ use quorate_attest::id::{AdapterName, MemberId, Word};
 use quorate_attest::remediation::{Class, Kind};
 
 use super::restart::JudgedRestart;
-use super::{Adapter, Carrier, Description, EvidenceCheck, PrepareRefused};
-use crate::gate::{GateConfig, ReadmitAdapter};
+use super::{EvidenceCheck, ReadmitAdapter};
+use crate::action::{Adapter, Carrier, Description, PrepareRefused};
+use crate::host::GateConfig;
 use crate::probe::Probe;
 
 /// The adapters of one agent, by the kinds they carry out.

@@ -57,12 +57,10 @@ use self::document::{
 };
 use super::child::{CallFailed, Program};
 use super::registry::{AdapterConfigError, Site, Table};
-use super::{
-    Action, Adapter, Description, Execution, Finding, Held, Observation, Order, Precondition,
-    Preflight, PrepareRefused, Prepared, Verdict,
+use crate::action::{
+    Action, Adapter, Description, Execution, Finding, Held, Measure, Observation, Order, Plan,
+    Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::plan::Plan;
-use crate::witness::{Measure, Witness};
 
 /// The program that carries kinds out: the table `[adapter.exec]`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]

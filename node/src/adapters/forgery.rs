@@ -19,9 +19,9 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::Held;
 use super::nostr::{fetch, hex, is_pubkey, relay, unhex};
 use super::registry::{AdapterConfigError, Site, Table};
+use crate::action::Held;
 use crate::transport::{Access, HttpAddress};
 
 /// Most bytes of one event.

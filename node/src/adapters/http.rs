@@ -10,9 +10,9 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 
-use super::Adapter;
 use super::exec::{Caller, ExecAdapter};
 use super::registry::{AdapterConfigError, Site, Table};
+use crate::action::Adapter;
 use crate::transport::HttpAddress;
 
 /// The server that carries kinds out: the tables `[adapter.http]` and `[adapter.jsonrpc]`.

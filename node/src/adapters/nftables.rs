@@ -16,10 +16,10 @@ use serde::Deserialize;
 use serde_json::Value;
 use tokio::process::Command;
 
-use super::Adapter;
 use super::address_ban::{AddressBan, Addresses, Blocked, Blocker, Members, MembersConfig};
 use super::ban::WriteFailed;
 use super::registry::{AdapterConfigError, Site, Table};
+use crate::action::Adapter;
 
 /// The chains, named after their hooks, each with the peer's address in a packet.
 const CHAINS: [(&str, &str); 2] = [("prerouting", "saddr"), ("postrouting", "daddr")];

@@ -18,7 +18,7 @@ use super::ban::{BanAdapter, BanList, Lists, Shown, Wanted, WriteFailed};
 use super::forgery::{Evidence, EvidenceConfig};
 use super::nostr::{Control, ControlConfig, NostrKey, pubkey_of};
 use super::registry::{AdapterConfigError, Site, Table};
-use super::{Adapter, Held};
+use crate::action::{Adapter, Held};
 use crate::transport::HttpAddress;
 
 const CONTENT_TYPE: &str = "application/nostr+json+rpc";

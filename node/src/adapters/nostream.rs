@@ -22,9 +22,8 @@ use super::ban::{BanAdapter, BanList, Lists, Shown, Wanted, WriteFailed};
 use super::forgery::{Evidence, EvidenceConfig};
 use super::nostr::{Control, ControlConfig, pubkey_of};
 use super::registry::{AdapterConfigError, Site, Table};
-use super::{Adapter, Held};
+use crate::action::{Adapter, Held, Measure};
 use crate::transport::{Failure, HttpAddress, HttpAnswer, secret};
-use crate::witness::Measure;
 
 /// How often a new session is asked for at most: the relay rations logins to ten in a quarter of an
 /// hour, and one that refuses every session must not use them up.

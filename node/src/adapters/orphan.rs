@@ -7,7 +7,7 @@
 use quorate_attest::id::ProposalId;
 use rustix::process::{Pid, Signal};
 
-use super::procfs;
+use crate::host::procfs;
 
 /// The environment variable that names the proposal.
 pub(super) const ORDER: &str = "QUORATE_ORDER";

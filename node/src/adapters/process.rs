@@ -13,14 +13,13 @@ use quorate_attest::remediation::Kind;
 use tokio::time::Instant;
 
 use super::startup::Startup;
-use super::supervisor::{KILL_GRACE_MS, ProcessConfig, Running, Supervisor, SupervisorError};
-use super::{
-    Action, Adapter, Description, Execution, Held, Observation, Order, Parameters, Precondition,
-    PrepareRefused, Prepared, Verdict, procfs,
+use crate::action::{
+    Action, Adapter, Description, Execution, Held, Measure, Observation, Order, Parameters, Plan,
+    Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::plan::Plan;
+use crate::host::supervisor::KILL_GRACE_MS;
+use crate::host::{ProcessConfig, Running, Supervisor, SupervisorError, procfs};
 use crate::probe::{Probe, Reading};
-use crate::witness::{Measure, Witness};
 
 const PARAMETERS: Parameters = Parameters::none(&[Kind::Restart]);
 
@@ -355,7 +354,7 @@ mod tests {
     async fn prepared(adapter: &ProcessAdapter) -> Prepared {
         let target = "member:n1".parse().unwrap();
         let action = Action { kind: Kind::Restart, target, params: Vec::new() };
-        let plan = crate::plan::plan_of(&"process".parse().unwrap(), &action);
+        let plan = crate::action::plan_of(&"process".parse().unwrap(), &action);
         adapter.prepare(&action, &plan, SOON).await.unwrap()
     }
 

@@ -15,11 +15,12 @@ use serde::de::DeserializeOwned;
 use thiserror::Error;
 
 use super::{
-    Adapter, Adapters, Carrier, Parameters, ProcessConfig, ban, ban_list, etcd, exec, http,
-    inferadb_ledger, neo, nftables, nip86, nostream, qfs, setban, systemd,
+    Adapters, ban, ban_list, etcd, exec, http, inferadb_ledger, neo, nftables, nip86, nostream,
+    qfs, setban, systemd,
 };
-use crate::config::ProbeConfig;
-use crate::gate::{GateConfig, Permits};
+use crate::action::{Adapter, Carrier, Parameters, PermitOffers, Permits};
+use crate::host::{GateConfig, ProcessConfig};
+use crate::probe::ProbeConfig;
 use crate::transport::{Access, AccessInvalid, HttpAddress, redact};
 
 /// How an adapter is made from its table.
@@ -89,6 +90,10 @@ pub struct Site<'a> {
 }
 
 impl Site<'_> {
+    pub(super) fn permit_offers(&self) -> PermitOffers {
+        PermitOffers::new(self.permits.clone())
+    }
+
     /// How long verifying may take, in milliseconds.
     #[must_use]
     pub fn verify_ms(&self) -> u128 {

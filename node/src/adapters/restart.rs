@@ -12,24 +12,10 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use tokio::time::Instant;
 
-use super::{
-    Action, Adapter, Description, Execution, Finding, Held, Observation, Order, Parameters,
-    Precondition, PrepareRefused, Prepared, Verdict,
+use crate::action::{
+    Action, Adapter, Description, Execution, Finding, Halted, Held, Observation, Order, Parameters,
+    Plan, Precondition, PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
 };
-use crate::plan::Plan;
-use crate::stopper::Halted;
-use crate::witness::Witness;
-
-/// The part of a cluster's adapter that judges restarts of this agent's member.
-#[async_trait]
-pub trait RestartJudge: Send + Sync + fmt::Debug {
-    /// Measures the cluster before a restart and says whether the restart is safe. The witness must
-    /// not use the names of the restarting adapter's measurements.
-    async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>);
-
-    /// Compares the restarted member with `before`. It may wait up to `deadline` for it to catch up.
-    async fn after(&self, before: &Witness, deadline: Duration) -> Verdict;
-}
 
 /// An adapter that restarts the member, combined with the judge of its cluster.
 #[derive(Debug)]

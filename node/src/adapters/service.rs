@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::registry::{Site, Table};
-use super::supervisor::Supervisor;
 use super::systemd::member_unit;
 use super::systemd_unit::MemberUnit;
-use crate::launch::Launch;
+use crate::host::Supervisor;
+use crate::host::launch::Launch;
 
 /// The manager of the member beside this agent.
 #[derive(Debug, Clone)]

@@ -12,10 +12,10 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::Adapter;
 use super::address_ban::{AddressBan, Addresses, Blocked, Blocker, Members, MembersConfig};
 use super::ban::WriteFailed;
 use super::registry::{AdapterConfigError, Site, Table};
+use crate::action::Adapter;
 use crate::transport::HttpAddress;
 
 /// The table `[adapter.setban]`, without `tls` and `auth`.

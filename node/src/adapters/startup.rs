@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::procfs::Running;
+use crate::host::procfs::Running;
 
 /// Tells a process that is still starting from one that hangs. Clones share their state.
 #[derive(Debug, Clone)]

@@ -9,16 +9,16 @@ use tokio::time::Instant;
 
 use super::copies::Copies;
 use super::service::Service;
-use super::{Execution, Held, Order, Precondition, Verdict};
-use crate::gate::Permits;
-use crate::witness::{Measure, Witness};
+use crate::action::{
+    Execution, Held, Measure, Order, PermitOffers, Precondition, Verdict, Witness,
+};
 
 /// The member beside this agent, as the survivor of a declaration.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Survivor<'a> {
     pub(super) service: &'a Service,
     pub(super) copies: &'a Copies,
-    pub(super) permits: &'a Permits,
+    pub(super) permits: &'a PermitOffers,
 }
 
 impl Survivor<'_> {

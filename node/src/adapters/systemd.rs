@@ -19,14 +19,12 @@ use super::registry::{AdapterConfigError, Site, Table};
 use super::startup::Startup;
 use super::systemd_bus::{BusFailed, State, call, connect, reset_failed, within};
 use super::systemd_unit::MemberUnit;
-use super::{
-    Action, Adapter, Description, Execution, Held, Observation, Order, Parameters, Precondition,
-    PrepareRefused, Prepared, Verdict, procfs,
+use crate::action::{
+    Action, Adapter, Description, Execution, Halted, Held, Observation, Order, Parameters, Plan,
+    Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::plan::Plan;
+use crate::host::procfs;
 use crate::probe::Probe;
-use crate::stopper::Halted;
-use crate::witness::Witness;
 
 pub(super) const PARAMETERS: Parameters = Parameters::none(&KINDS);
 const KINDS: [Kind; 2] = [Kind::Restart, Kind::RestartDependency];

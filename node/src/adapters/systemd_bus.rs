@@ -7,8 +7,8 @@ use serde::Serialize;
 use zbus::zvariant::DynamicType;
 use zbus::{Connection, OwnedObjectPath, OwnedVariant};
 
+use crate::action::{Measure, Witness};
 use crate::probe::Reading;
-use crate::witness::{Measure, Witness};
 
 const MANAGER: &str = "org.freedesktop.systemd1";
 const MANAGER_PATH: &str = "/org/freedesktop/systemd1";

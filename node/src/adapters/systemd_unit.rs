@@ -12,7 +12,7 @@ use zbus::OwnedObjectPath;
 use super::systemd_bus::{
     BusFailed, SERVICE, State, call, connect, property, reset_failed, send, within,
 };
-use crate::launch::Launch;
+use crate::host::launch::Launch;
 
 const POLL: Duration = Duration::from_millis(100);
 /// The timeout of one exchange with the manager.

@@ -8,9 +8,11 @@ use quorate_proto::file;
 
 use super::AgentError;
 use crate::config::Config;
-use crate::gate::{held, resolved, used};
-use crate::record::Records;
-use crate::vote::Guard;
+use crate::execute::record::Records;
+use crate::gate::used;
+use crate::host::held;
+use crate::host::place::resolved;
+use crate::voter::vote::Guard;
 
 /// The keys under `[adapter]` that name a directory for forensic copies.
 const FORENSIC_KEYS: [&str; 2] = ["etcd.forensic_dir", "inferadb-ledger.declare.forensic_dir"];

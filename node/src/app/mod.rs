@@ -28,30 +28,31 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::offline::OfflineTasks;
-pub(crate) use self::parts::pinned_charter;
 use self::parts::{
-    can_hold, client, fresh_nonce, identify, shelf, single_clients, stopper, tell_gaps,
+    can_hold, client, fresh_nonce, identify, pinned_charter, shelf, single_clients, stopper,
+    tell_gaps,
 };
 pub use self::reload::{CheckError, Reloader};
 use self::shared::{Shared, kept_trust};
+use crate::action::Permits;
 use crate::adapters::AdapterConfigError;
-use crate::clock::Clock;
 use crate::config::Config;
 use crate::execute::Executor;
-use crate::gate::{Desk, Gatekeeper, Holding, Permits, Who};
-use crate::hold::Standstill;
+use crate::execute::preflight::Preflighter;
+use crate::execute::record::{self, Courier, Records};
+use crate::execute::report::Reporter;
+use crate::execute::work::Worker;
+use crate::gate::stopper::Stopper;
+use crate::gate::{Desk, Gatekeeper, Holding, Who};
+use crate::host::clock::Clock;
+use crate::host::hold::Standstill;
 use crate::journal::{Journal, JournalFault, JournalHandle, Owner};
-use crate::link::Link;
+use crate::log::link::Link;
+use crate::log::tail::{TrustKeeper, tail};
+use crate::log::trust::View;
 use crate::playbook::PlaybookRefused;
-use crate::preflight::Preflighter;
 use crate::probe::{Examination, Probe};
-use crate::record::{self, Courier, Records};
-use crate::report::Reporter;
-use crate::stopper::Stopper;
-use crate::tail::{TrustKeeper, tail};
-use crate::trust::View;
-use crate::watchman::Seen;
-use crate::work::Worker;
+use crate::voter::monitor::Seen;
 
 /// Why an agent does not start, or stopped.
 #[derive(Debug, Error)]
@@ -117,7 +118,7 @@ pub enum AgentError {
     Journal(#[from] JournalFault),
     /// The trust that was pinned does not hold any more: nothing is started.
     #[error("the pinned trust does not hold: {0}")]
-    Trust(#[from] Box<crate::trust::TrustRefused>),
+    Trust(#[from] Box<crate::log::trust::TrustRefused>),
     /// The system has no randomness.
     #[error("cannot draw a nonce: {0}")]
     Random(getrandom::Error),
@@ -394,7 +395,7 @@ impl Running {
         self.spawn("executor", async move { worker.run(stop).await.map_err(text) });
         let stop = self.stop.clone();
         self.spawn("reporter", async move {
-            crate::work::report(reporter, wake, stop).await.map_err(text)
+            crate::execute::work::report(reporter, wake, stop).await.map_err(text)
         });
     }
 }

@@ -12,7 +12,7 @@ use super::parts::client;
 use super::shared::Shared;
 use super::{AgentError, Running};
 use crate::config::Config;
-use crate::gate::GateConfig;
+use crate::host::GateConfig;
 use crate::offline::{Giver, PermitFiles, Server, Statements, log_permits};
 
 /// The tasks, prepared and not yet started.

@@ -17,13 +17,25 @@ use tokio::sync::watch;
 use super::AgentError;
 use crate::adapters::Adapters;
 use crate::config::{Config, EndpointConfig};
-use crate::hold::{Standstill, Told};
+use crate::gate::Gate;
+use crate::gate::stopper::{Brake, Means, Stopper};
+use crate::host::clock::Clock;
+use crate::host::hold::{Standstill, Told};
 use crate::journal::JournalHandle;
 use crate::playbook::{Playbook, Shelf};
-use crate::stopper::{Brake, Means, Stopper};
-use crate::vote::Guard;
+use crate::voter::vote::Guard;
 
-pub(crate) fn pinned_charter(path: &Path) -> Result<Signed<Charter>, AgentError> {
+impl Gate {
+    /// Creates the gate of the member that `config` names.
+    ///
+    /// # Errors
+    /// [`AgentError`] if the pinned charter cannot be read.
+    pub fn of(config: &Config, clock: Clock) -> Result<Self, AgentError> {
+        Ok(Self::with_charter(config, pinned_charter(&config.charter)?, clock))
+    }
+}
+
+pub(super) fn pinned_charter(path: &Path) -> Result<Signed<Charter>, AgentError> {
     let bytes = file::read(path, file::TEXT_BYTES_MAX)
         .map_err(|source| AgentError::Read { path: path.to_owned(), source })?;
     Signed::parse(&file::tidy_note(bytes))
@@ -182,7 +194,9 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::gate::{GateConfig, Permits, ReadmitAdapter};
+    use crate::action::Permits;
+    use crate::adapters::ReadmitAdapter;
+    use crate::host::GateConfig;
 
     #[test]
     fn a_member_is_held_only_where_its_agent_stops_it_and_probes_it() {

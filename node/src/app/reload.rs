@@ -8,9 +8,9 @@ use tokio::sync::watch;
 
 use super::parts::{endpoints, identify, pinned_charter, shelf};
 use super::{Agent, AgentError, Running, checks};
+use crate::action::Permits;
 use crate::adapters::Adapters;
 use crate::config::Config;
-use crate::gate::Permits;
 use crate::journal::JournalFault;
 use crate::playbook::Shelf;
 

@@ -13,19 +13,19 @@ use tokio::sync::watch;
 
 use super::AgentError;
 use super::parts::guard;
+use crate::action::Permits;
 use crate::adapters::Adapters;
-use crate::clock::Clock;
 use crate::config::Config;
-use crate::detect::Settings;
+use crate::execute::record::Records;
 use crate::execute::{Deadlines, Executor};
-use crate::gate::Permits;
-use crate::hold::{Standstill, Told};
+use crate::host::clock::Clock;
+use crate::host::hold::{Standstill, Told};
 use crate::journal::{Journal, JournalHandle};
+use crate::log::quorum::Quorum;
+use crate::log::trust::{Anchor, Trust, View};
 use crate::playbook::Shelf;
-use crate::quorum::Quorum;
-use crate::record::Records;
-use crate::trust::{Anchor, Trust, View};
-use crate::watchman::Watchman;
+use crate::probe::detect::Settings;
+use crate::voter::monitor::Watchman;
 
 /// Handles, cheap to clone: whoever holds one sees what the others do.
 pub(super) struct Shared {

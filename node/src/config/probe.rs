@@ -1,13 +1,12 @@
 //! How members are probed: the tables `[probe]` and `[[peer]]`.
 
 use std::path::Path;
-use std::time::Duration;
 
 use quorate_attest::id::MemberId;
 use serde::Deserialize;
 
 use super::{ConfigError, named, span};
-use crate::probe::{Fence, Probe};
+use crate::probe::{Fence, Probe, ProbeConfig};
 use crate::transport::{Access, AccessInvalid};
 
 /// One probe of a member, or several that must all pass.
@@ -93,23 +92,6 @@ impl FenceTable {
             }),
         }
     }
-}
-
-/// How members are probed and when silence becomes a suspicion.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ProbeConfig {
-    /// Between two probes of one member.
-    pub interval: Duration,
-    /// How long one probe may take.
-    pub timeout: Duration,
-    /// Failures in a row that make a suspicion.
-    pub failures: u32,
-    /// How old an observation may be and still count.
-    pub freshness: Duration,
-    /// This agent's own member, if it is probed.
-    pub own: Option<Probe>,
-    /// The other members.
-    pub peers: Vec<(MemberId, Probe)>,
 }
 
 impl ProbeTable {

@@ -12,14 +12,14 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
 use tokio_util::sync::CancellationToken;
 
+use super::record::record_of;
+use super::report::{Outcome, phase_after, summary};
 use super::{Executor, Halt, Order, Settled};
-use crate::adapters::{self, Execution, PrepareRefused, Prepared, Verdict, kill_orphans};
-use crate::gate::{Armed, Carried};
+use crate::action::plan::undo_of;
+use crate::action::{self, Armed, Carried, Execution, PrepareRefused, Prepared, Verdict, plan_of};
+use crate::adapters::kill_orphans;
 use crate::journal::{ArmedUndo, Phase};
-use crate::plan::{plan_of, undo_of};
-use crate::record::record_of;
-use crate::report::{Outcome, phase_after, summary};
-use crate::trust::{Ordered, Standing};
+use crate::log::trust::{Ordered, Standing};
 
 /// How long an abandoned or overdue action has to come to rest before it is dropped.
 const REST: Duration = Duration::from_secs(5);
@@ -148,7 +148,7 @@ impl Executor {
         } else {
             Duration::ZERO
         };
-        let under = adapters::Order {
+        let under = action::Order {
             proposal: order.decision().proposal.id(),
             token: order.token(),
             deadline: self.deadlines.execute,
@@ -192,7 +192,7 @@ impl Executor {
     pub(super) async fn measure(&self, order: &Order, prepared: &Prepared) -> Verdict {
         let nothing = |difference: String| Verdict {
             effect: Effect::Inconclusive,
-            after: crate::witness::Witness::default(),
+            after: crate::action::Witness::default(),
             difference,
         };
         let mut measured = prepared.clone();

@@ -10,9 +10,9 @@ use quorate_attest::mutant;
 use quorate_attest::signed::Signed;
 
 use super::{Executor, Halt, Order, Settled};
-use crate::adapters::Prepared;
+use crate::action::Prepared;
 use crate::journal::JournalError;
-use crate::quorum::{Asked, ClaimRefused, Claimed, Declined, Unanswered};
+use crate::log::quorum::{Asked, ClaimRefused, Claimed, Declined, Unanswered};
 
 /// What one coordinator says of a claim, or all of them together.
 type Said = Result<Claimed, ClaimRefused>;

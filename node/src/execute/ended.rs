@@ -3,7 +3,7 @@
 use super::{Executor, Halt, Order, Settled};
 use crate::adapters::kill_orphans;
 use crate::journal::Entry;
-use crate::trust::Standing;
+use crate::log::trust::Standing;
 
 impl Executor {
     /// Kills what the action left running, then writes `abandoned`: it is never resumed.

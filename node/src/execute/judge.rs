@@ -12,10 +12,10 @@ use quorate_attest::log_time::Span;
 
 use super::act::Unprepared;
 use super::{Executor, Order, Settled, orders_of};
-use crate::adapters::Prepared;
+use crate::action::plan;
+use crate::action::{Prepared, plan_of};
 use crate::journal::Entry;
-use crate::plan::{self, plan_of};
-use crate::trust::Standing;
+use crate::log::trust::Standing;
 
 /// The time after a decision's not-before for which an agent tries to take its witness.
 const PREPARE_WITHIN: Span = Span::from_secs(15);

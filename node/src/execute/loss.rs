@@ -4,10 +4,9 @@ use quorate_attest::preflight::{self, AcceptedLoss, PreflightFailure};
 use quorate_attest::{declaration::Declaration, history::Orders};
 
 use super::act::Unprepared;
+use super::preflight::{Positions, measure, position_of};
 use super::{Executor, Order};
-use crate::adapters::Adapter;
-use crate::plan::Plan;
-use crate::preflight::{Positions, measure, position_of};
+use crate::action::{Adapter, Plan};
 
 impl Executor {
     /// Checks that the loss is still within the voted one. Only a declaration's loss depends on

@@ -18,7 +18,13 @@ mod claim;
 mod ended;
 mod judge;
 mod loss;
+pub mod preflight;
+pub mod reapply;
+pub mod record;
+pub mod report;
 mod resume;
+pub mod undo;
+pub mod work;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,16 +43,15 @@ use tokio::sync::watch;
 use self::act::Unprepared;
 use self::claim::Granted;
 use self::judge::May;
-use crate::adapters::{Action, Adapters};
-use crate::clock::Clock;
-use crate::fence::{Admission, FenceRefused, Fenced, admit};
-use crate::gate::Permits;
+use self::record::Records;
+use self::report::Outcome;
+use crate::action::{Action, Permits, Witness};
+use crate::adapters::Adapters;
+use crate::host::clock::Clock;
+use crate::journal::fence::{Admission, FenceRefused, Fenced, admit};
 use crate::journal::{Entry, JournalClosed, JournalError, JournalHandle, Phase};
-use crate::quorum::Quorum;
-use crate::record::Records;
-use crate::report::Outcome;
-use crate::trust::View;
-use crate::witness::Witness;
+use crate::log::quorum::Quorum;
+use crate::log::trust::View;
 
 /// The reasons for which the machine refuses a first claim. It says so only after it has looked for
 /// a claim of this agent on the action, so none of its processes can have started it.

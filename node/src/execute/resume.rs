@@ -10,11 +10,11 @@ use quorate_attest::mutant;
 use tokio_util::sync::CancellationToken;
 
 use super::judge::May;
+use super::report::{Outcome, Told, report_of};
 use super::{Executor, Granted, Halt, Order, Settled};
-use crate::adapters::{Execution, Prepared, Verdict, kill_orphans};
+use crate::action::{Execution, Prepared, Verdict, Witness};
+use crate::adapters::kill_orphans;
 use crate::journal::{Entry, Phase};
-use crate::report::{Outcome, Told, report_of};
-use crate::witness::Witness;
 
 /// The cause of an outcome that stays unknown for good.
 const LOST_TRACK: &str = "this agent's journal has no witness of an action that may have started; \

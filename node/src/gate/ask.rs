@@ -12,10 +12,10 @@ use quorate_attest::number::FencingToken;
 
 use thiserror::Error;
 
-use super::counter::Progress;
+use super::hold_requests::Progress;
 use super::judge::Who;
 use super::wire::{ANSWER_BYTES_MAX, Answer, CONVERSATION, Question, short_path};
-use crate::hold::Hold;
+use crate::host::hold::Hold;
 
 /// A conversation with the agent.
 #[derive(Debug)]

@@ -16,20 +16,19 @@ use quorate_attest::offline_start::StartRequest;
 use quorate_attest::signed::Signed;
 
 use super::ask::Agent;
-use super::held::{self, HeldFile, Starting};
 use super::judge::{Who, judge_alone, judge_start};
 use super::offline::{Grounds, Offline, Outdated, draw_nonce};
-use super::place::{GateConfig, Place};
 use super::refusal::{AloneRefused, Refusal};
 use super::state::{GateState, Known, NotKnown};
 use super::used;
 use super::wire::Answer;
-use crate::app::{AgentError, pinned_charter};
-use crate::clock::Clock;
 use crate::config::Config;
-use crate::hold::Hold;
+use crate::host::clock::Clock;
+use crate::host::held::{self, HeldFile, Starting};
+use crate::host::hold::Hold;
+use crate::host::{GateConfig, Place};
+use crate::log::trust::{Anchor, View};
 use crate::offline::{PeerAgents, Uptime};
-use crate::trust::{Anchor, View};
 
 /// What the gate could do with the answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -81,12 +80,8 @@ pub struct Gate {
 }
 
 impl Gate {
-    /// The gate of the member beside which the agent of `config` runs.
-    ///
-    /// # Errors
-    /// [`AgentError`] if the pinned charter cannot be read.
-    pub fn of(config: &Config, clock: Clock) -> Result<Self, AgentError> {
-        Ok(Self {
+    pub(crate) fn with_charter(config: &Config, charter: Signed<Charter>, clock: Clock) -> Self {
+        Self {
             who: Who {
                 cluster: config.cluster.clone(),
                 member: config.member.clone(),
@@ -94,10 +89,10 @@ impl Gate {
             },
             data_dir: config.data_dir.clone(),
             place: config.gate.clone(),
-            charter: pinned_charter(&config.charter)?,
+            charter,
             clock,
             offline: Offline::of(config),
-        })
+        }
     }
 
     /// Replaces the way to the other agents and the clock of their statements, for simulations.

@@ -13,10 +13,11 @@ use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
 use quorate_attest::proof::ProofRefused;
 
-use super::place::{Contents, Place, digest_of};
 use super::refusal::{AloneRefused, Refusal};
 use super::state::{Known, NotKnown};
-use crate::trust::{Standing, View};
+use crate::host::place::digest_of;
+use crate::host::{Contents, Place};
+use crate::log::trust::{Standing, View};
 
 /// Who wants to start, beside which agent.
 #[derive(Debug, Clone, PartialEq, Eq)]

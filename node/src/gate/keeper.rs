@@ -18,15 +18,16 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::boot::Boot;
-use super::counter::{Counter, Holding};
+use super::hold_requests::{Counter, Holding};
 use super::judge::Who;
-use super::permit::{Pending, Permits};
 use super::state::GateState;
 use super::wire::{Answer, CONVERSATION, QUESTION_BYTES_MAX, Question, short_path, socket_path};
-use crate::clock::Clock;
+use crate::action::Permits;
+use crate::action::permit::Pending;
+use crate::host::Boot;
+use crate::host::clock::Clock;
 use crate::journal::{JournalClosed, JournalError, JournalFault, JournalHandle};
-use crate::trust::View;
+use crate::log::trust::View;
 
 /// How many gates may talk at once. One member has one, and people try things.
 const GATES_MAX: usize = 16;

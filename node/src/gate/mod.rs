@@ -12,42 +12,31 @@
 //! permission; the [`Gate`] in front of the command believes neither without verifying it, and
 //! needs no agent for an ordinary start.
 //!
-//! In reading order: [`permit`](Permits) the permission · [`judge`](judge_start) may it start, pure
-//! · [`refusal`](Refusal) why not · `place` host, directory, identity · `readmit`, [`join_only`] · `boot`, `state` and `used`
-//! the files · `held`, `counter` a person holds the member stopped · `wire`, `ask`, `keeper` the socket ·
-//! [`decide`](Gate) all of it in order.
+//! Start reading at [`Gate`]. The rules themselves are pure: [`judge_start`] and [`judge_alone`].
 
 mod ask;
-mod boot;
-mod counter;
 mod decide;
-pub(crate) mod durable;
-pub(crate) mod held;
+mod hold_requests;
 mod join;
 mod judge;
 mod keeper;
 mod offline;
-mod permit;
-mod place;
-mod readmit;
 mod refusal;
 mod state;
+pub mod stopper;
 pub(crate) mod used;
 mod wire;
 
 pub use self::ask::{Answered, AskFailed, ask_hold, ask_release, ask_standing};
-pub use self::boot::Boot;
-pub use self::counter::{Holding, Progress};
 pub use self::decide::{Allowed, Gate, Means, Start};
-pub use self::held::Starting;
+pub use self::hold_requests::{Holding, Progress};
 pub use self::join::join_only;
-pub(crate) use self::join::{JoinFile, Storage, joining};
 pub use self::judge::{Warning, Who, judge_alone, judge_start};
 pub use self::keeper::{Desk, Gatekeeper, GatekeeperHalt};
-pub use self::permit::{Armed, Carried, NotOffered, Permission, Permits};
-pub use self::place::{Contents, GateConfig, Place};
-pub(crate) use self::place::{entries, resolved};
-pub use self::readmit::ReadmitAdapter;
-pub(crate) use self::readmit::{has_opened_gate, open_gate, place_conditions, with_marker};
 pub use self::refusal::{AloneRefused, Refusal};
 pub use self::state::{GateState, Known, NotKnown};
+
+// Released paths.
+pub use crate::action::{Armed, Carried, NotOffered, Permission, Permits};
+pub use crate::adapters::ReadmitAdapter;
+pub use crate::host::{Boot, Contents, GateConfig, Place, Starting};

@@ -9,8 +9,8 @@ use quorate_attest::number::{DecisionNumber, FencingToken};
 use thiserror::Error;
 
 use super::state::NotKnown;
-use crate::hold::Hold;
-use crate::trust::Standing;
+use crate::host::hold::Hold;
+use crate::log::trust::Standing;
 
 /// Why the gate is closed. Nothing was started and nothing was touched.
 #[derive(Debug, Error)]

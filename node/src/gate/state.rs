@@ -14,10 +14,9 @@ use quorate_attest::mutant;
 use quorate_proto::file;
 use thiserror::Error;
 
-use super::boot::Boot;
-use super::durable;
+use crate::host::{Boot, durable};
 use crate::journal::Pinned;
-use crate::trust::{Anchor, Trust, TrustRefused, View};
+use crate::log::trust::{Anchor, Trust, TrustRefused, View};
 
 /// First line of the file; the digest of the rest is the second.
 const HEADER: &str = "quorate-gate-state/v1\n";

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::number::FencingToken;
 use quorate_proto::file;
 
-use super::durable;
+use crate::host::durable;
 
 /// More than a token has.
 const BYTES_MAX: u64 = 64;

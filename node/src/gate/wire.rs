@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::counter::Progress;
+use super::hold_requests::Progress;
 
 /// The longest question.
 pub(super) const QUESTION_BYTES_MAX: u64 = 32 << 10;

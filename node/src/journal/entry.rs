@@ -10,7 +10,7 @@ use quorate_attest::merkle::Hash;
 use quorate_attest::number::{Epoch, FencingToken, Sequence};
 use thiserror::Error;
 
-use crate::adapters::Prepared;
+use crate::action::Prepared;
 
 /// How far a decision has come on this agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]

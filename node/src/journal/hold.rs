@@ -1,10 +1,9 @@
 //! The hold of the own member: durable before anything is stopped, and until nobody rests on it.
 
-use super::Journal;
 use super::file::{JournalFault, Row};
-use super::state;
 use super::table::{Table, encode};
-use crate::hold::Hold;
+use super::{Journal, state};
+use crate::host::hold::Hold;
 
 impl Journal {
     /// Writes the hold as it is now; none takes it away, which lets the member start.

@@ -13,6 +13,7 @@
 //!   journal restored from yesterday, or a clone, is refused by the coordinators.
 
 mod entry;
+pub mod fence;
 mod file;
 mod handle;
 mod hold;
@@ -31,6 +32,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::number::{FencingToken, Sequence};
 
 pub use self::entry::{Claiming, Delivery, Entry, Phase, SentReport, StepRefused};
+use self::fence::is_stale;
 pub use self::file::JournalFault;
 use self::file::{File, Row};
 pub use self::handle::{JournalClosed, JournalHandle};
@@ -38,8 +40,7 @@ pub use self::permit::Consumed;
 use self::state::State;
 pub use self::state::{Accused, ArmedUndo, Owner, Pinned, Tombstone, Used};
 use self::table::{Table, encode, entry_key};
-use crate::adapters::Prepared;
-use crate::fence::is_stale;
+use crate::action::Prepared;
 
 /// How many numbers of observations are reserved with one fsync.
 const OBSERVE_BLOCK: u64 = 100;

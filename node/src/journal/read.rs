@@ -7,7 +7,7 @@ use quorate_attest::number::{FencingToken, Sequence};
 
 use super::table::entry_key;
 use super::{Accused, ArmedUndo, Entry, Journal, Phase, Pinned, Tombstone, Used};
-use crate::adapters::Prepared;
+use crate::action::Prepared;
 
 impl Journal {
     /// Which life of this journal it is.

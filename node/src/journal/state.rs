@@ -14,8 +14,8 @@ use super::entry::Entry;
 use super::file::{JournalFault, Row, Rows};
 use super::permit::Consumed;
 use super::table::{RowDamaged, Table, check_of, decode, encode};
-use crate::adapters::Prepared;
-use crate::hold::Hold;
+use crate::action::Prepared;
+use crate::host::hold::Hold;
 
 /// The format of a new journal.
 const FORMAT: u32 = 2;

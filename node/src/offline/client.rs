@@ -22,10 +22,10 @@ use rustls::{
 };
 use zeroize::Zeroizing;
 
-use super::config::agent_id;
 use super::wire::{EXCHANGE, LINE_BYTES_MAX};
-use super::{PeerStatementsConfig, StatementReply, StatementRequest};
-use crate::config::TlsFiles;
+use super::{StatementReply, StatementRequest};
+use crate::config::peer_statements::agent_id;
+use crate::config::{PeerStatementsConfig, TlsFiles};
 
 /// A way to reach the other members' agents.
 pub trait PeerAgents: fmt::Debug + Send + Sync {

@@ -12,8 +12,8 @@ use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 
 use super::{StatementReply, StatementRequest, Statements};
-use crate::gate::{GateConfig, Place};
-use crate::trust::View;
+use crate::host::{GateConfig, Place};
+use crate::log::trust::View;
 
 /// The part of an agent that gives peer statements. It needs no fresh head.
 #[derive(Clone)]

@@ -11,7 +11,6 @@
 //! The gate's side of both is in `gate/offline.rs`.
 
 mod client;
-mod config;
 mod giver;
 mod permit;
 mod roster;
@@ -22,7 +21,6 @@ mod wire;
 
 pub use self::client::PeerAgents;
 pub(crate) use self::client::TlsPeers;
-pub use self::config::{PeerAgent, PeerStatementsConfig};
 pub use self::giver::Giver;
 pub use self::permit::PermitFiles;
 pub(crate) use self::permit::log_permits;

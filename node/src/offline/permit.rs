@@ -19,7 +19,7 @@ use quorate_proto::error_code::Retry;
 use quorate_proto::file;
 use quorate_proto::pb::v1::SubmitOverrideRequest;
 
-use crate::gate::durable;
+use crate::host::durable;
 
 const BYTES_MAX: u64 = 32 << 10;
 /// The interval at which the agent looks for used permits.

@@ -4,7 +4,7 @@ use quorate_attest::agent_statement::Fact;
 use quorate_attest::id::ClusterId;
 use quorate_attest::number::LeafIndex;
 
-use crate::trust::View;
+use crate::log::trust::View;
 
 /// Adds the fact to an observation's facts, once the cluster's roster has changed. The rule
 /// `survivor-known` reads it.

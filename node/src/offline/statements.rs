@@ -23,7 +23,7 @@ use quorate_proto::blocking;
 use quorate_proto::file;
 
 use super::Uptime;
-use crate::gate::{Boot, durable};
+use crate::host::{Boot, durable};
 
 /// The file's first line. The second is the digest of the rest.
 const HEADER: &str = "quorate-peer-statements/v1\n";

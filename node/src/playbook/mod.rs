@@ -20,9 +20,9 @@ mod part;
 mod person;
 mod read;
 mod refused;
+mod registry;
 mod saved;
 mod schema;
-mod shelf;
 mod steps;
 
 pub use due::Due;

@@ -4,7 +4,7 @@ use quorate_attest::proposal::TTL_PARAM;
 use quorate_attest::remediation::Kind;
 
 use super::{Beginning, Place, Playbook, PlaybookRefused, Step, Why};
-use crate::adapters::{Carrier, Parameter, Parameters};
+use crate::action::{Carrier, Parameter, Parameters};
 
 impl Playbook {
     /// Whether every step says, or lists under `needs`, what the log's rules and the adapter that

@@ -7,8 +7,8 @@ use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 
 use super::read::{Paper, Read, SHORTEST};
+use super::registry::MEMBER_SIGNAL;
 use super::schema::{self, Text};
-use super::shelf::MEMBER_SIGNAL;
 use super::{Opens, Place, Step, Why};
 
 /// Whether a step fixes the value of a parameter.

@@ -9,6 +9,7 @@
 //! An `s` after the scheme selects TLS, except for `postgres`.
 
 mod command;
+pub mod detect;
 mod etcd;
 mod fence;
 mod grpc;
@@ -26,13 +27,35 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate_attest::id::MemberId;
 use quorate_proto::resolve;
 use thiserror::Error;
 
 pub use self::fence::Fence;
 pub(crate) use self::json_rpc::{RpcFailure, call as json_rpc};
 pub use self::remote::Remote;
+use crate::host::supervisor;
 use crate::transport::{Access, CREDENTIALS_IN_URL, Failure, HttpAddress, Server, redact};
+
+/// The key of the fact `member <id> up|down|unreachable`.
+pub const MEMBER_FACT: &str = "member";
+
+/// How members are probed and when silence becomes a suspicion.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProbeConfig {
+    /// Between two probes of one member.
+    pub interval: Duration,
+    /// How long one probe may take.
+    pub timeout: Duration,
+    /// Failures in a row that make a suspicion.
+    pub failures: u32,
+    /// How old an observation may be and still count.
+    pub freshness: Duration,
+    /// This agent's own member, if it is probed.
+    pub own: Option<Probe>,
+    /// The other members.
+    pub peers: Vec<(MemberId, Probe)>,
+}
 
 /// What a probe found.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -270,7 +293,13 @@ impl Probe {
         let asked = Box::pin(async {
             let checked = match self {
                 Self::Tcp(address) => return plain(tcp::read(address).await),
-                Self::Process(path) => return plain(crate::adapters::process_of(path)),
+                Self::Process(path) => {
+                    return plain(match supervisor::is_running(path) {
+                        Some(true) => Reading::Up,
+                        Some(false) => Reading::Down,
+                        None => Reading::Unreachable,
+                    });
+                }
                 Self::Command(path) => return plain(command::read(path).await),
                 Self::All(_) => return plain(Reading::Unreachable),
                 Self::Http(address) => http::check(address).await.map(Examination::of),

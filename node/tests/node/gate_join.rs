@@ -11,7 +11,7 @@ use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{Action, Order, PrepareRefused};
 use quorate_node::config::Config;
 use quorate_node::gate::{Permits, Refusal, join_only};
-use quorate_node::launch::{EtcdSettings, Launch};
+use quorate_node::host::launch::{EtcdSettings, Launch};
 use quorate_node::plan::plan_of;
 use tokio_util::sync::CancellationToken;
 

@@ -12,7 +12,7 @@ use quorate_attest::number::LeafIndex;
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::Adapters;
 use quorate_node::clock::Clock;
-use quorate_node::reapply::{self, Checks};
+use quorate_node::execute::reapply::{self, Checks};
 use quorate_node::trust::{Anchor, Trust};
 use quorate_node::undo::{self, Retries};
 

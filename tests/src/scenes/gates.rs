@@ -8,7 +8,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_node::clock::Clock;
 use quorate_node::gate::{Boot, Gate, GateState, Means, Start};
-use quorate_node::launch::Launch;
+use quorate_node::host::launch::Launch;
 
 use super::council::Council;
 use crate::impostor::Impostor;

@@ -8,7 +8,7 @@ use quorate_attest::remediation::Kind;
 use quorate_core::Body;
 use quorate_node::clock::Clock;
 use quorate_node::gate::{Gate, GateConfig, Means, join_only};
-use quorate_node::launch::{EtcdSettings, Launch};
+use quorate_node::host::launch::{EtcdSettings, Launch};
 
 use super::council::Council;
 use super::gates::{declare, learn};

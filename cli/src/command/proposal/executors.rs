@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_node::detect::Agreement;
-use quorate_node::executors::Roster;
 use quorate_node::link::peer_fact;
+use quorate_node::voter::executors::Roster;
 use quorate_proto::pb::v1::{Consistency, ListAgentsRequest};
 
 use super::Draft;

@@ -20,12 +20,10 @@ use tokio::time::Instant;
 
 pub(super) use self::peers::{Members, MembersConfig};
 use super::ban::{PARAMETERS, WriteFailed};
-use super::{
-    Action, Adapter, Description, Execution, Held, Observation, Order, Parameters, Precondition,
-    PrepareRefused, Prepared, Verdict,
+use crate::action::{
+    Action, Adapter, Description, Execution, Held, Measure, Observation, Order, Parameters, Plan,
+    Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::plan::Plan;
-use crate::witness::{Measure, Witness};
 
 /// The measurement of the target's addresses.
 const ADDRESSES: &str = "addresses";

@@ -10,7 +10,7 @@ use quorate_proto::resolve;
 use rustls::pki_types::DnsName;
 use serde::Deserialize;
 
-use crate::adapters::PrepareRefused;
+use crate::action::PrepareRefused;
 use crate::adapters::registry::{AdapterConfigError, Site, Table};
 
 const FORMS: &str = "write an IP address or a host name, with or without a port";

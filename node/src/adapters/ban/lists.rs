@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Wanted;
-use crate::witness::{Measure, Witness};
+use crate::action::{Measure, Witness};
 
 /// The measurement of who is banned.
 pub(super) const BANNED: &str = "banned";

@@ -2,8 +2,7 @@
 
 use quorate_attest::agent_statement::Effect;
 
-use crate::adapters::Verdict;
-use crate::witness::{Measure, Witness};
+use crate::action::{Measure, Verdict, Witness};
 
 const PUBLICATION: &str = "publication";
 

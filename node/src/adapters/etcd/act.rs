@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::remediation::Kind;
 
-use super::super::{Action, PrepareRefused};
+use crate::action::{Action, PrepareRefused};
 
 /// The one method of a declaration that this adapter carries out.
 const METHOD: &str = "force-new-cluster";

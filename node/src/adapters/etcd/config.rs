@@ -6,10 +6,10 @@ use std::sync::Arc;
 
 use serde::Deserialize;
 
-use super::super::Adapter;
 use super::super::registry::{AdapterConfigError, Site, Table};
 use super::super::service::Service;
 use super::EtcdAdapter;
+use crate::action::Adapter;
 
 /// One etcd member and the addresses of its peers.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -60,7 +60,7 @@ pub(in crate::adapters) fn build(
     let (data_dir, forensic_dir) = (site.path(&data_dir), site.path(&forensic_dir));
     let service = Service::of(site, &table);
     let config = EtcdConfig { url, data_dir, forensic_dir, peers };
-    let permits = site.permits.clone();
+    let permits = site.permit_offers();
     let adapter = EtcdAdapter::with(site.member.as_str(), config, &access, service, permits)
         .map_err(|wrong| table.refuse(wrong.key, wrong.value, wrong.why))?;
     let restore_program = restore_program.map(|program| site.path(&program));

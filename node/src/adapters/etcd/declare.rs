@@ -17,13 +17,12 @@ use tonic::Code;
 
 use super::super::service::Service;
 use super::super::survivor::Survivor;
-use super::super::{Execution, Held, Order, Prepared, Verdict};
 use super::act::Declared;
 use super::client::CallFailed;
 use super::measure::{self, Measured};
 use super::survivor::copy_time;
 use super::{Answering, EtcdAdapter, inconclusive};
-use crate::witness::{Measure, Witness};
+use crate::action::{Execution, Held, Measure, Order, Prepared, Verdict, Witness};
 
 const POLL: Duration = Duration::from_millis(50);
 /// The timeout of one call.

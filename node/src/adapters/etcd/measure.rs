@@ -10,7 +10,7 @@ use quorate_proto::foreign::etcd::Member;
 
 use super::client::Client;
 use super::store::Summary;
-use crate::witness::{Measure, Witness};
+use crate::action::{Measure, Witness};
 
 const REVISION: &str = "revision";
 const KEYS: &str = "keys";

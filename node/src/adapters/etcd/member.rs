@@ -11,12 +11,13 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_proto::foreign::etcd::Member;
 use tokio::time::Instant;
 
-use super::super::{Execution, Held, Order, Precondition, PrepareRefused, Prepared, Verdict};
 use super::client::CallFailed;
 use super::measure::{Measured, nothing_is_lost, revision_of, term_of};
 use super::roster::{ASK, POLL, Roster};
 use super::{Answering, EtcdAdapter, inconclusive};
-use crate::witness::{Measure, Witness};
+use crate::action::{
+    Execution, Held, Measure, Order, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+};
 
 /// The witness's name for the id of the member that is to be removed.
 const REMOVES: &str = "removes";

@@ -48,14 +48,13 @@ use self::store::Store;
 use super::copies::Copies;
 use super::service::Service;
 use super::survivor::{put_back, verify_put_back};
-use super::{
-    Action, Adapter, Description, Execution, Observation, Order, Parameter, Parameters, Preflight,
-    PrepareRefused, Prepared, RestartJudge, Supervisor, Verdict,
+use crate::action::{
+    Action, Adapter, Description, Execution, Measure, Observation, Order, Parameter, Parameters,
+    PermitOffers, Permits, Plan, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict,
+    Witness,
 };
-use crate::gate::{GateConfig, Permits};
-use crate::plan::Plan;
+use crate::host::{GateConfig, Supervisor};
 use crate::transport::Access;
-use crate::witness::{Measure, Witness};
 
 pub(super) const PARAMETERS: Parameters = Parameters {
     kinds: &Act::KINDS,
@@ -80,7 +79,7 @@ pub struct EtcdAdapter {
     copies: Copies,
     store: Store,
     service: Option<Service>,
-    permits: Permits,
+    permits: PermitOffers,
     restore_program: Option<PathBuf>,
     /// Whether the start command is checked. The caller of [`Self::new`] answers for its own.
     checks_command: bool,
@@ -98,7 +97,7 @@ impl EtcdAdapter {
         permits: Permits,
     ) -> Result<Self, EtcdConfigInvalid> {
         let service = supervisor.map(|supervisor| Service::Process(Box::new(supervisor)));
-        Self::with(member, config, &Access::default(), service, permits)
+        Self::with(member, config, &Access::default(), service, PermitOffers::new(permits))
     }
 
     fn with(
@@ -106,7 +105,7 @@ impl EtcdAdapter {
         config: EtcdConfig,
         access: &Access,
         service: Option<Service>,
-        permits: Permits,
+        permits: PermitOffers,
     ) -> Result<Self, EtcdConfigInvalid> {
         let client = |key, url: &String| {
             let wrong = |why| EtcdConfigInvalid { key, value: url.clone(), why };

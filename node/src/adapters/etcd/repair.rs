@@ -18,7 +18,7 @@ use super::client::CallFailed;
 use super::intact::is_compacted;
 use super::measure::Measured;
 use super::survivor::quota;
-use crate::launch::Launch;
+use crate::host::launch::Launch;
 
 const HELP: Duration = Duration::from_secs(10);
 

@@ -9,11 +9,10 @@ use quorate_attest::shell;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::super::{Held, Precondition, RestartJudge, Verdict};
 use super::client::{CallFailed, Contact};
 use super::measure::{Measured, revision_of};
 use super::{Answering, EtcdAdapter};
-use crate::witness::Witness;
+use crate::action::{Held, Precondition, RestartJudge, Verdict, Witness};
 
 const POLL: Duration = Duration::from_millis(200);
 const ASK: Duration = Duration::from_secs(1);

@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use quorate_proto::foreign::etcd::AlarmType;
 
+use super::super::forensic;
 use super::super::service::Service;
-use super::super::{Held, Precondition, Preflight, PrepareRefused, forensic};
 use super::act::Declared;
 use super::client::{CallFailed, Contact};
 use super::measure::Measured;
 use super::store::{Scan, Summary};
 use super::{Answering, EtcdAdapter};
-use crate::launch::{EtcdSettings, FORCE_NEW_CLUSTER, Launch};
+use crate::action::{Held, Measure, Precondition, Preflight, PrepareRefused, Witness};
+use crate::host::launch::{EtcdSettings, FORCE_NEW_CLUSTER, Launch};
 use crate::transport::Credentials;
-use crate::witness::{Measure, Witness};
 
 /// etcd's default `--quota-backend-bytes`.
 const QUOTA: u64 = 2 << 30;

@@ -2,8 +2,7 @@
 
 use quorate_attest::agent_statement::Effect;
 
-use crate::adapters::{Held, Precondition, Prepared};
-use crate::witness::{Measure, Witness};
+use crate::action::{Held, Measure, Precondition, Prepared, Witness};
 
 /// The precondition under which the promise is kept; voters see it.
 const CHANGES: &str = "changes";

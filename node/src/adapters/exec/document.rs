@@ -7,8 +7,7 @@ use quorate_attest::id::Word;
 use quorate_attest::proposal::Param;
 use serde::{Deserialize, Serialize};
 
-use crate::adapters::{Action, Finding};
-use crate::witness::{Measure, Witness};
+use crate::action::{Action, Finding, Measure, Witness};
 
 #[derive(Serialize)]
 pub(super) struct Request<'a> {

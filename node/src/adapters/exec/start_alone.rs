@@ -17,16 +17,14 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::ExecAdapter;
+use crate::action::{
+    Action, Adapter, Description, Execution, Finding, Observation, Order, PermitOffers, Plan,
+    Precondition, Preflight, PrepareRefused, Prepared, Verdict,
+};
 use crate::adapters::copies::Copies;
 use crate::adapters::registry::{AdapterConfigError, Site, Table};
 use crate::adapters::service::Service;
 use crate::adapters::survivor::{self, Survivor};
-use crate::adapters::{
-    Action, Adapter, Description, Execution, Finding, Observation, Order, Precondition, Preflight,
-    PrepareRefused, Prepared, Verdict,
-};
-use crate::gate::Permits;
-use crate::plan::Plan;
 use crate::probe::{Presence, Probe};
 
 const POLL: Duration = Duration::from_millis(100);
@@ -50,7 +48,7 @@ struct StartAlone {
     peers: Vec<(MemberId, Probe)>,
     service: Service,
     copies: Copies,
-    permits: Permits,
+    permits: PermitOffers,
 }
 
 /// Wraps `program`, or names the setting that a start alone lacks.
@@ -82,7 +80,7 @@ pub(super) fn build(
         peers: site.probe.peers.clone(),
         service,
         copies: Copies::new(data_dir, forensic_dir),
-        permits: site.permits.clone(),
+        permits: site.permit_offers(),
     }))
 }
 

@@ -12,7 +12,7 @@ use quorate_proto::foreign::ledger::ClusterMemberRole;
 
 use super::client::Client;
 use super::{Precondition, condition};
-use crate::witness::{Measure, Witness};
+use crate::action::{Measure, Witness};
 
 /// Which of the two APIs a node speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

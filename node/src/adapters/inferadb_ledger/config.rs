@@ -9,11 +9,13 @@ use serde::Deserialize;
 use super::super::child::Program;
 use super::super::copies::Copies;
 use super::super::registry::{AdapterConfigError, Site, Table};
-use super::super::{Adapter, ExecAdapter, ExecConfig, Supervisor};
+use super::super::{ExecAdapter, ExecConfig};
 use super::LedgerAdapter;
 use super::client::Client;
 use super::cluster::{Node, Vault};
 use super::declare::{Declare, Sample};
+use crate::action::Adapter;
+use crate::host::Supervisor;
 use crate::transport::Server;
 
 /// A graceful stop took 15 to 21 s where it was measured.
@@ -134,7 +136,7 @@ fn declare(
         full_check: config.full_check,
         procedure: procedure.transpose()?,
         supervisor: Supervisor::new(process.clone(), &member),
-        permits: site.permits.clone(),
+        permits: site.permit_offers(),
         place: site.gate.clone(),
     })
 }

@@ -7,7 +7,7 @@ use quorate_attest::agent_statement::Effect;
 use super::cluster::{Cluster, heights};
 use super::replica::{Comparison, Mismatch};
 use super::{LedgerAdapter, Precondition, Prepared, Wanted, condition};
-use crate::witness::Witness;
+use crate::action::Witness;
 
 /// Live voters after the change are a majority of the voters after it.
 pub(super) fn floor(

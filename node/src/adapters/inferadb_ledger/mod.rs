@@ -41,13 +41,11 @@ pub(super) use self::parameters::PARAMETERS;
 use self::recover::differs;
 use self::replica::{COMPARED_MAX, Comparison};
 use super::child::Program;
-use super::{
-    Action, Adapter, Description, Execution, Held, Observation, Order, Parameters, Precondition,
-    Preflight, PrepareRefused, Prepared, RestartJudge, Verdict,
+use crate::action::{
+    Action, Adapter, Description, Execution, Held, Observation, Order, Parameters, Plan,
+    Precondition, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
 };
-use crate::gate::GateConfig;
-use crate::plan::Plan;
-use crate::witness::Witness;
+use crate::host::GateConfig;
 
 const POLL: Duration = Duration::from_millis(200);
 

@@ -2,7 +2,7 @@
 
 use quorate_attest::remediation::Kind;
 
-use super::super::{Parameter, Parameters};
+use crate::action::{Parameter, Parameters};
 
 const NODE_ID: &str = "the node's number, as GetNodeInfo says it";
 const EACH_ID: &str =

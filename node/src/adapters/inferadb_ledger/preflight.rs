@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
 
-use super::super::{Preflight, Prepared};
 use super::LedgerAdapter;
 use super::cluster::{Version, heights};
+use crate::action::{Preflight, Prepared};
 
 /// The most blocks that version A was seen to catch up on. It crashed at 30.
 const CATCH_UP_MAX: u64 = 20;
@@ -29,7 +29,7 @@ impl LedgerAdapter {
         let Prepared { action, witness, preconditions, .. } = prepared;
         let mut preflight = Preflight::new(preconditions);
         preflight.estimate = Some(ESTIMATE);
-        let is_a = |(name, version): (&str, &crate::witness::Measure)| {
+        let is_a = |(name, version): (&str, &crate::action::Measure)| {
             name.starts_with("version:") && version.value() == Some(Version::A.name())
         };
         let blocks = heights(&witness, None).into_values().fold(0, u64::saturating_add);

@@ -7,11 +7,10 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::shell;
 use tokio::time::Instant;
 
-use super::super::{Precondition, RestartJudge, Verdict};
 use super::cluster::{Cluster, Version, heights};
 use super::replica::{Comparison, Mismatch, Replica};
 use super::{LedgerAdapter, POLL, condition};
-use crate::witness::Witness;
+use crate::action::{Precondition, RestartJudge, Verdict, Witness};
 
 #[async_trait]
 impl RestartJudge for LedgerAdapter {

@@ -28,15 +28,14 @@ use tokio::time::Instant;
 use self::chain::{Chain, Node, NodeConfig};
 use self::neo_go::Files;
 pub use self::neo_go::NeoGoConfig;
+use super::ProcessAdapter;
 use super::child::Program;
 use super::registry::{AdapterConfigError, Site, Table};
-use super::{
-    Action, Adapter, Description, Execution, Finding, Held, Observation, Order, Parameter,
-    Parameters, Precondition, PrepareRefused, Prepared, ProcessAdapter, Verdict,
+use crate::action::{
+    Action, Adapter, Description, Execution, Finding, Held, Measure, Observation, Order, Parameter,
+    Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::plan::Plan;
 use crate::transport::HttpAddress;
-use crate::witness::{Measure, Witness};
 
 pub(super) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::ForceViewChange, Kind::ResetPeers, Kind::Restart],
@@ -204,7 +203,8 @@ impl NeoAdapter {
 
     async fn act(&self, kind: Kind) -> Result<String, (Answer, String)> {
         let supervisor = self.process.supervisor();
-        let unknown = |failure: super::SupervisorError| (Answer::Unknown, failure.to_string());
+        let unknown =
+            |failure: crate::host::SupervisorError| (Answer::Unknown, failure.to_string());
         let running = supervisor.find();
         if kind == Kind::ForceViewChange && self.program == Variant::NeoGo {
             let running = running.ok_or((Answer::RefusedPrecondition, "it does not run".into()))?;

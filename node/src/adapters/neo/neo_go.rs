@@ -6,8 +6,8 @@ use std::time::Duration;
 use quorate_proto::file;
 
 use super::VERIFY_BLOCKS;
-use crate::adapters::ProcessConfig;
-use crate::launch::yaml::Document;
+use crate::host::ProcessConfig;
+use crate::host::launch::yaml::Document;
 
 const PROTOCOL: &str = "ProtocolConfiguration";
 const APPLICATION: &str = "ApplicationConfiguration";

@@ -32,12 +32,10 @@ use tokio_util::sync::CancellationToken;
 use self::state::{Snapshot, State, Status, harm};
 use super::child::Program;
 use super::registry::{AdapterConfigError, Site, Table};
-use super::{
-    Action, Adapter, Description, Execution, Held, Observation, Order, Parameter, Parameters,
-    Precondition, PrepareRefused, Prepared, Verdict,
+use crate::action::{
+    Action, Adapter, Description, Execution, Held, Observation, Order, Parameter, Parameters, Plan,
+    Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::plan::Plan;
-use crate::witness::Witness;
 
 pub(super) const PARAMETERS: Parameters = Parameters {
     kinds: &KINDS,

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::witness::{Measure, Witness};
+use crate::action::{Measure, Witness};
 
 const STATE: &str = "state";
 

@@ -8,13 +8,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{
-    Action, Adapter, Description, Execution, Held, Observation, Order, Precondition,
-    PrepareRefused, Prepared, Verdict,
+use quorate_node::action::{
+    Action, Adapter, Description, Execution, Held, Measure, Observation, Order, Plan, Precondition,
+    PrepareRefused, Prepared, Verdict, Witness,
 };
-use quorate_node::plan::Plan;
 use quorate_node::probe::{Probe, Reading};
-use quorate_node::witness::{Measure, Witness};
 use serde::Deserialize;
 
 /// The service: the table `[adapter.flag]`.

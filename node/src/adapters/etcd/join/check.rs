@@ -5,13 +5,15 @@ use std::time::Duration;
 use quorate_proto::foreign::etcd::Member;
 use quorate_proto::shell;
 
-use super::super::super::{Action, Held, Precondition, Preflight};
 use super::super::client::{CallFailed, Contact};
 use super::super::roster::{ASK, is_at};
 use super::Joiner;
 use super::cluster::Cluster;
 use super::site::Site;
-use crate::gate::{GateConfig, Place, entries, place_conditions, resolved};
+use crate::action::{Action, Held, Precondition, Preflight};
+use crate::adapters::readmit::place_conditions;
+use crate::host::place::{entries, resolved};
+use crate::host::{GateConfig, Place};
 
 const NO_OTHER_LEARNER: &str = "no-other-learner";
 /// The usual duration of a join without its transfer, including etcd's health interval.

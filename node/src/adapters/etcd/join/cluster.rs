@@ -10,7 +10,7 @@ use super::super::EtcdAdapter;
 use super::super::client::CallFailed;
 use super::super::roster::Roster;
 use super::Joiner;
-use crate::witness::{Measure, Witness};
+use crate::action::{Measure, Witness};
 
 pub(super) const REVISION: &str = "revision";
 /// The transfer rate that time limits and estimates assume, in bytes per second.

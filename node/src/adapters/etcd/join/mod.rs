@@ -22,13 +22,13 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::remediation::Kind;
 
-use super::super::{
-    Action, Adapter, Description, Execution, Observation, Order, Preflight, PrepareRefused,
+use super::EtcdAdapter;
+use crate::action::{
+    Action, Adapter, Description, Execution, Observation, Order, Plan, Preflight, PrepareRefused,
     Prepared, Verdict,
 };
-use super::EtcdAdapter;
-use crate::gate::{GateConfig, with_marker};
-use crate::plan::Plan;
+use crate::adapters::readmit::with_marker;
+use crate::host::GateConfig;
 
 /// The part of the etcd adapter that joins this agent's member. The gate's adapter calls it.
 #[derive(Debug)]

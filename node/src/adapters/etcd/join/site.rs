@@ -4,13 +4,15 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::super::super::Action;
 use super::super::super::forensic::REFUTED;
 use super::super::super::service::Service;
 use super::super::store::Store;
 use super::Joiner;
-use crate::gate::{JoinFile, Place, Storage, entries, joining, resolved};
-use crate::launch::EtcdSettings;
+use crate::action::Action;
+use crate::host::Place;
+use crate::host::join::{JoinFile, Storage, joining};
+use crate::host::launch::EtcdSettings;
+use crate::host::place::{entries, resolved};
 
 const ADVERTISED: &str = "initial-advertise-peer-urls";
 

@@ -6,12 +6,12 @@ use quorate_attest::agent_statement::Answer;
 use quorate_proto::foreign::etcd::Member;
 use tokio::time::Instant;
 
-use super::super::super::{Execution, Held, Order, Prepared};
 use super::super::roster::{ASK, POLL, Roster, is_at};
 use super::Joiner;
 use super::check::Checked;
 use super::site::Site;
-use crate::gate::{has_opened_gate, open_gate};
+use crate::action::{Execution, Held, Order, Prepared};
+use crate::adapters::readmit::{has_opened_gate, open_gate};
 
 /// The time for undoing a join. At most a quarter of an order's deadline is set aside for it.
 const UNDO: Duration = Duration::from_secs(10);

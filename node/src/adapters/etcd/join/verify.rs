@@ -5,11 +5,11 @@ use std::time::Duration;
 use quorate_attest::agent_statement::Effect;
 use tokio::time::Instant;
 
-use super::super::super::{Prepared, Verdict};
 use super::super::client::{CallFailed, Client};
 use super::super::roster::ASK;
 use super::Joiner;
 use super::cluster::REVISION;
+use crate::action::{Prepared, Verdict};
 
 /// The pause between two attempts, each of which may scan all keys on two members.
 const AGAIN: Duration = Duration::from_millis(500);

@@ -2,9 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::super::{Action, PrepareRefused, Prepared};
 use super::super::cluster::{Node, Says, Vault, parse};
-use crate::witness::{Measure, Witness};
+use crate::action::{Action, Measure, PrepareRefused, Prepared, Witness};
 
 /// A declaration, as far as a ledger is concerned.
 #[derive(Debug, Clone, PartialEq, Eq)]

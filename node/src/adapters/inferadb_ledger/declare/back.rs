@@ -12,12 +12,11 @@ use quorate_attest::id::ProposalId;
 use tokio::time::Instant;
 
 use super::super::super::copies::name_of;
-use super::super::super::{Execution, Order, Prepared, Verdict};
 use super::super::LedgerAdapter;
 use super::act::{Declared, Method};
 use super::measure::PROCESS;
 use super::{Declare, Part};
-use crate::witness::Witness;
+use crate::action::{Execution, Order, Prepared, Verdict, Witness};
 
 const UNTOUCHED: &str = "the survivor was not changed, so nothing is undone";
 

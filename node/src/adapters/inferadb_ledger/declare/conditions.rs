@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::super::super::{Action, Held, Precondition};
 use super::super::cluster::{Says, Version};
 use super::super::{LedgerAdapter, condition};
 use super::Declare;
 use super::act::{Declared, Method};
 use super::measure::Measured;
-use crate::gate::place_conditions;
+use crate::action::{Action, Held, Precondition};
+use crate::adapters::readmit::place_conditions;
 
 impl LedgerAdapter {
     /// Everything that can be seen from here. `silent` are those who must not answer now: at first

@@ -13,18 +13,17 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::shell;
 use tokio::time::Instant;
 
-use super::super::super::{
-    Action, Execution, Order, Precondition, PrepareRefused, Prepared, Verdict,
-};
 use super::super::cluster::{Cluster, Node, Says, Vault, Version};
 use super::super::judge::{floor, lost};
 use super::super::replica::Comparison;
 use super::super::{LedgerAdapter, condition};
 use super::survivor::{unmet, until};
 use super::{ASK, CHANGE, Declare, POLL};
-use crate::gate::{has_opened_gate, open_gate, with_marker};
-use crate::plan::Plan;
-use crate::witness::{Measure, Witness};
+use crate::action::{
+    Action, Execution, Measure, Order, Plan, Precondition, PrepareRefused, Prepared, Verdict,
+    Witness,
+};
+use crate::adapters::readmit::{has_opened_gate, open_gate, with_marker};
 
 /// The witness's name for the id that the member had before.
 const OLD_ID: &str = "old-id";

@@ -15,7 +15,7 @@ use super::super::client::Client;
 use super::super::cluster::{Cluster, Node, Says, Vault, Version};
 use super::act::{Declared, Method};
 use super::{Declare, Sample};
-use crate::witness::{Measure, Witness};
+use crate::action::{Measure, Witness};
 
 pub(super) const PROCESS: &str = "process";
 const NOT_EVIDENCE: &str = "chain_break";

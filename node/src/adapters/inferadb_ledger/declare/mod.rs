@@ -45,15 +45,14 @@ use std::time::Duration;
 use quorate_attest::agent_statement::{Answer, Effect};
 
 use self::act::{Declared, Method, Seat};
+use super::super::ExecAdapter;
 use super::super::copies::Copies;
-use super::super::{
-    Action, ExecAdapter, Execution, Order, PrepareRefused, Prepared, Supervisor, Verdict,
-};
 use super::LedgerAdapter;
 use super::cluster::{Vault, heights};
-use crate::gate::{GateConfig, Permits};
-use crate::plan::Plan;
-use crate::witness::Witness;
+use crate::action::{
+    Action, Execution, Order, PermitOffers, Plan, PrepareRefused, Prepared, Verdict, Witness,
+};
+use crate::host::{GateConfig, Supervisor};
 
 /// How often a state that is waited for is looked at.
 const POLL: Duration = Duration::from_millis(250);
@@ -78,7 +77,7 @@ pub(super) struct Declare {
     pub(super) full_check: bool,
     pub(super) procedure: Option<ExecAdapter>,
     pub(super) supervisor: Supervisor,
-    pub(super) permits: Permits,
+    pub(super) permits: PermitOffers,
     pub(super) place: GateConfig,
 }
 

@@ -10,14 +10,15 @@ use quorate_attest::agent_statement::Answer;
 use quorate_proto::file;
 use tokio::time::Instant;
 
-use super::super::super::{Action, Execution, Held, Order};
 use super::super::LedgerAdapter;
 use super::super::cluster::{Cluster, ask};
 use super::super::judge::floor;
 use super::act::{Declared, Seat};
 use super::survivor::{left, unmet, until};
 use super::{ASK, CHANGE, Declare, POLL};
-use crate::gate::{Place, open_gate};
+use crate::action::{Action, Execution, Held, Order};
+use crate::adapters::readmit::open_gate;
+use crate::host::Place;
 
 impl LedgerAdapter {
     /// Carries out the seat's part.

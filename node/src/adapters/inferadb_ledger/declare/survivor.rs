@@ -8,13 +8,12 @@ use std::time::Duration;
 use quorate_attest::agent_statement::Answer;
 use tokio::time::Instant;
 
-use super::super::super::supervisor::Running;
-use super::super::super::{
-    Adapter as _, ExecAdapter, Execution, Held, Order, Precondition, Prepared,
-};
+use super::super::super::ExecAdapter;
 use super::super::LedgerAdapter;
 use super::act::{Declared, Method};
 use super::{ASK, Declare, POLL};
+use crate::action::{Adapter as _, Execution, Held, Order, Precondition, Prepared};
+use crate::host::Running;
 
 impl LedgerAdapter {
     /// Carries out the survivor's part.

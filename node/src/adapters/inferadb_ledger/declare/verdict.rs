@@ -6,14 +6,13 @@ use std::time::Duration;
 use quorate_attest::agent_statement::Effect;
 use tokio::time::Instant;
 
-use super::super::super::{Prepared, Verdict};
 use super::super::LedgerAdapter;
 use super::super::cluster::{Cluster, Version, parse};
 use super::super::replica::Comparison;
 use super::act::{Declared, Method, Seat};
 use super::measure::{Measured, PROCESS, sample_name};
 use super::{ASK, Declare, POLL, Part};
-use crate::witness::{Measure, Witness};
+use crate::action::{Measure, Prepared, Verdict, Witness};
 
 impl LedgerAdapter {
     /// What the action came to. Its way back is measured elsewhere ([`super::back`]): a survivor that

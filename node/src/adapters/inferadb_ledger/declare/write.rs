@@ -8,11 +8,11 @@ use quorate_proto::foreign::ledger::{
     ClientId, Operation, OrganizationSlug, SetEntity, UserSlug, VaultSlug, WriteRequest,
 };
 
-use super::super::super::Prepared;
 use super::super::LedgerAdapter;
 use super::super::cluster::{Cluster, Version};
 use super::measure::read_request;
 use super::{ASK, Declare};
+use crate::action::Prepared;
 
 const KEY: &str = "quorate/verify";
 

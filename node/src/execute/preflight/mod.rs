@@ -1,0 +1,225 @@
+//! The agent's check-ins and preflights.
+//!
+//! Once a second the agent checks in with every coordinator, with the signed position of its member.
+//! The answer lists the preflights that the coordinator is waiting for: operators' dry runs, and open
+//! proposals that this agent would execute. A preflight changes nothing in the guarded system, so it
+//! runs beside the worker.
+
+mod loss;
+mod measure;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::id::{ClusterId, ProposalId};
+use quorate_attest::log_time::Span;
+use quorate_attest::position::Position;
+use quorate_attest::preflight::{Preflight, Purpose};
+use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior};
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use self::loss::{Positions, position_of};
+use self::measure::Measurer;
+pub(crate) use self::measure::measure;
+use crate::execute::Executor;
+use crate::log::link::Link;
+use crate::log::quorum::Quorum as _;
+use crate::log::trust::View;
+use crate::offline::Statements;
+
+/// The interval between two check-ins, and between two readings of the position.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// An unchanged position is signed again after this time.
+const RENEW_AFTER: Span = Span::from_secs(5);
+/// The shortest pause before a preflight is repeated. A slow one pauses as long as it ran.
+const RETRY_AFTER: Duration = Duration::from_secs(3);
+/// Most preflights that run at one time. Further ones are listed again at the next check-in.
+const RUNNING_MAX: usize = 4;
+
+type Key = (ProposalId, Purpose);
+
+/// The state of one preflight.
+enum Job {
+    /// It runs, for these coordinators.
+    Running { since: Instant, waiting: BTreeSet<u64> },
+    /// It has a result, which is not measured again before `until`.
+    Done { until: Instant, result: Box<Signed<Preflight>> },
+}
+
+/// The result of a call that ran beside the loop.
+enum Event {
+    CheckedIn { coordinator: u64, tasks: Vec<(Proposal, Purpose)> },
+    Measured(Box<Signed<Preflight>>),
+    Submitted,
+}
+
+/// The task that checks in and runs preflights.
+pub struct Preflighter {
+    measurer: Measurer,
+    cluster: ClusterId,
+    view: watch::Receiver<View>,
+    link: Link,
+}
+
+impl Preflighter {
+    /// Makes the task for the agent of `executor`. `link` must be a clone of the executor's own, so
+    /// that check-ins carry its progress. `data_dir` is the agent's data directory.
+    #[must_use]
+    pub fn new(executor: &Executor, link: Link, data_dir: &Path) -> Self {
+        let measurer = Measurer {
+            name: executor.name.clone(),
+            signer: Arc::clone(&executor.signer),
+            adapters: executor.adapters.clone(),
+            quorum: Arc::clone(&executor.quorum),
+            clock: executor.clock.clone(),
+            deadline: executor.deadlines.measure,
+            statements: Statements::new(data_dir),
+        };
+        Self { measurer, cluster: executor.cluster.clone(), view: executor.view.clone(), link }
+    }
+
+    /// Runs until `stop`.
+    pub async fn run(self, stop: CancellationToken) {
+        let (publish, position) = watch::channel(None);
+        let both = async { tokio::join!(self.poll_position(publish), self.check_in(position)) };
+        stop.run_until_cancelled(both).await;
+    }
+
+    /// Signs each new position of the member. The last one stays while the member does not answer.
+    async fn poll_position(&self, publish: watch::Sender<Option<Signed<Position>>>) {
+        let Measurer { name, signer, adapters, clock, deadline, .. } = &self.measurer;
+        let Ok(adapter) = adapters.of(Kind::DeclareDead) else { return };
+        loop {
+            let position = position_of(&*adapter, *deadline).await;
+            let origin = self.view.borrow().history().map(|history| history.origin().clone());
+            let observed = clock.now();
+            let is_current = publish.borrow().as_ref().is_some_and(|last| {
+                Some(last.statement.position) == position
+                    && observed.distance(last.statement.observed) < RENEW_AFTER
+            });
+            if let Some((position, origin)) = position.zip(origin).filter(|_| !is_current) {
+                let (cluster, agent) = (self.cluster.clone(), name.clone());
+                let statement = Position { origin, cluster, agent, observed, position };
+                publish.send_replace(Some(signer.signed(statement)));
+            }
+            tokio::time::sleep(INTERVAL).await;
+        }
+    }
+
+    /// Calls each coordinator on its own, so that one that hangs delays no other.
+    async fn check_in(&self, position: watch::Receiver<Option<Signed<Position>>>) {
+        let mut tick = tokio::time::interval(INTERVAL);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut calls, mut jobs) = (JoinSet::<Event>::new(), BTreeMap::<Key, Job>::new());
+        let mut busy = BTreeSet::<u64>::new();
+        loop {
+            tokio::select! {
+                _ = tick.tick() => {
+                    let now = Instant::now();
+                    jobs.retain(|_, job| !matches!(job, Job::Done { until, .. } if *until <= now));
+                    let note = position.borrow().as_ref().map(Signed::to_bytes).unwrap_or_default();
+                    let listed = self.link.coordinators().into_iter();
+                    for coordinator in listed.filter(|id| busy.insert(*id)) {
+                        let (link, note) = (self.link.clone(), note.clone());
+                        calls.spawn(async move {
+                            let tasks = link.check_in(coordinator, note).await;
+                            Event::CheckedIn { coordinator, tasks }
+                        });
+                    }
+                }
+                Some(joined) = calls.join_next() => match joined {
+                    Ok(Event::CheckedIn { coordinator, tasks }) => {
+                        busy.remove(&coordinator);
+                        for task in tasks {
+                            self.start(task, coordinator, &mut jobs, &mut calls);
+                        }
+                    }
+                    Ok(Event::Measured(result)) => self.finish(result, &mut jobs, &mut calls),
+                    Ok(Event::Submitted) => {}
+                    // An adapter panicked. The agent stops, as it does for the worker's panic.
+                    Err(failure) if failure.is_panic() => {
+                        std::panic::resume_unwind(failure.into_panic());
+                    }
+                    Err(_) => return,
+                },
+            }
+        }
+    }
+
+    /// Starts a preflight that `coordinator` asks for, unless it runs or has just run.
+    fn start(
+        &self,
+        (proposal, purpose): (Proposal, Purpose),
+        coordinator: u64,
+        jobs: &mut BTreeMap<Key, Job>,
+        calls: &mut JoinSet<Event>,
+    ) {
+        let key = (proposal.id(), purpose);
+        let running = jobs.values().filter(|job| matches!(job, Job::Running { .. })).count();
+        match jobs.get_mut(&key) {
+            Some(Job::Running { waiting, .. }) => drop(waiting.insert(coordinator)),
+            Some(Job::Done { result, .. }) if purpose == Purpose::DryRun => {
+                self.submit(Some(coordinator), result, calls);
+            }
+            Some(Job::Done { .. }) => {}
+            None if running >= RUNNING_MAX => {}
+            None => {
+                let view = self.view.borrow().clone();
+                let Some(history) = view.history().filter(|_| view.alarm().is_none()) else {
+                    return;
+                };
+                let own = history.charter().agent(&self.measurer.name);
+                let Some(member) = own.map(|line| line.member.clone()) else { return };
+                let is_ours = proposal.charter == history.charter_id()
+                    && proposal.cluster == self.cluster
+                    && proposal.executor.contains(&self.measurer.name);
+                if !is_ours || history.ended(&key.0).is_some() {
+                    return;
+                }
+                let waiting = BTreeSet::from([coordinator]);
+                jobs.insert(key, Job::Running { since: Instant::now(), waiting });
+                let (measurer, charter) = (self.measurer.clone(), history.charter().clone());
+                calls.spawn(async move {
+                    let result = measurer.preflight(&charter, &member, &proposal, purpose).await;
+                    Event::Measured(Box::new(result))
+                });
+            }
+        }
+    }
+
+    fn finish(
+        &self,
+        result: Box<Signed<Preflight>>,
+        jobs: &mut BTreeMap<Key, Job>,
+        calls: &mut JoinSet<Event>,
+    ) {
+        let key = (result.statement.proposal, result.statement.purpose);
+        let Some(Job::Running { since, waiting }) = jobs.remove(&key) else { return };
+        match key.1 {
+            Purpose::DryRun => {
+                waiting.into_iter().for_each(|id| self.submit(Some(id), &result, calls));
+            }
+            Purpose::Opened => self.submit(None, &result, calls),
+        }
+        let until = Instant::now() + since.elapsed().max(RETRY_AFTER);
+        jobs.insert(key, Job::Done { until, result });
+    }
+
+    fn submit(&self, to: Option<u64>, result: &Signed<Preflight>, calls: &mut JoinSet<Event>) {
+        let (link, note) = (self.link.clone(), result.to_bytes());
+        let proposal = result.statement.proposal;
+        calls.spawn(async move {
+            if let Err(why) = link.submit_preflight(to, note).await {
+                tracing::info!(%proposal, %why, "the preflight was not accepted");
+            }
+            Event::Submitted
+        });
+    }
+}

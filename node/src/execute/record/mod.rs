@@ -1,0 +1,165 @@
+//! The records of this agent: one JSON file of each decision it has carried out, below `evidence/` in
+//! its data directory.
+//!
+//! A record is on the disk, fsynced and read back, *before* the report that names its digest is
+//! signed: a report never names what is not there. One that cannot be written is left out of the
+//! report, which goes out all the same: the truth arrives and the slot is freed.
+//!
+//! ```text
+//! evidence/<cluster>/<number>-<kind>.json                the record
+//! evidence/<cluster>/<number>-<kind>.<16 hex>.json       an earlier one of that name, by its digest
+//! evidence/<cluster>/….json.sent                         every coordinator has it; moves with it
+//! ```
+//!
+//! Nothing here is ever deleted or overwritten by the agent.
+
+mod make;
+mod uploader;
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_attest::id::{ClusterId, Digest};
+use quorate_attest::number::DecisionNumber;
+use quorate_attest::remediation::Kind;
+use quorate_proto::file;
+use quorate_proto::record::{RECORD_BYTES_MAX, Record, RecordRefused};
+use thiserror::Error;
+use tokio::sync::Notify;
+
+pub(crate) use self::make::record_of;
+pub use self::uploader::{Courier, CourierHalt, carry};
+use crate::host::durable;
+
+/// The folder inside the data directory.
+const FOLDER: &str = "evidence";
+/// What follows the name of a record that every coordinator has.
+const SENT: &str = ".sent";
+
+/// Why a record is not on the disk.
+#[derive(Debug, Error)]
+pub enum RecordUnwritten {
+    /// A text that was measured or certified is not here any more.
+    #[error("{what} is not on this machine any more")]
+    Missing {
+        /// Which one.
+        what: &'static str,
+    },
+    /// It is no record as others would read it.
+    #[error(transparent)]
+    Refused(#[from] RecordRefused),
+    /// The disk: full, read-only, forbidden.
+    #[error("{0}")]
+    Disk(#[from] io::Error),
+    /// The disk returned other bytes than were written.
+    #[error("it reads back differently")]
+    Differs,
+}
+
+/// The folder of records. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Records {
+    folder: Arc<PathBuf>,
+    /// Rung when a report is durable that names a new record.
+    named: Arc<Notify>,
+}
+
+impl Records {
+    /// The records in `data_dir`. Makes no file.
+    #[must_use]
+    pub fn new(data_dir: &Path) -> Self {
+        Self { folder: Arc::new(data_dir.join(FOLDER)), named: Arc::default() }
+    }
+
+    /// Returns the folder of a cluster's records.
+    pub(crate) fn folder(&self, cluster: &ClusterId) -> PathBuf {
+        self.folder.join(cluster.as_str())
+    }
+
+    /// Where the record of a decision lies.
+    #[must_use]
+    pub fn path(&self, cluster: &ClusterId, number: DecisionNumber, kind: Kind) -> PathBuf {
+        self.folder(cluster).join(format!("{number}-{kind}.json"))
+    }
+
+    /// Writes a record: file and directories fsynced, then read back and compared. A record of the
+    /// same name that says another, left by a crash or by another life of the log, is kept beside it.
+    ///
+    /// # Errors
+    /// [`RecordUnwritten`]: nothing may name it.
+    pub fn write(&self, record: &Record) -> Result<Digest, RecordUnwritten> {
+        let bytes = record.to_bytes()?;
+        let path = self.path(&record.cluster, record.token.number, record.kind);
+        let directory = self.folder(&record.cluster);
+        for made in [self.folder.as_path(), &directory] {
+            make_directory(made)?;
+        }
+        let earlier = match file::read_optional(&path, RECORD_BYTES_MAX as u64) {
+            // Too large to be a record: it is kept under a name that needs no content.
+            Err(large) if large.kind() == io::ErrorKind::FileTooLarge => Some(Vec::new()),
+            read => read?,
+        };
+        match earlier {
+            Some(same) if same == bytes => {}
+            Some(other) => {
+                put_aside(&path, &beside(&path, &Digest::of(&other)), &directory)?;
+                durable::replace(&path, &bytes)?;
+            }
+            None => durable::replace(&path, &bytes)?,
+        }
+        let back = file::read_optional(&path, RECORD_BYTES_MAX as u64)?;
+        if back.as_deref() == Some(&bytes) {
+            Ok(Digest::of(&bytes))
+        } else {
+            Err(RecordUnwritten::Differs)
+        }
+    }
+
+    /// The record of a decision, if it is here and whole.
+    #[must_use]
+    pub fn read(&self, cluster: &ClusterId, number: DecisionNumber, kind: Kind) -> Option<Record> {
+        let read = file::read_optional(self.path(cluster, number, kind), RECORD_BYTES_MAX as u64);
+        Record::from_bytes(&read.ok()??).ok()
+    }
+
+    /// Tells the courier that a report is durable that names a new record.
+    pub(crate) fn named(&self) {
+        self.named.notify_one();
+    }
+}
+
+/// The name under which an earlier record stays.
+fn beside(path: &Path, digest: &Digest) -> PathBuf {
+    let hex: String = digest.as_bytes().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+    path.with_extension(format!("{hex}.json"))
+}
+
+/// The mark of a record that every coordinator has.
+fn sent(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(SENT);
+    PathBuf::from(name)
+}
+
+/// Moves an earlier record aside, with the mark that it was sent: that one is not the next one's.
+fn put_aside(path: &Path, aside: &Path, directory: &Path) -> io::Result<()> {
+    match std::fs::rename(sent(path), sent(aside)) {
+        Ok(()) => quorate_proto::file::sync_directory(directory)?,
+        Err(unsent) if unsent.kind() == io::ErrorKind::NotFound => {}
+        Err(failure) => return Err(failure),
+    }
+    // A crash here hands the earlier record in once more, which changes nothing.
+    std::fs::rename(path, aside)
+}
+
+fn make_directory(path: &Path) -> io::Result<()> {
+    match std::fs::create_dir(path) {
+        Ok(()) => match path.parent() {
+            Some(parent) => quorate_proto::file::sync_directory(parent),
+            None => Ok(()),
+        },
+        Err(there) if there.kind() == io::ErrorKind::AlreadyExists => Ok(()),
+        Err(failure) => Err(failure),
+    }
+}

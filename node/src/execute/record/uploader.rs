@@ -1,0 +1,237 @@
+//! Carries records to every coordinator, until each has them. Reports do not wait for it.
+//!
+//! What is pending is on the disk: a record without its `.sent` beside it, named by the durable
+//! report of its decision. So nothing is forgotten at a restart, and what was delivered and not yet
+//! marked is handed over once more, which changes nothing: a coordinator keeps it by its digest.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::id::{Digest, KeyName};
+use quorate_proto::error_code::ErrorCode;
+use quorate_proto::file;
+use quorate_proto::record::{RECORD_BYTES_MAX, Record};
+use thiserror::Error;
+use tokio::task::spawn_blocking;
+use tokio_util::sync::CancellationToken;
+
+use super::{Records, sent};
+use crate::execute::report::{Round, report_of};
+use crate::host::durable;
+use crate::journal::{JournalClosed, JournalHandle, Phase};
+use crate::log::quorum::{Asked, Quorum};
+
+/// How long it waits after a round that left something.
+const AGAIN_MIN: Duration = Duration::from_millis(500);
+/// The longest it waits.
+const AGAIN_MAX: Duration = Duration::from_secs(60);
+
+/// Hands records over. One task owns it.
+#[derive(Debug)]
+pub struct Courier {
+    name: KeyName,
+    records: Records,
+    journal: JournalHandle,
+    quorum: Arc<dyn Quorum>,
+    /// Who has which record, or refused it for good: not asked again in this life.
+    answered: BTreeSet<(Digest, u64)>,
+    refused: BTreeSet<Digest>,
+    /// What was said about a record, said once.
+    said: BTreeSet<(PathBuf, u64)>,
+}
+
+/// Why the courier stops: the agent does.
+#[derive(Debug, Error)]
+pub enum CourierHalt {
+    /// The journal is closed.
+    #[error(transparent)]
+    Closed(#[from] JournalClosed),
+}
+
+/// A record on the disk that may be pending.
+struct Pending {
+    path: PathBuf,
+    digest: Digest,
+    record: Record,
+    bytes: Vec<u8>,
+}
+
+impl Courier {
+    /// A courier of these records.
+    #[must_use]
+    pub fn new(
+        name: KeyName,
+        records: Records,
+        journal: JournalHandle,
+        quorum: Arc<dyn Quorum>,
+    ) -> Self {
+        let (answered, refused, said) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
+        Self { name, records, journal, quorum, answered, refused, said }
+    }
+
+    /// Offers each pending record once to each coordinator that lacks it.
+    ///
+    /// # Errors
+    /// The journal is closed.
+    pub async fn send_pending(&mut self) -> Result<Round, CourierHalt> {
+        let folder = Arc::clone(&self.records.folder);
+        let listed = spawn_blocking(move || pending(&folder)).await;
+        let paths = match listed.map_err(io::Error::other).and_then(|listed| listed) {
+            Ok(paths) => paths,
+            Err(why) => {
+                tracing::warn!(%why, "the records cannot be listed");
+                return Ok(Round::SomePending);
+            }
+        };
+        let mut round = Round::AllDelivered;
+        // Who does not answer is not waited for again in this round.
+        let mut silent = BTreeSet::new();
+        for path in paths {
+            let Some(pending) = self.read(path).await else { continue };
+            if self.is_named(&pending).await? && !self.offer(&pending, &mut silent).await {
+                round = Round::SomePending;
+            }
+        }
+        Ok(round)
+    }
+
+    async fn read(&mut self, path: PathBuf) -> Option<Pending> {
+        let from = path.clone();
+        let bytes =
+            spawn_blocking(move || file::read_optional(&from, RECORD_BYTES_MAX as u64)).await;
+        let bytes = bytes.map_err(io::Error::other).and_then(|read| read).ok()??;
+        match Record::from_bytes(&bytes) {
+            // A copy of another agent's disk: that one hands it in itself.
+            Ok(record) if record.agent != self.name => None,
+            Ok(record) => Some(Pending { path, digest: Digest::of(&bytes), record, bytes }),
+            Err(why) => {
+                if self.said.insert((path.clone(), 0)) {
+                    tracing::warn!(path = %path.display(), %why, "no record: it is not handed in");
+                }
+                None
+            }
+        }
+    }
+
+    /// Whether a report that names it is durable. One that a crash left behind is nobody's.
+    async fn is_named(&self, pending: &Pending) -> Result<bool, CourierHalt> {
+        let (cluster, token) = (pending.record.cluster.clone(), pending.record.token);
+        let entry = self.journal.with(move |journal| journal.entry(&cluster, token).cloned());
+        Ok(match entry.await? {
+            Some(entry) if entry.phase == Phase::Done => {
+                report_of(&entry).is_some_and(|report| report.evidence.contains(&pending.digest))
+            }
+            Some(_) => false,
+            // The journal has forgotten what ended long ago.
+            None => true,
+        })
+    }
+
+    /// Whether every coordinator has it, or will not take it.
+    async fn offer(&mut self, pending: &Pending, silent: &mut BTreeSet<u64>) -> bool {
+        let (path, digest) = (&pending.path, pending.digest);
+        let mut all = true;
+        for id in self.quorum.coordinators() {
+            if self.answered.contains(&(digest, id)) {
+                continue;
+            }
+            if silent.contains(&id) {
+                all = false;
+                continue;
+            }
+            match self.quorum.put_record(id, &pending.bytes).await {
+                Ok(()) => {
+                    self.answered.insert((digest, id));
+                }
+                // It may be behind, and knows the decision of the next record all the same.
+                Err(Asked::Declined(why)) if why.reason == ErrorCode::UnknownDecision.reason() => {
+                    self.say_waits(path, id, &why);
+                    all = false;
+                }
+                Err(Asked::Declined(why)) => {
+                    tracing::warn!(path = %path.display(), coordinator = id, %why, "it does not take \
+                        this record; the agent offers it again when it is started anew");
+                    self.answered.insert((digest, id));
+                    self.refused.insert(digest);
+                }
+                Err(Asked::Unanswered(why)) => {
+                    self.say_waits(path, id, &why);
+                    silent.insert(id);
+                    all = false;
+                }
+            }
+        }
+        if all && !self.refused.contains(&digest) {
+            let sent = sent(path);
+            let marked = spawn_blocking(move || durable::replace(&sent, b"")).await;
+            match marked.map_err(io::Error::other).and_then(|marked| marked) {
+                Ok(()) => self.answered.retain(|(of, _)| *of != digest),
+                // It is handed in once more after a restart, which changes nothing.
+                Err(why) => {
+                    tracing::warn!(path = %path.display(), %why, "it is not marked as sent");
+                }
+            }
+        }
+        all
+    }
+
+    fn say_waits(&mut self, path: &Path, id: u64, why: &dyn fmt::Display) {
+        if self.said.insert((path.to_owned(), id)) {
+            tracing::warn!(path = %path.display(), coordinator = id, %why, "a record waits");
+        }
+    }
+}
+
+/// Carries until `stop`.
+///
+/// # Errors
+/// [`CourierHalt`] if the journal is closed.
+pub async fn carry(mut courier: Courier, stop: CancellationToken) -> Result<(), CourierHalt> {
+    let named = Arc::clone(&courier.records.named);
+    let mut pause = AGAIN_MIN;
+    loop {
+        let round = tokio::select! {
+            () = stop.cancelled() => return Ok(()),
+            round = courier.send_pending() => round?,
+        };
+        let again = async {
+            match round {
+                Round::AllDelivered => std::future::pending().await,
+                Round::SomePending => tokio::time::sleep(pause).await,
+            }
+        };
+        tokio::select! {
+            () = stop.cancelled() => return Ok(()),
+            () = named.notified() => pause = AGAIN_MIN,
+            () = again => pause = pause.saturating_mul(2).min(AGAIN_MAX),
+        }
+    }
+}
+
+/// Every record that is not marked as sent, of all clusters.
+fn pending(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut found = BTreeSet::new();
+    for cluster in entries(folder)? {
+        if !cluster.is_dir() {
+            continue;
+        }
+        let all: BTreeSet<PathBuf> = entries(&cluster)?.into_iter().collect();
+        let is_record = |path: &&PathBuf| path.extension().is_some_and(|kind| kind == "json");
+        let unsent = all.iter().filter(is_record).filter(|path| !all.contains(&sent(path)));
+        found.extend(unsent.cloned());
+    }
+    Ok(found.into_iter().collect())
+}
+
+fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
+    match fs::read_dir(folder) {
+        Ok(entries) => entries.map(|entry| entry.map(|entry| entry.path())).collect(),
+        Err(missing) if missing.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(failure) => Err(failure),
+    }
+}

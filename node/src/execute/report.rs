@@ -1,0 +1,294 @@
+//! Reports: what this agent says it did, signed once, sent until it is acknowledged.
+//!
+//! The signed bytes are in the journal, fsynced, before they leave. A terminal or harmful report is
+//! signed once for each decision (*sign-once*); one that leaves the outcome open may be followed.
+
+use std::sync::Arc;
+
+use quorate_attest::agent_statement::{Answer, Effect, Finality, Report, Rollback};
+use quorate_attest::failpoint::Failpoint;
+use quorate_attest::id::{Digest, KeyName};
+use quorate_attest::leaf::Decision;
+use quorate_attest::log_time::LogTime;
+use quorate_attest::text::Statement as _;
+use quorate_proto::record::Record;
+use tokio::sync::watch;
+
+use crate::action::{Execution, Verdict, Witness};
+use crate::journal::{Delivery, Entry, JournalClosed, JournalError, JournalHandle, Phase};
+use crate::log::quorum::{Asked, Quorum};
+use crate::log::trust::{Standing, View};
+
+/// What came of an order.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Outcome {
+    /// What came back from executing.
+    pub answer: Answer,
+    /// What was measured afterwards.
+    pub effect: Effect,
+    /// The witness taken before.
+    pub witness: Digest,
+    /// The measurement after, if one was taken.
+    pub after: Option<Digest>,
+    /// When it started; `None` if it never did.
+    pub started: Option<LogTime>,
+    /// What was measured and said, for the record.
+    pub told: Told,
+}
+
+/// The texts behind an outcome, as far as this agent has them.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Told {
+    /// The text of the witness before.
+    pub before: Option<String>,
+    /// The text of the measurement after.
+    pub after: Option<String>,
+    /// What the adapter said, for people.
+    pub notes: Vec<String>,
+}
+
+impl Outcome {
+    /// Nothing was started.
+    #[must_use]
+    pub fn refused(answer: Answer, witness: &Witness, why: &str) -> Self {
+        Self {
+            answer,
+            effect: Effect::None,
+            witness: witness.digest(),
+            after: None,
+            started: None,
+            told: Told {
+                before: Some(witness.text()),
+                after: None,
+                notes: vec![format!("not started: {why}")],
+            },
+        }
+    }
+
+    /// What was executed and then measured.
+    ///
+    /// An unknown answer is resolved by the measurement alone: what is proven effective was
+    /// applied. That nothing has changed yet proves nothing while something may still be at work on it: it
+    /// stays unknown (*single-effect*), until whoever knows that nothing is says *failed*.
+    #[must_use]
+    pub fn measured(
+        execution: &Execution,
+        witness: &Witness,
+        verdict: Option<&Verdict>,
+        started: Option<LogTime>,
+    ) -> Self {
+        let effect = match (execution.answer, verdict.map(|verdict| verdict.effect)) {
+            (Answer::Unknown, Some(Effect::Ineffective)) => Effect::Inconclusive,
+            (_, effect) => effect.unwrap_or(Effect::None),
+        };
+        let answer = match (execution.answer, effect) {
+            (Answer::Unknown, Effect::Effective) => Answer::AlreadyApplied,
+            (Answer::Unknown, Effect::Harmful) => Answer::Applied,
+            (answer, _) => answer,
+        };
+        let after = verdict.map(|verdict| verdict.after.digest());
+        let detail = format!("execute: {}", execution.detail);
+        let difference = verdict.map(|verdict| format!("verify: {}", verdict.difference));
+        let told = Told {
+            before: Some(witness.text()),
+            after: verdict.map(|verdict| verdict.after.text()),
+            notes: std::iter::once(detail).chain(difference).collect(),
+        };
+        Self { answer, effect, witness: witness.digest(), after, started, told }
+    }
+
+    /// What this agent has reported before, with the texts of its record if that is still here.
+    #[must_use]
+    pub fn again(report: &Report, record: Option<Record>) -> Self {
+        let record = record.filter(|record| record.check(report).is_ok());
+        let told = record.map(|record| Told {
+            before: Some(record.witness_before),
+            after: record.witness_after,
+            notes: record.notes,
+        });
+        let after = match (&told, report.effect, report.evidence.as_slice()) {
+            (Some(told), _, _) => told.after.as_ref().map(|text| Digest::of(text.as_bytes())),
+            // The one line of a report without a record is the measurement; of two nobody can tell
+            // any more which it is.
+            (None, Effect::None, _) => None,
+            (None, _, [after]) => Some(*after),
+            (None, _, _) => None,
+        };
+        Self {
+            answer: report.answer,
+            effect: report.effect,
+            witness: report.witness,
+            after,
+            started: report.started,
+            told: told.unwrap_or_default(),
+        }
+    }
+
+    /// The statement of it; [`Report::naming`] adds the record.
+    #[must_use]
+    pub fn report(&self, decision: &Decision, agent: &KeyName, finished: LogTime) -> Report {
+        Report {
+            origin: decision.origin.clone(),
+            epoch: decision.epoch,
+            cluster: decision.cluster.clone(),
+            number: decision.number,
+            proposal: decision.proposal.id(),
+            agent: agent.clone(),
+            answer: self.answer,
+            effect: self.effect,
+            witness: self.witness,
+            evidence: self.after.into_iter().collect(),
+            started: self.started,
+            finished,
+        }
+    }
+}
+
+/// The phase a report leaves its entry in (R10): `harmful` ends the decision for this agent too,
+/// whether or not a continuation will order the rollback.
+#[must_use]
+pub fn phase_after(report: &Report, rollback: Rollback) -> Phase {
+    match report.finality(rollback) {
+        Finality::Terminal | Finality::RollbackDue => Phase::Done,
+        Finality::Open => Phase::Unknown,
+    }
+}
+
+/// The report of an entry, read back from the signed bytes.
+#[must_use]
+pub fn report_of(entry: &Entry) -> Option<Report> {
+    let note = &entry.report.as_ref()?.note;
+    let signed = quorate_attest::signed::Signed::<Report>::parse(note).ok()?;
+    Some(signed.statement)
+}
+
+/// Sends what the journal holds and the coordinators have not acknowledged.
+#[derive(Debug, Clone)]
+pub struct Reporter {
+    name: KeyName,
+    journal: JournalHandle,
+    quorum: Arc<dyn Quorum>,
+    view: watch::Receiver<View>,
+}
+
+/// How a round of sending ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Round {
+    /// Everything has arrived.
+    AllDelivered,
+    /// Something has to be sent again.
+    SomePending,
+}
+
+/// Why the reporter stops.
+#[derive(Debug, thiserror::Error)]
+pub enum ReporterHalt {
+    /// The journal failed.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// The agent stops.
+    #[error(transparent)]
+    Closed(#[from] JournalClosed),
+}
+
+impl Reporter {
+    /// A reporter over this journal.
+    #[must_use]
+    pub fn new(
+        name: KeyName,
+        journal: JournalHandle,
+        quorum: Arc<dyn Quorum>,
+        view: watch::Receiver<View>,
+    ) -> Self {
+        Self { name, journal, quorum, view }
+    }
+
+    /// Whether anybody still waits for the outcome of this decision.
+    fn is_awaited(&self, entry: &Entry) -> bool {
+        match self.view.borrow().held(&entry.into(), &self.name) {
+            Standing::Ended | Standing::Answered | Standing::Continued(_) => false,
+            Standing::InForce
+            | Standing::Paused { .. }
+            | Standing::Stale
+            | Standing::OtherEpoch
+            | Standing::OtherLeaf
+            | Standing::SplitView
+            | Standing::NothingKnown => true,
+        }
+    }
+
+    /// Sends each pending report once.
+    ///
+    /// # Errors
+    /// The journal failed or is closed.
+    pub async fn send_pending(&self) -> Result<Round, ReporterHalt> {
+        let pending: Vec<Entry> = self
+            .journal
+            .with(|journal| {
+                let waits = |entry: &&Entry| {
+                    let report = entry.report.as_ref();
+                    report.is_some_and(|report| report.delivery == Delivery::Pending)
+                };
+                journal.entries().filter(waits).cloned().collect()
+            })
+            .await?;
+        let mut round = Round::AllDelivered;
+        for entry in pending {
+            let Some(report) = &entry.report else { continue };
+            match self.quorum.report(&report.note).await {
+                Ok(()) => {}
+                // The end of its decision is in the verified log: there is nobody left to tell.
+                Err(Asked::Declined(declined)) if !self.is_awaited(&entry) => {
+                    tracing::info!(token = %entry.token, %declined, "a report came too late");
+                }
+                Err(why) => {
+                    tracing::warn!(token = %entry.token, %why, "a report waits");
+                    round = Round::SomePending;
+                    continue;
+                }
+            }
+            Failpoint::ReportSent.reach();
+            let report = report.clone();
+            let (cluster, token, note) = (entry.cluster, entry.token, report.note);
+            self.journal
+                .with(move |journal| journal.acknowledged(&cluster, token, &note))
+                .await??;
+        }
+        Ok(round)
+    }
+}
+
+impl Reporter {
+    /// Sends again what was acknowledged a while ago and is not in the verified log: whoever said that it had
+    /// arrived may have dropped it, and the slot would stay taken. This time everybody gets it.
+    ///
+    /// # Errors
+    /// The journal is closed.
+    pub async fn send_unrecorded(&self) -> Result<(), ReporterHalt> {
+        let told: Vec<Entry> = self
+            .journal
+            .with(|journal| {
+                let ended = |entry: &&Entry| entry.phase == Phase::Done && entry.report.is_some();
+                journal.entries().filter(ended).cloned().collect()
+            })
+            .await?;
+        for entry in told {
+            let standing = self.view.borrow().held(&(&entry).into(), &self.name);
+            let Some(report) = entry.report.filter(|_| standing == Standing::InForce) else {
+                continue;
+            };
+            tracing::warn!(token = %entry.token, "a report was taken, and the log does not show it");
+            self.quorum.report_everywhere(&report.note).await;
+        }
+        Ok(())
+    }
+}
+
+/// One line of a report, for the log of this agent.
+#[must_use]
+pub fn summary(report: &Report) -> String {
+    let text = report.text();
+    let wanted = ["number ", "answer ", "effect "];
+    let lines = text.lines().filter(|line| wanted.iter().any(|key| line.starts_with(key)));
+    lines.collect::<Vec<_>>().join(", ")
+}

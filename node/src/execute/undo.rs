@@ -1,0 +1,279 @@
+//! Armed undos: a decision with a time to live takes itself back, a ban's end above all.
+//!
+//! The one write outside the slot. It was armed by a decision, in the commit that said `started`;
+//! it only restores what the witness shows, is idempotent, waits while another action is under way,
+//! and is dropped if a later decision changed its target (*single-effect*). Other agents act on the
+//! cluster too, so both are asked of the verified log, not only of the own journal; and enough
+//! coordinators say each time that there is nothing newer in it, since this agent may be cut off from what
+//! the others decide. What is certified after they have answered can begin beside the undo.
+//!
+//! Under rules version 2 a ban covers the whole cluster, so another agent's decision never drops its undo:
+//! an unban makes it due at once, and a later ban postpones it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_attest::agent_statement::{Answer, Effect, Report};
+use quorate_attest::history::ClusterHistory;
+use quorate_attest::id::ClusterId;
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::mutant;
+use quorate_attest::number::FencingToken;
+use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
+use tokio_util::sync::CancellationToken;
+
+use crate::action::{Order, Prepared};
+use crate::adapters::Adapters;
+use crate::execute::Executor;
+use crate::host::hold::enough;
+use crate::journal::{ArmedUndo, Entry, Journal, JournalClosed, JournalError, Phase};
+use crate::log::trust::{BanDecision, View};
+
+/// What is to be done with an armed undo now.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Due {
+    /// Its time has not come, another action is under way, or the log cannot tell.
+    Wait,
+    /// Carry it out.
+    Now,
+    /// A later decision changed the target, or the log has forgotten which was the last.
+    Drop,
+}
+
+/// Asks the journal and the verified log about one undo.
+#[must_use]
+pub fn due(journal: &Journal, view: &View, undo: &ArmedUndo, now: LogTime) -> Due {
+    if is_cluster_wide(view, undo) && journal.entries().any(|entry| takes_over(entry, undo)) {
+        return Due::Drop;
+    }
+    match by_log(view, undo, now) {
+        Due::Now => by_journal(journal, view, undo, now),
+        other @ (Due::Wait | Due::Drop) => other,
+    }
+}
+
+/// Returns whether `undo` ends a ban under rules version 2.
+fn is_cluster_wide(view: &View, undo: &ArmedUndo) -> bool {
+    undo.prepared.action.kind == Kind::BanPeer
+        && view.history().is_some_and(|history| history.charter().is_v2())
+}
+
+/// Returns whether `entry` is a later ban or unban of the same target that this agent made effective.
+/// Such a ban has an undo of its own.
+fn takes_over(entry: &Entry, undo: &ArmedUndo) -> bool {
+    let (Some(Prepared { action, .. }), Some(sent)) = (&entry.prepared, &entry.report) else {
+        return false;
+    };
+    entry.cluster == undo.cluster
+        && entry.token > undo.token
+        && entry.proposal != undo.proposal
+        && matches!(action.kind, Kind::BanPeer | Kind::UnbanPeer)
+        && action.target == undo.prepared.action.target
+        && Signed::<Report>::parse(&sent.note)
+            .is_ok_and(|report| report.statement.effect == Effect::Effective)
+}
+
+/// Returns the ban or unban that has replaced the ban of `undo`.
+fn replaced_by<'a>(view: &'a View, undo: &ArmedUndo) -> Option<&'a BanDecision> {
+    let newest = view.bans().newest(&undo.cluster, &undo.prepared.action.target);
+    newest.filter(|newest| is_cluster_wide(view, undo) && newest.token > undo.token)
+}
+
+/// What other agents do: nothing is known of it without a fresh head.
+fn by_log(view: &View, undo: &ArmedUndo, now: LogTime) -> Due {
+    let Some(history) = view.history() else { return Due::Wait };
+    if view.alarm().is_some() || !view.is_fresh(now) {
+        return Due::Wait;
+    }
+    let slot = history.cluster(&undo.cluster).and_then(ClusterHistory::slot);
+    // A decision in the slot may still be void, so that it changed nothing: it is waited for.
+    if slot.is_some_and(|slot| slot.proposal != undo.proposal) {
+        return Due::Wait;
+    }
+    if is_cluster_wide(view, undo) {
+        let is_renewed = replaced_by(view, undo).is_some_and(|later| later.bans_at(now));
+        return if is_renewed { Due::Wait } else { Due::Now };
+    }
+    match history.last_on(&undo.cluster, &undo.prepared.action.target) {
+        Some(last) if last.proposal == undo.proposal => Due::Now,
+        Some(_) | None => Due::Drop,
+    }
+}
+
+fn by_journal(journal: &Journal, view: &View, undo: &ArmedUndo, now: LogTime) -> Due {
+    // One that began and was refused before it touched anything did not change it.
+    let did_something = |entry: &Entry| match (&entry.report, entry.phase) {
+        (Some(sent), Phase::Done) => Signed::<Report>::parse(&sent.note)
+            .map_or(true, |report| !report.statement.is_untouched()),
+        (Some(_) | None, _) => entry.started.is_some(),
+    };
+    let changed_later = |entry: &Entry| {
+        let target = entry.prepared.as_ref().map(|prepared| &prepared.action.target);
+        entry.token > undo.token
+            && entry.proposal != undo.proposal
+            && target == Some(&undo.prepared.action.target)
+            && entry.started.is_some()
+            && did_something(entry)
+    };
+    let of_cluster = || journal.entries().filter(|entry| entry.cluster == undo.cluster);
+    if !is_cluster_wide(view, undo) && of_cluster().any(changed_later) {
+        return Due::Drop;
+    }
+    let is_early = now < undo.due && replaced_by(view, undo).is_none();
+    if is_early || of_cluster().any(|entry| entry.phase.is_under_way()) {
+        return Due::Wait;
+    }
+    Due::Now
+}
+
+/// How long an undo that did not come about rests before it is tried again; doubled each time.
+const REST_MIN: Span = Span::from_secs(1);
+/// The longest it rests. What a ban costs its target by then is a matter of seconds.
+const REST_MAX: Span = Span::from_secs(300);
+
+/// How long it rests when the coordinators did not confirm that it is due.
+const UNHEARD_REST: Span = Span::from_secs(5);
+/// How long what they know may be on its way here.
+const CATCH_UP: Duration = Duration::from_millis(500);
+
+/// When each undo that did not come about was tried, and how long it rests: a relay that refuses is
+/// not asked at every tick until it refuses for that alone.
+#[derive(Debug, Default)]
+pub struct Retries(BTreeMap<(ClusterId, FencingToken), (LogTime, Span)>);
+
+impl Retries {
+    /// A clock that went back ends the rest.
+    fn rests(&self, undo: &ArmedUndo, now: LogTime) -> bool {
+        let tried = self.0.get(&(undo.cluster.clone(), undo.token));
+        tried.is_some_and(|(at, rest)| *at <= now && now < at.saturating_add(*rest))
+    }
+
+    fn failed(&mut self, undo: &ArmedUndo, now: LogTime) {
+        let key = (undo.cluster.clone(), undo.token);
+        let next = match self.0.get(&key) {
+            Some((_, rest)) => Span::from_millis(rest.get().saturating_mul(2)).min(REST_MAX),
+            None => REST_MIN,
+        };
+        self.0.insert(key, (now, next));
+    }
+
+    /// The coordinators did not confirm it: they are asked again soon, and not at every tick.
+    fn unheard(&mut self, undo: &ArmedUndo, now: LogTime) {
+        self.0.insert((undo.cluster.clone(), undo.token), (now, UNHEARD_REST));
+    }
+
+    fn settled(&mut self, undo: &ArmedUndo) {
+        self.0.remove(&(undo.cluster.clone(), undo.token));
+    }
+}
+
+/// Why the undos stop.
+#[derive(Debug, thiserror::Error)]
+pub enum UndoHalt {
+    /// The journal failed.
+    #[error(transparent)]
+    Journal(#[from] JournalError),
+    /// The agent stops.
+    #[error(transparent)]
+    Closed(#[from] JournalClosed),
+}
+
+/// Carries out the undos of `executor` that are due, disarms those that are done, and says how many. One
+/// task calls it, the one that also executes decisions, so that an undo is never beside an own action.
+///
+/// # Errors
+/// [`UndoHalt`] if the journal fails.
+pub async fn run_due(executor: &Executor, retries: &mut Retries) -> Result<usize, UndoHalt> {
+    let Executor { journal, adapters, .. } = executor;
+    let (view, now) = (executor.view.borrow().clone(), executor.clock.now());
+    let armed: Vec<(ArmedUndo, Due)> = journal
+        .with(move |journal| {
+            let due = |undo: &ArmedUndo| (undo.clone(), due(journal, &view, undo, now));
+            journal.undos().map(due).collect()
+        })
+        .await?;
+    let mut done = 0;
+    for (undo, due) in armed {
+        let settled = match due {
+            Due::Wait => false,
+            Due::Drop => {
+                tracing::warn!(token = %undo.token, "its target was changed since: the undo is dropped");
+                true
+            }
+            Due::Now if retries.rests(&undo, now) => false,
+            // Asked before each: the one before may have taken a while.
+            Due::Now if !is_still_due(executor, &undo).await => {
+                retries.unheard(&undo, now);
+                false
+            }
+            Due::Now => {
+                let done = carry_out(adapters, &undo, executor.deadlines.execute).await;
+                if !done {
+                    retries.failed(&undo, now);
+                }
+                done
+            }
+        };
+        if settled {
+            retries.settled(&undo);
+            journal
+                .with(move |journal| journal.disarm(&undo))
+                .await?
+                .map_err(JournalError::from)?;
+            done += 1;
+        }
+    }
+    Ok(done)
+}
+
+/// Returns whether the undo is due by everything that was certified before now.
+async fn is_still_due(executor: &Executor, undo: &ArmedUndo) -> bool {
+    mutant::is("undo-asks-nobody")
+        || confirmed_view(executor)
+            .await
+            .is_some_and(|view| by_log(&view, undo, executor.clock.now()) == Due::Now)
+}
+
+/// Returns a view with every leaf that was certified before this call, if enough coordinators answer.
+///
+/// A coordinator has applied each leaf that it cosigns, and any k cosigners include an honest one of
+/// those whose whole log is known here.
+pub(crate) async fn confirmed_view(executor: &Executor) -> Option<View> {
+    let sizes = executor.quorum.log_sizes().await;
+    let knows = |view: &View| {
+        let Some(history) = view.history() else { return false };
+        let (charter, size) = (history.charter(), history.size().get());
+        let known = charter.node_ids().filter(|id| sizes.get(id).is_some_and(|of| *of <= size));
+        known.count() >= enough(charter)
+    };
+    let mut view = executor.view.clone();
+    let known = tokio::time::timeout(CATCH_UP, view.wait_for(knows)).await.ok()?.ok()?;
+    Some(View::clone(&known))
+}
+
+/// Idempotent: an answer that leaves it open is asked again, later and later.
+async fn carry_out(adapters: &Adapters, undo: &ArmedUndo, deadline: Duration) -> bool {
+    let order = Order {
+        proposal: undo.proposal,
+        token: undo.token,
+        deadline,
+        copy: Duration::ZERO,
+        stop: CancellationToken::new(),
+    };
+    let Ok(adapter) = adapters.of(undo.prepared.action.kind) else { return false };
+    // Adapters keep the deadline themselves; one that does not must not keep this agent from its work.
+    let undoing = adapter.rollback(&undo.prepared, &order);
+    let Ok(execution) = tokio::time::timeout(deadline.saturating_mul(2), undoing).await else {
+        tracing::warn!(token = %undo.token, "the undo does not come to an end, and is asked for again");
+        return false;
+    };
+    tracing::info!(token = %undo.token, answer = %execution.answer, detail = execution.detail, "undo due");
+    match execution.answer {
+        Answer::Applied | Answer::AlreadyApplied => true,
+        Answer::Failed
+        | Answer::Unknown
+        | Answer::RefusedPrecondition
+        | Answer::RefusedStaleFence => false,
+    }
+}

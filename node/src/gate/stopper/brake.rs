@@ -1,0 +1,284 @@
+//! What stops the own member, and sees that it stopped (*dead-stays-dead*).
+//!
+//! That it cannot be found is never taken for *stopped*: a wrong, missing or old pid file and an inactive
+//! unit say nothing of a process that somebody else has started. What is said was seen: this agent saw
+//! it run and end, or its machine refuses connections at its probe's address. Whoever accepts one there,
+//! well or not, runs.
+
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::id::MemberId;
+use tokio::sync::Mutex;
+
+use crate::action::{Adapter, Halted};
+use crate::host::{Found, Supervisor};
+use crate::probe::{Presence, Probe};
+
+/// How long one look at a member that should be gone may take.
+const LOOK: Duration = Duration::from_secs(1);
+/// How long somebody else, systemd for one, may take to stop it.
+const STOP: Duration = Duration::from_secs(100);
+
+/// By what a member is stopped.
+#[derive(Debug, Clone)]
+pub enum Means {
+    /// Its process: `[member_process]`.
+    Process(Supervisor),
+    /// What restarts it, if that can stop it too: `[adapter.systemd] unit`.
+    Adapter(Arc<dyn Adapter>),
+    /// Nothing.
+    None,
+}
+
+/// Stops the own member, and knows whether that was seen.
+pub struct Brake {
+    member: MemberId,
+    means: Means,
+    /// Where it answers, if it is probed.
+    probe: Option<Probe>,
+    known: Mutex<Known>,
+}
+
+/// What came of it until now.
+#[derive(Debug, Default)]
+struct Known {
+    /// It was seen to stop.
+    stopped: bool,
+    /// What was complained of last: each thing once, not at every tick.
+    said: String,
+}
+
+impl fmt::Debug for Brake {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Brake").field("member", &self.member).finish_non_exhaustive()
+    }
+}
+
+impl Brake {
+    /// A brake that was not used yet. Without a probe nobody contradicts a pid file, or confirms it.
+    #[must_use]
+    pub fn new(member: MemberId, means: Means, probe: Option<Probe>) -> Self {
+        Self { member, means, probe, known: Mutex::default() }
+    }
+
+    /// Whether anything here could stop the member.
+    #[must_use]
+    pub const fn is_there(&self) -> bool {
+        !matches!(self.means, Means::None)
+    }
+
+    /// It is to stand still: it is stopped if it runs. Whether it was seen to stand still.
+    pub async fn stands_still(&self) -> bool {
+        let mut known = self.known.lock().await;
+        match self.stop().await {
+            Halted::Stopped => known.stopped = true,
+            Halted::Runs(why) => {
+                known.stopped = false;
+                self.complain(&mut known, format!("it is to stand still and runs: {why}"));
+            }
+            // What was seen to stop and is only not found any more was seen to stop.
+            Halted::Ended(_) | Halted::Unknown(_) if known.stopped => {}
+            Halted::Ended(why) | Halted::Unknown(why) => {
+                let why = format!("it is to stand still, and nobody says that it stopped: {why}");
+                self.complain(&mut known, why);
+            }
+        }
+        known.stopped
+    }
+
+    /// It may run again: what was seen before says nothing any more.
+    pub async fn let_go(&self) {
+        *self.known.lock().await = Known::default();
+    }
+
+    /// Stops the member if it runs. At every look its address is asked, too: it may have been started by
+    /// hand since the last one.
+    async fn stop(&self) -> Halted {
+        let halted = match &self.means {
+            Means::Process(supervisor) => self.stop_process(supervisor).await,
+            Means::Adapter(adapter) => adapter.stop_member(STOP).await,
+            Means::None => {
+                let why = "neither [member_process] nor [adapter.systemd] unit can stop it";
+                Halted::Unknown(why.to_owned())
+            }
+        };
+        let at_its_address = match &self.probe {
+            Some(probe) => probe.presence(LOOK).await,
+            None => Presence::Unknown,
+        };
+        match (halted, at_its_address) {
+            (Halted::Runs(why), _) => Halted::Runs(why),
+            (_, Presence::Somebody) => {
+                Halted::Runs("its process is not found, and somebody is at its address".to_owned())
+            }
+            (Halted::Ended(_), Presence::Nobody) => Halted::Stopped,
+            (halted, Presence::Nobody | Presence::Unknown) => halted,
+        }
+    }
+
+    async fn stop_process(&self, supervisor: &Supervisor) -> Halted {
+        match supervisor.look() {
+            Found::Running(running) => {
+                tracing::warn!(member = %self.member, "it is to stand still and runs: it is stopped");
+                match supervisor.stop(running).await {
+                    Ok(()) if supervisor.find().is_none() => Halted::Stopped,
+                    Ok(()) => Halted::Runs("another process of it runs".to_owned()),
+                    Err(failure) => Halted::Runs(failure.to_string()),
+                }
+            }
+            Found::Ended => {
+                let file = supervisor.config().pid_file.display();
+                Halted::Ended(format!(
+                    "the process of {file} has ended, and this agent has not seen it end: where \
+                     `probe.address` refuses connections, that would say that it has stopped"
+                ))
+            }
+            Found::Unknown => {
+                let file = supervisor.config().pid_file.display();
+                Halted::Unknown(format!("{file} names no process of it"))
+            }
+        }
+    }
+
+    fn complain(&self, known: &mut Known, why: String) {
+        if known.said != why {
+            tracing::error!(member = %self.member, why, "not stopped");
+            known.said = why;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use tokio::io::AsyncWriteExt as _;
+    use tokio::net::TcpListener;
+
+    use super::*;
+    use crate::host::ProcessConfig;
+
+    fn supervisor(base: &Path) -> Supervisor {
+        let config = ProcessConfig {
+            command: ["/bin/sleep", "300"].map(str::to_owned).to_vec(),
+            pid_file: base.join("pid"),
+            directory: None,
+            log_file: None,
+            environment: std::collections::BTreeMap::new(),
+            stop_grace_ms: 5_000,
+            stable_ms: 0,
+            start_ms: 0,
+        };
+        Supervisor::new(config, "demo/n5")
+    }
+
+    fn brake(means: Means, probe: Option<Probe>) -> Brake {
+        Brake::new("n5".parse().unwrap(), means, probe)
+    }
+
+    #[tokio::test]
+    async fn a_process_that_runs_is_stopped_before_it_is_said() {
+        let base = tempfile::tempdir().unwrap();
+        let supervisor = supervisor(base.path());
+        supervisor.start().await.unwrap();
+        let brake = brake(Means::Process(supervisor.clone()), None);
+        assert!(brake.stands_still().await);
+        assert_eq!(supervisor.find(), None);
+        // What was seen to stop stays so when its file is tidied away.
+        fs::remove_file(base.path().join("pid")).unwrap();
+        assert!(brake.stands_still().await);
+        brake.let_go().await;
+        assert!(!brake.stands_still().await, "it may have started since");
+    }
+
+    #[tokio::test]
+    async fn what_cannot_be_found_is_not_said_to_have_stopped() {
+        let base = tempfile::tempdir().unwrap();
+        let wrong_pid_files = [None, Some("4194999\n"), Some("garbage"), Some("4194999 7\n")];
+        for text in wrong_pid_files {
+            if let Some(text) = text {
+                fs::write(base.path().join("pid"), text).unwrap();
+            }
+            let brake = brake(Means::Process(supervisor(base.path())), None);
+            assert!(!brake.stands_still().await, "{text:?}");
+        }
+        assert!(!brake(Means::None, None).stands_still().await);
+    }
+
+    fn old_pid_file(base: &Path) -> Means {
+        fs::write(base.join("pid"), "4194999 7\n").unwrap();
+        Means::Process(supervisor(base))
+    }
+
+    /// An old pid file beside a process that somebody else has started.
+    #[tokio::test]
+    async fn a_member_that_answers_has_not_stopped_whatever_its_pid_file_says() {
+        let base = tempfile::tempdir().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let probe: Probe = format!("tcp://{}", listener.local_addr().unwrap()).parse().unwrap();
+        let brake = brake(old_pid_file(base.path()), Some(probe));
+        assert!(!brake.stands_still().await);
+        fs::write(base.path().join("pid"), "4194999\n").unwrap();
+        assert!(!brake.stands_still().await, "an id alone says no more");
+        drop(listener);
+        assert!(brake.stands_still().await, "it ended, and nobody listens");
+    }
+
+    /// It was started by hand, and its quorum is lost: health says 503, or nothing at all.
+    #[tokio::test]
+    async fn a_member_that_answers_badly_or_hangs_has_not_stopped() {
+        let base = tempfile::tempdir().unwrap();
+        let sick = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mute = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let (sick_at, mute_at) = (sick.local_addr().unwrap(), mute.local_addr().unwrap());
+        let server = tokio::spawn(async move {
+            loop {
+                let (mut stream, _) = sick.accept().await.unwrap();
+                let answer = b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n";
+                // Whoever only looks whether somebody is there has gone already.
+                let _gone = stream.write_all(answer).await;
+            }
+        });
+        for path in ["http://AT/health", "grpc://AT/ledger.v1.Read", "jsonrpc://AT/#getblockcount"]
+        {
+            for at in [sick_at, mute_at] {
+                let probe = path.replace("AT", &at.to_string());
+                let brake = brake(old_pid_file(base.path()), Some(probe.parse().unwrap()));
+                assert!(!brake.stands_still().await, "{probe}");
+            }
+        }
+        server.abort();
+        drop((server.await, mute));
+    }
+
+    /// What is no address cannot refuse a connection: it is no second witness.
+    #[tokio::test]
+    async fn an_old_pid_file_is_not_confirmed_by_what_cannot_tell() {
+        let base = tempfile::tempdir().unwrap();
+        let pid_file = base.path().join("pid").display().to_string();
+        for probe in [format!("process://{pid_file}"), "command:///bin/false".to_owned()] {
+            let brake = brake(old_pid_file(base.path()), Some(probe.parse().unwrap()));
+            assert!(!brake.stands_still().await, "{probe}");
+        }
+    }
+
+    #[tokio::test]
+    async fn what_was_seen_to_stop_is_not_said_to_stand_still_once_somebody_is_at_its_address() {
+        let base = tempfile::tempdir().unwrap();
+        let supervisor = supervisor(base.path());
+        supervisor.start().await.unwrap();
+        let closed = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let at = closed.local_addr().unwrap();
+        drop(closed);
+        let probe: Probe = format!("tcp://{at}").parse().unwrap();
+        let brake = brake(Means::Process(supervisor), Some(probe));
+        assert!(brake.stands_still().await, "it ran, and was seen to end");
+        let by_hand = TcpListener::bind(at).await.unwrap();
+        assert!(!brake.stands_still().await, "somebody has started it by hand");
+        drop(by_hand);
+        assert!(brake.stands_still().await);
+    }
+}

@@ -1,0 +1,198 @@
+//! Keeping the own member stopped: for its tombstone, or because a person holds it.
+
+mod brake;
+
+use std::io;
+use std::path::PathBuf;
+
+use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::log_time::LogTime;
+use tokio::sync::watch;
+
+pub use self::brake::{Brake, Means};
+pub use crate::action::Halted;
+use crate::host::held::{self, HeldFile};
+use crate::host::hold::{Hold, Stage, Standstill, Told, enough, readmission};
+use crate::journal::{Journal, JournalClosed, JournalFault, JournalHandle};
+use crate::log::trust::View;
+
+/// Why the stopper stops: the journal failed.
+#[derive(Debug, thiserror::Error)]
+pub enum StopperHalt {
+    /// The journal failed.
+    #[error(transparent)]
+    Journal(#[from] JournalFault),
+    /// The journal is closed.
+    #[error(transparent)]
+    Closed(#[from] JournalClosed),
+}
+
+/// Stops the own member, and says so.
+pub struct Stopper {
+    /// The guarded cluster.
+    pub cluster: ClusterId,
+    /// The member.
+    pub member: MemberId,
+    /// What stops it.
+    pub brake: Brake,
+    /// Where `gate.held` lies.
+    pub data_dir: PathBuf,
+    /// The journal, which has the hold.
+    pub journal: JournalHandle,
+    /// Tells the watchman, which signs the fact.
+    pub standstill: watch::Sender<Standstill>,
+    /// What the coordinators have heard of it.
+    pub told: watch::Receiver<Option<Told>>,
+}
+
+impl Stopper {
+    /// Looks once; answers whether a hold keeps this agent from beginning anything.
+    ///
+    /// # Errors
+    /// [`StopperHalt`] if the journal fails.
+    pub async fn look(&self, view: &View) -> Result<bool, StopperHalt> {
+        let dead = view.history().map(|log| log.tombstoned(&self.cluster).contains(&self.member));
+        let is_dead = dead == Some(true);
+        let Some(hold) = self.adopted().await? else {
+            let stopped = is_dead && self.brake.stands_still().await;
+            if dead == Some(false) {
+                self.brake.let_go().await;
+            }
+            self.say(if stopped { Standstill::Stopped(None) } else { Standstill::Free });
+            return Ok(false);
+        };
+        match (hold.stage, dead) {
+            (Stage::Releasing(since), Some(false)) => {
+                self.say(Standstill::Releasing(since));
+                return Ok(!self.released(&hold, since, view).await?);
+            }
+            // Re-admitted: what kept it down is gone. But the stop stands at the coordinators until it is
+            // withdrawn, and another declaration might rest on it.
+            (Stage::Buried, Some(false)) => return self.withdraw(&hold, view).await,
+            // Declared dead and re-admitted by one leaf, as the seat of a `reseat`: nobody ever saw it dead.
+            (Stage::Holding, Some(false)) if self.is_readmitted_since(&hold, view) => {
+                return self.withdraw(&hold, view).await;
+            }
+            // A declaration came first and may rest on the stop, so that goes on.
+            (Stage::Holding | Stage::Releasing(_), Some(true)) => {
+                self.stage(&hold, Stage::Buried).await?;
+            }
+            (Stage::Holding, _) | (Stage::Buried, _) | (Stage::Releasing(_), None) => {}
+        }
+        let is_so = self.gates_know() && self.brake.stands_still().await;
+        let said = Standstill::Stopped(Some(hold.digest()));
+        self.say(if is_so { said } else { Standstill::Free });
+        Ok(!is_dead)
+    }
+
+    /// The hold of the journal, which the file repeats. A file without one in the journal is of a
+    /// journal that was lost or restored: the member stays held.
+    async fn adopted(&self) -> Result<Option<Hold>, StopperHalt> {
+        let hold = self.journal.with(|journal| journal.held().cloned()).await?;
+        let file = held::read(&self.data_dir).unwrap_or(HeldFile::Unreadable);
+        match (hold, file) {
+            (Some(hold), HeldFile::Held(known)) if known.text() == hold.text() => Ok(Some(hold)),
+            (Some(hold), _) => {
+                self.try_file("written", held::write(&self.data_dir, &hold));
+                Ok(Some(hold))
+            }
+            (None, HeldFile::Held(hold)) => {
+                let adopted = hold.clone();
+                self.journal.with(move |journal| journal.hold(Some(&adopted))).await??;
+                Ok(Some(hold))
+            }
+            (None, HeldFile::None | HeldFile::Unreadable) => Ok(None),
+        }
+    }
+
+    fn is_readmitted_since(&self, hold: &Hold, view: &View) -> bool {
+        let newest = view.history().and_then(|log| readmission(log, &self.cluster, &self.member));
+        newest > hold.readmission
+    }
+
+    /// Whether every gate that starts from now on finds the hold, and none that did not is under way.
+    fn gates_know(&self) -> bool {
+        let there = matches!(held::read(&self.data_dir), Ok(HeldFile::Held(_)));
+        there && held::nobody_starts(&self.data_dir).unwrap_or(false)
+    }
+
+    /// Ends the hold once nothing that rests on it can be certified any more: enough coordinators have
+    /// the withdrawal in their replicated state, and a head that is newer than that does not bury the
+    /// member. Twice the skew, since this clock may be behind by it and the cosigners' ahead.
+    async fn released(
+        &self,
+        hold: &Hold,
+        since: LogTime,
+        view: &View,
+    ) -> Result<bool, StopperHalt> {
+        let (Some(history), Some(head)) = (view.history(), view.head()) else { return Ok(false) };
+        let charter = history.charter();
+        let said = Standstill::Releasing(since);
+        let told =
+            self.told.borrow().filter(|told| told.said == said && told.by >= enough(charter));
+        let Some(told) = told else { return Ok(false) };
+        let after = told.heard.saturating_add(charter.skew).saturating_add(charter.skew);
+        if head.as_of() <= after.to_cosign_time() || view.alarm().is_some() {
+            return Ok(false);
+        }
+        self.end(hold).await
+    }
+
+    /// The next stage of this very hold: whoever asked for another meanwhile has it in the journal.
+    async fn stage(&self, hold: &Hold, stage: Stage) -> Result<(), StopperHalt> {
+        let (known, next) = (hold.clone(), Hold { stage, ..hold.clone() });
+        let write = move |journal: &mut Journal| {
+            if journal.held() == Some(&known) { journal.hold(Some(&next)) } else { Ok(()) }
+        };
+        Ok(self.journal.with(write).await??)
+    }
+
+    /// Begins the release of a member that the log has re-admitted: it is held until that is heard.
+    async fn withdraw(&self, hold: &Hold, view: &View) -> Result<bool, StopperHalt> {
+        if let Some(head) = view.head() {
+            let since = head.as_of().to_log_time();
+            self.stage(hold, Stage::Releasing(since)).await?;
+            self.say(Standstill::Releasing(since));
+        }
+        Ok(true)
+    }
+
+    /// Ends this very hold: whoever asked for another meanwhile has it in the journal, whose one thread
+    /// does all of this as one step. The file goes first: without it the journal still holds the member,
+    /// and a file alone would be taken for a hold whose journal was lost.
+    async fn end(&self, hold: &Hold) -> Result<bool, StopperHalt> {
+        let (ended, data_dir) = (hold.clone(), self.data_dir.clone());
+        let end = move |journal: &mut Journal| {
+            if journal.held() != Some(&ended) {
+                return Ok(None);
+            }
+            let removed = held::remove(&data_dir);
+            if removed.is_ok() {
+                journal.hold(None)?;
+            }
+            Ok::<_, JournalFault>(Some(removed))
+        };
+        let Some(removed) = self.journal.with(end).await?? else { return Ok(false) };
+        if !self.try_file("removed", removed) {
+            return Ok(false);
+        }
+        tracing::warn!(member = %hold.member, "its hold is released");
+        self.say(Standstill::Free);
+        Ok(true)
+    }
+
+    fn try_file(&self, what: &str, done: io::Result<()>) -> bool {
+        if let Err(failure) = &done {
+            tracing::error!(member = %self.member, %failure, "gate.held cannot be {what}");
+        }
+        done.is_ok()
+    }
+
+    fn say(&self, said: Standstill) {
+        self.standstill.send_if_modified(|before| {
+            let changed = *before != said;
+            *before = said;
+            changed
+        });
+    }
+}

@@ -1,0 +1,106 @@
+//! `gate.held` and `gate.lock`: what a hold is to gates whose agent does not answer.
+//!
+//! The file stands from before the stop is measured until nobody rests on it. A gate takes the lock,
+//! shared, before it looks for the file, and has it until it has become its member's command. The
+//! agent measures only when it could have the lock for itself: so no gate that saw no hold starts the
+//! member behind the measure.
+
+use std::fs::{self, File, TryLockError};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use quorate_proto::file;
+
+use super::durable;
+use super::hold::Hold;
+
+/// More than a hold's text has.
+const BYTES_MAX: u64 = 16 << 10;
+
+/// What the file says.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum HeldFile {
+    /// Nothing holds the member.
+    None,
+    /// This hold does.
+    Held(Hold),
+    /// Something does that cannot be read.
+    Unreadable,
+}
+
+fn path(data_dir: &Path) -> PathBuf {
+    data_dir.join("gate.held")
+}
+
+/// Reads the file.
+///
+/// # Errors
+/// The disk fails.
+pub(crate) fn read(data_dir: &Path) -> io::Result<HeldFile> {
+    let Some(bytes) = file::read_optional(path(data_dir), BYTES_MAX)? else {
+        return Ok(HeldFile::None);
+    };
+    let hold = std::str::from_utf8(&bytes).ok().and_then(Hold::parse);
+    Ok(hold.map_or(HeldFile::Unreadable, HeldFile::Held))
+}
+
+/// Writes it, durably.
+///
+/// # Errors
+/// The disk fails.
+pub(crate) fn write(data_dir: &Path, hold: &Hold) -> io::Result<()> {
+    durable::replace(&path(data_dir), hold.text().as_bytes())
+}
+
+/// Takes it away, durably.
+///
+/// # Errors
+/// The disk fails.
+pub(crate) fn remove(data_dir: &Path) -> io::Result<()> {
+    match fs::remove_file(path(data_dir)) {
+        Ok(()) => quorate_proto::file::sync_directory(data_dir),
+        Err(missing) if missing.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Returns the path of the lock file.
+pub(crate) fn lock_path(data_dir: &Path) -> PathBuf {
+    data_dir.join("gate.lock")
+}
+
+fn lock_file(data_dir: &Path) -> io::Result<File> {
+    let path = lock_path(data_dir);
+    match quorate_proto::file::create_private(&path) {
+        Err(there) if there.kind() == io::ErrorKind::AlreadyExists => {
+            fs::OpenOptions::new().write(true).open(path)
+        }
+        created => created,
+    }
+}
+
+/// A start under way. The lock goes when this is dropped, or when the process becomes another.
+#[derive(Debug)]
+pub struct Starting(#[expect(dead_code, reason = "it holds the lock")] File);
+
+/// Takes the lock as a gate.
+///
+/// # Errors
+/// The disk fails.
+pub(crate) fn starting(data_dir: &Path) -> io::Result<Starting> {
+    let file = lock_file(data_dir)?;
+    file.lock_shared()?;
+    Ok(Starting(file))
+}
+
+/// Whether no gate is between its look for a hold and its member's command.
+///
+/// # Errors
+/// The disk fails.
+pub(crate) fn nobody_starts(data_dir: &Path) -> io::Result<bool> {
+    match lock_file(data_dir)?.try_lock() {
+        Ok(()) => Ok(true),
+        Err(TryLockError::WouldBlock) => Ok(false),
+        Err(TryLockError::Error(failure)) => Err(failure),
+    }
+}

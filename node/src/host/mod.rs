@@ -1,0 +1,20 @@
+//! The local host: its clock, the member's process and data directory, and the files that the agent
+//! shares with the gate.
+
+mod boot;
+pub mod clock;
+pub(crate) mod durable;
+pub(crate) mod held;
+pub mod hold;
+pub(crate) mod join;
+pub mod launch;
+pub(crate) mod place;
+pub(crate) mod procfs;
+pub(crate) mod supervisor;
+
+pub use self::boot::Boot;
+pub use self::held::Starting;
+pub use self::place::{Contents, GateConfig, Place};
+pub use self::supervisor::{
+    Found, ProcessConfig, Running, Supervisor, SupervisorError, process_marker,
+};

@@ -1,0 +1,384 @@
+//! The supervisor of the member's local process: finds it, stops it with all its children, starts it.
+//!
+//! The process starts in a group of its own, so that it outlives the agent. It carries the marker
+//! `QUORATE_MEMBER` in its environment, by which it is found if its pid file is lost or if it
+//! daemonizes.
+
+mod command;
+mod family;
+mod pid_file;
+
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicI32, Ordering::SeqCst};
+use std::time::Duration;
+use std::{fs, io};
+
+use rustix::process::{Pid, Signal};
+use serde::Deserialize;
+use thiserror::Error;
+use tokio::process::{Child, Command};
+use tokio::time::Instant;
+
+use self::family::{Denied, Family};
+use self::pid_file::PidFile;
+pub(crate) use self::pid_file::is_running;
+use super::procfs;
+pub use super::procfs::Running;
+
+/// The environment variable by which a started member is found again.
+const MARKER: &str = "QUORATE_MEMBER";
+/// The time that processes get to end after SIGKILL.
+pub(crate) const KILL_GRACE_MS: u64 = 5_000;
+/// The time that a daemon gets to finish forking after its start command has exited.
+const FORKING: Duration = Duration::from_millis(200);
+
+/// Returns the variable and the value that mark the process of `member`, written `cluster/member`.
+///
+/// The value includes the pid file, because two deployments on one host may have members of the same
+/// name.
+#[must_use]
+pub fn process_marker(member: &str, pid_file: &Path) -> (&'static str, String) {
+    let path = std::path::absolute(pid_file).unwrap_or_else(|_| pid_file.to_owned());
+    (MARKER, format!("{member} {}", path.display()))
+}
+
+/// The process this agent may restart: the table `[member_process]`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ProcessConfig {
+    /// Program and arguments. No shell is involved.
+    pub command: Vec<String>,
+    /// The pid file. The agent writes it, and also reads one that the member or a script wrote.
+    pub pid_file: PathBuf,
+    /// Working directory of the process.
+    #[serde(default)]
+    pub directory: Option<PathBuf>,
+    /// Where its output goes; nowhere if it is not given.
+    #[serde(default)]
+    pub log_file: Option<PathBuf>,
+    /// Environment variables added to this agent's.
+    #[serde(default)]
+    pub environment: std::collections::BTreeMap<String, String>,
+    /// Milliseconds between SIGTERM and SIGKILL.
+    #[serde(default = "default_stop_grace_ms")]
+    pub stop_grace_ms: u64,
+    /// Milliseconds for which a restarted process must live and answer, to count as healed.
+    #[serde(default = "default_stable_ms")]
+    pub stable_ms: u64,
+    /// Milliseconds after a start within which it must first answer its probe. Until then it is not
+    /// restarted.
+    #[serde(default = "default_start_ms")]
+    pub start_ms: u64,
+}
+
+fn default_stop_grace_ms() -> u64 {
+    10_000
+}
+
+fn default_stable_ms() -> u64 {
+    30_000
+}
+
+fn default_start_ms() -> u64 {
+    10_000
+}
+
+/// What is known of the process.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Found {
+    /// It runs.
+    Running(Running),
+    /// The pid file names one, and it has ended: by id and start time, or no process has the id.
+    Ended,
+    /// Nothing says which process it is: it may run.
+    Unknown,
+}
+
+/// Why a process could not be stopped or started.
+#[derive(Debug, Error)]
+pub enum SupervisorError {
+    /// The configuration names no program.
+    #[error("member_process.command is empty")]
+    NoCommand,
+    /// The program could not be started. Nothing runs.
+    #[error("cannot start {program}: {source}")]
+    Start {
+        /// The program.
+        program: String,
+        /// Why.
+        source: io::Error,
+    },
+    /// The process is still there after SIGKILL and the grace.
+    #[error("process {pid} is still there {grace_ms} ms after SIGKILL")]
+    Unkillable {
+        /// The process.
+        pid: i32,
+        /// How long was waited.
+        grace_ms: u64,
+    },
+    /// The signal was refused.
+    #[error("cannot signal process {pid}: {source}")]
+    Signal {
+        /// The process.
+        pid: i32,
+        /// Why.
+        source: io::Error,
+    },
+    /// The pid file could not be written; the process runs and is found by its marker.
+    #[error("cannot write pid file {path}: {source}")]
+    PidFile {
+        /// The file.
+        path: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
+}
+
+fn denied((pid, source): Denied) -> SupervisorError {
+    SupervisorError::Signal { pid, source }
+}
+
+/// Finds, stops and starts the one process it was configured for.
+#[derive(Debug, Clone)]
+pub struct Supervisor {
+    config: ProcessConfig,
+    /// `QUORATE_MEMBER=…`.
+    marker: String,
+    /// The addresses at which the member is probed, as `host:port`.
+    addresses: Vec<String>,
+    /// The id of the last start command; 0 if there was none or it has failed.
+    launched: Arc<AtomicI32>,
+}
+
+impl Supervisor {
+    /// Creates a supervisor for `member`, written `cluster/member`.
+    #[must_use]
+    pub fn new(config: ProcessConfig, member: &str) -> Self {
+        let (name, value) = process_marker(member, &config.pid_file);
+        let marker = format!("{name}={value}");
+        Self { config, marker, addresses: Vec::new(), launched: Arc::default() }
+    }
+
+    /// Sets the member's addresses, which help to recognize a process that others started.
+    pub(crate) fn serving(self, addresses: Vec<String>) -> Self {
+        Self { addresses, ..self }
+    }
+
+    /// Returns the configuration.
+    #[must_use]
+    pub fn config(&self) -> &ProcessConfig {
+        &self.config
+    }
+
+    /// Returns the member's main process: the one that the pid file names, or else the oldest one with
+    /// the marker. Children that a crashed main process left in its group do not count.
+    #[must_use]
+    pub fn find(&self) -> Option<Running> {
+        let file = PidFile::read(&self.config.pid_file);
+        let named = file.and_then(|file| file.process().filter(|it| self.is_member(&file, *it)));
+        named.or_else(|| {
+            let ended = file.map(|file| file.pid).filter(|pid| procfs::alive(*pid).is_none());
+            self.oldest_marked(ended)
+        })
+    }
+
+    /// Returns what is known of the member's processes. One that cannot be found may still run.
+    #[must_use]
+    pub fn look(&self) -> Found {
+        if let Some(running) = self.find().or_else(|| self.family(None).oldest()) {
+            return Found::Running(running);
+        }
+        // An id that is in use may be another program's, or the member's under another name.
+        match PidFile::read(&self.config.pid_file) {
+            Some(file) if file.process().is_none() => Found::Ended,
+            Some(_) | None => Found::Unknown,
+        }
+    }
+
+    /// Returns whether the process with the id of `file` is the member. Without the marker, that takes
+    /// two of three signs, because the id may have been reused: the process is older than the file, it
+    /// runs the configured command, it listens at the member's address.
+    fn is_member(&self, file: &PidFile, running: Running) -> bool {
+        // Start times count from the boot, so they identify a process only within one boot.
+        if file.start.is_some() && file.written.is_some() {
+            return true;
+        }
+        let is_older = file.start.is_some() || file.postdates(running);
+        let (pid, runs) = (running.pid, self.runs_command(running.pid));
+        (is_older && runs)
+            || procfs::carries(pid, &self.marker)
+            || ((is_older || runs) && self.listens(pid))
+    }
+
+    fn runs_command(&self, pid: i32) -> bool {
+        command::runs(&self.config.command, &procfs::command_line(pid))
+    }
+
+    fn listens(&self, pid: i32) -> bool {
+        self.addresses.iter().any(|address| procfs::listens(pid, address))
+    }
+
+    fn oldest_marked(&self, except_group: Option<i32>) -> Option<Running> {
+        procfs::all()
+            .filter(|it| Some(it.group) != except_group)
+            .map(|stat| stat.running)
+            .filter(|running| procfs::carries(running.pid, &self.marker))
+            .min_by_key(|running| (running.start, running.pid))
+    }
+
+    /// Collects the processes of `root`, and those left in the group of a main process that crashed.
+    fn family(&self, root: Option<Running>) -> Family<'_> {
+        let file = PidFile::read(&self.config.pid_file);
+        let ended = file.filter(|file| file.written.is_some() && procfs::alive(file.pid).is_none());
+        let is_ours =
+            |pid| procfs::carries(pid, &self.marker) || self.runs_command(pid) || self.listens(pid);
+        let group = ended.map(|file| file.pid).filter(|group| {
+            procfs::all().any(|stat| stat.group == *group && is_ours(stat.running.pid))
+        });
+        Family::of(&self.marker, root, group)
+    }
+
+    /// Signals the process alone, not its children.
+    ///
+    /// # Errors
+    /// [`SupervisorError::Signal`] if it is refused.
+    pub(crate) fn tell(&self, running: Running, signal: Signal) -> Result<(), SupervisorError> {
+        let refused = |source: io::Error| denied((running.pid, source));
+        let pid = Pid::from_raw(running.pid).filter(|_| running.is_alive());
+        let gone = || refused(io::Error::other("it has ended"));
+        rustix::process::kill_process(pid.ok_or_else(gone)?, signal).map_err(|e| refused(e.into()))
+    }
+
+    /// Stops `running` with its group and its descendants: SIGTERM, the grace, SIGKILL.
+    ///
+    /// # Errors
+    /// [`SupervisorError`] if one of them cannot be signalled or does not end.
+    pub async fn stop(&self, running: Running) -> Result<(), SupervisorError> {
+        self.stop_within(running, Duration::MAX).await
+    }
+
+    /// Stops `running` like [`Self::stop`], with a grace of at most `grace`.
+    pub(crate) async fn stop_within(
+        &self,
+        running: Running,
+        grace: Duration,
+    ) -> Result<(), SupervisorError> {
+        self.terminate(Some(running), &[Signal::TERM], grace).await
+    }
+
+    /// Stops `running` like [`Self::stop_within`], and wakes a paused process so that it can shut down
+    /// in order. A member that must not serve again is never woken.
+    pub(crate) async fn stop_for_restart(
+        &self,
+        running: Running,
+        grace: Duration,
+    ) -> Result<(), SupervisorError> {
+        self.terminate(Some(running), &[Signal::TERM, Signal::CONT], grace).await
+    }
+
+    /// Kills `running` with its group and its descendants at once.
+    ///
+    /// # Errors
+    /// [`SupervisorError`] if one of them cannot be signalled or does not end.
+    pub async fn kill(&self, running: Running) -> Result<(), SupervisorError> {
+        self.terminate(Some(running), &[Signal::KILL], Duration::ZERO).await
+    }
+
+    async fn terminate(
+        &self,
+        root: Option<Running>,
+        signals: &[Signal],
+        grace: Duration,
+    ) -> Result<(), SupervisorError> {
+        // A successor carries the marker too, and the caller does not mean that one.
+        if root.is_some_and(|root| !root.is_alive()) && self.find().is_some() {
+            return Ok(());
+        }
+        let mut family = self.family(root);
+        signals.iter().try_for_each(|signal| family.signal(*signal)).map_err(denied)?;
+        let grace = grace.min(Duration::from_millis(self.config.stop_grace_ms));
+        if family.oldest().is_none() || family.ends_within(grace).await {
+            return Ok(());
+        }
+        match family.kill(Duration::from_millis(KILL_GRACE_MS)).await.map_err(denied)? {
+            Some(Running { pid, .. }) => {
+                Err(SupervisorError::Unkillable { pid, grace_ms: KILL_GRACE_MS })
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Starts the process in a group of its own and writes the pid file. Children that a crashed
+    /// predecessor left behind are stopped first, because they may hold its ports and locks.
+    ///
+    /// # Errors
+    /// [`SupervisorError`] if it cannot be started, or its pid file cannot be written.
+    pub async fn start(&self) -> Result<Running, SupervisorError> {
+        let (program, arguments) =
+            self.config.command.split_first().ok_or(SupervisorError::NoCommand)?;
+        if self.find().is_none() {
+            self.terminate(None, &[Signal::TERM], Duration::MAX).await?;
+        }
+        let failed = |source| SupervisorError::Start { program: program.clone(), source };
+        let mut command = Command::new(program);
+        command
+            .args(arguments)
+            .envs(&self.config.environment)
+            .envs(self.marker.split_once('='))
+            .stdin(Stdio::null())
+            .stdout(self.output().map_err(failed)?)
+            .stderr(self.output().map_err(failed)?)
+            .process_group(0)
+            .kill_on_drop(false);
+        if let Some(directory) = &self.config.directory {
+            command.current_dir(directory);
+        }
+        let path = &self.config.pid_file;
+        let before = PidFile::read(path);
+        let child = command.spawn().map_err(failed)?;
+        // The child is not reaped yet, so its start time can be read even if it has exited.
+        let started = child
+            .id()
+            .and_then(|pid| procfs::unreaped(i32::try_from(pid).ok()?))
+            .ok_or_else(|| failed(io::Error::other("it is not in /proc")))?;
+        self.launched.store(started.pid, SeqCst);
+        // A fast daemon may have written the file itself.
+        let is_unchanged = PidFile::read(path) == before;
+        let written = if is_unchanged { pid_file::write(path, started) } else { Ok(()) };
+        drop(tokio::spawn(self.clone().reap(child, started)));
+        written.map_err(|source| SupervisorError::PidFile { path: path.clone(), source })?;
+        Ok(started)
+    }
+
+    /// Returns whether the last start command still runs or has exited with 0. In the second case its
+    /// daemon may yet appear.
+    pub(crate) fn start_has_not_failed(&self) -> bool {
+        self.launched.load(SeqCst) != 0
+    }
+
+    /// Waits for the start command. If it daemonized and the daemon keeps no pid file, records the daemon.
+    async fn reap(self, mut child: Child, started: Running) {
+        let begin = Instant::now();
+        let succeeded = child.wait().await.is_ok_and(|status| status.success());
+        if !succeeded || begin.elapsed() > Duration::from_millis(self.config.start_ms) {
+            let _superseded = self.launched.compare_exchange(started.pid, 0, SeqCst, SeqCst);
+            return;
+        }
+        tokio::time::sleep(FORKING).await;
+        let path = &self.config.pid_file;
+        if let Some(daemon) = self.oldest_marked(None)
+            && PidFile::read(path).is_some_and(|file| file.pid == started.pid)
+            && let Err(error) = pid_file::write(path, daemon)
+        {
+            tracing::warn!(path = %path.display(), %error, "cannot write the daemon's pid file");
+        }
+    }
+
+    fn output(&self) -> io::Result<Stdio> {
+        let Some(path) = &self.config.log_file else { return Ok(Stdio::null()) };
+        Ok(fs::OpenOptions::new().create(true).append(true).mode(0o640).open(path)?.into())
+    }
+}

@@ -1,0 +1,398 @@
+//! The coordinators over gRPC: the port of `quorum.rs`, and the tails that feed `trust`.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::{Claim, Observe};
+use quorate_attest::id::{ClusterId, Digest, MemberId, ProposalId};
+use quorate_attest::log_time::LogTime;
+use quorate_attest::number::DecisionNumber;
+use quorate_attest::position::Position;
+use quorate_attest::preflight::{Purpose, printable};
+use quorate_attest::proposal::Proposal;
+use quorate_attest::signed::Signed;
+use quorate_attest::text::Statement as _;
+use quorate_attest::vote::Vote;
+use quorate_proto::client::{CallError, Client, Route};
+use quorate_proto::error_code::{ErrorCode, Retry};
+use quorate_proto::pb::v1 as pb;
+use quorate_proto::problem::Problem;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::quorum::{
+    Asked, ClaimRefused, Claimed, Declined, Offered, OpenProposal, Quorum, Stage, Taken, Unanswered,
+};
+use super::trust::View;
+use crate::probe::Reading;
+use crate::probe::detect::PeerFact;
+
+/// Most proposals of one cluster that may be open.
+const PROPOSALS_MAX: i32 = 64;
+
+/// How long is asked for what is asked again in a moment anyway.
+const QUICK: Duration = Duration::from_secs(3);
+
+/// What a coordinator says that has not known itself to be current for longer is nobody's to act on:
+/// it may be cut off from the others, and not from us.
+const AGE_MAX: Duration = Duration::from_secs(5);
+
+/// The time that the other coordinators get to list their positions once a majority has.
+const STRAGGLERS: Duration = Duration::from_millis(250);
+
+/// Longest progress text of a check-in, in bytes.
+const PROGRESS_BYTES_MAX: usize = 1_024;
+
+/// All coordinators of one deployment.
+#[derive(Clone)]
+pub struct Link {
+    client: Client,
+    quick: Client,
+    /// The progress that the next check-in carries.
+    progress: Arc<watch::Sender<Option<pb::Progress>>>,
+}
+
+impl Link {
+    /// Over this client, which knows all of them.
+    #[must_use]
+    pub fn new(client: Client) -> Self {
+        let quick = client.clone().with_deadline(QUICK);
+        Self { client, quick, progress: Arc::default() }
+    }
+
+    /// Keeps every call away from coordinators that the verified charter does not list. A removed
+    /// one could otherwise answer a claim or request a preflight. Runs until `view` closes.
+    pub(crate) async fn follow_charter(self, mut view: watch::Receiver<View>) {
+        loop {
+            let listed: Option<Vec<u64>> =
+                view.borrow_and_update().history().map(|log| log.charter().node_ids().collect());
+            self.client.restrict(|id| listed.as_ref().is_none_or(|listed| listed.contains(&id)));
+            if view.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Checks in with one coordinator, and returns the preflights that it asks for; none if it does
+    /// not answer. `position` is a signed note, or empty.
+    pub(crate) async fn check_in(&self, to: u64, position: Vec<u8>) -> Vec<(Proposal, Purpose)> {
+        let request = pb::CheckInRequest { position, progress: self.progress.borrow().clone() };
+        let answer = self.quick.check_in(Route::Only(to), request).await;
+        let answer = answer.inspect_err(|error| tracing::debug!(to, %error, "a check-in failed"));
+        let task = |task: &pb::PreflightTask| {
+            let proposal = Proposal::parse(std::str::from_utf8(&task.proposal).ok()?).ok()?;
+            Some((proposal, if task.dry_run { Purpose::DryRun } else { Purpose::Opened }))
+        };
+        answer.unwrap_or_default().tasks.iter().filter_map(task).collect()
+    }
+
+    /// Submits a signed preflight to one coordinator, or to the leader.
+    pub(crate) async fn submit_preflight(
+        &self,
+        to: Option<u64>,
+        preflight: Vec<u8>,
+    ) -> Result<(), Asked> {
+        let (route, request) =
+            (to.map_or(Route::Leader, Route::Only), pb::SubmitPreflightRequest { preflight });
+        self.client.submit_preflight(route, request).await.map(drop).map_err(asked)
+    }
+
+    /// Refuses an answer from a coordinator that is behind, and asks another one next time.
+    fn current(&self, read: Option<pb::ReadState>) -> Result<(), Asked> {
+        let Some(read) = read else { return Err(unreadable("the age of the answer")) };
+        let age = read.age.and_then(|age| Duration::try_from(age).ok()).unwrap_or(Duration::MAX);
+        if age <= AGE_MAX {
+            return Ok(());
+        }
+        self.quick.avoid(read.coordinator_id);
+        let why = format!("coordinator {} is behind by {age:?}", read.coordinator_id);
+        Err(Asked::Unanswered(Unanswered { why }))
+    }
+}
+
+impl fmt::Debug for Link {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_list().entries(self.client.endpoints()).finish()
+    }
+}
+
+/// Time heals it, or nobody answered: ask again. Anything else is final.
+fn asked(error: CallError) -> Asked {
+    match error.problem().filter(|problem| problem.code().retry() == Retry::Never) {
+        Some(problem) => Asked::Declined(Declined {
+            reason: problem.code().reason().to_owned(),
+            message: problem.message().to_owned(),
+        }),
+        None => Asked::Unanswered(Unanswered { why: error.to_string() }),
+    }
+}
+
+fn claimed(answer: Result<pb::ClaimResponse, CallError>) -> Result<Claimed, ClaimRefused> {
+    match answer {
+        Ok(answer) if answer.fresh => Ok(Claimed::Fresh),
+        Ok(answer) => match answer.by.parse() {
+            Ok(by) => Ok(Claimed::Held { by }),
+            Err(_) => Err(unreadable("who holds the claim").into()),
+        },
+        Err(error) => match error.problem() {
+            Some(problem) if problem.code() == ErrorCode::JournalRolledBack => {
+                Err(ClaimRefused::RolledBack { message: problem.message().to_owned() })
+            }
+            Some(_) | None => Err(asked(error).into()),
+        },
+    }
+}
+
+/// Somebody makes room, for every record. A decision it does not know yet is of this record alone,
+/// and so an answer.
+fn untaken(error: CallError) -> Asked {
+    match error.problem().map(Problem::code) {
+        Some(ErrorCode::StoreQuota) => Asked::Unanswered(Unanswered { why: error.to_string() }),
+        Some(_) | None => asked(error),
+    }
+}
+
+fn unreadable(what: &str) -> Asked {
+    Asked::Unanswered(Unanswered { why: format!("{what} cannot be read") })
+}
+
+#[async_trait]
+impl Quorum for Link {
+    async fn certificate(
+        &self,
+        cluster: &ClusterId,
+        number: DecisionNumber,
+    ) -> Result<Offered, Asked> {
+        let decision = pb::DecisionRef { cluster: cluster.to_string(), number: number.get() };
+        // Stale is fine: the certificate proves itself.
+        let request = pb::GetCertificateRequest {
+            of: Some(pb::get_certificate_request::Of::Decision(decision)),
+            consistency: pb::Consistency::Stale.into(),
+        };
+        let answer = self.client.get_certificate(request).await.map_err(asked)?;
+        let by = answer.read.map_or(0, |read| read.coordinator_id);
+        Ok(Offered { bytes: answer.certificate, by })
+    }
+
+    fn avoid(&self, coordinator: u64) {
+        self.client.avoid(coordinator);
+    }
+
+    async fn claim(&self, claim: &Signed<Claim>) -> Result<Claimed, ClaimRefused> {
+        let request = pb::ClaimRequest { note: claim.to_bytes(), request_id: String::new() };
+        claimed(self.client.claim(request).await)
+    }
+
+    async fn claim_everywhere(
+        &self,
+        claim: &Signed<Claim>,
+    ) -> BTreeMap<u64, Result<Claimed, ClaimRefused>> {
+        let request = pb::ClaimRequest { note: claim.to_bytes(), request_id: String::new() };
+        let answers = self.quick.claim_everywhere(request).await;
+        answers.into_iter().map(|(id, answer)| (id, claimed(answer))).collect()
+    }
+
+    async fn report(&self, note: &[u8]) -> Result<(), Asked> {
+        let request = pb::ReportRequest { note: note.to_vec(), request_id: String::new() };
+        self.client.report(request).await.map(drop).map_err(asked)
+    }
+
+    async fn report_everywhere(&self, note: &[u8]) {
+        let request = pb::ReportRequest { note: note.to_vec(), request_id: String::new() };
+        for (id, answer) in self.quick.report_everywhere(request).await {
+            if let Err(error) = answer {
+                tracing::debug!(coordinator = id, %error, "a report was not taken");
+            }
+        }
+    }
+
+    async fn observe(&self, observe: &Signed<Observe>) -> Taken {
+        let request = pb::ObserveRequest { note: observe.to_bytes() };
+        let answers = self.quick.observe_everywhere(request).await;
+        for (id, answer) in &answers {
+            if let Err(error) = answer {
+                tracing::debug!(coordinator = id, %error, "an observation was not taken");
+            }
+        }
+        let taken = || answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+        Taken {
+            held: taken().count(),
+            replicated: taken().filter(|answer| answer.replicated).count(),
+        }
+    }
+
+    async fn log_sizes(&self) -> BTreeMap<u64, u64> {
+        let answers = self.quick.status_everywhere().await;
+        let sizes = answers.into_iter().filter_map(|(id, answer)| {
+            let status = answer.ok()?;
+            self.current(status.read).ok()?;
+            Some((id, status.log_size))
+        });
+        sizes.collect()
+    }
+
+    fn coordinators(&self) -> Vec<u64> {
+        self.client.listed().collect()
+    }
+
+    async fn put_record(&self, coordinator: u64, record: &[u8]) -> Result<(), Asked> {
+        let answer = self.quick.put_record(coordinator, record.to_vec()).await;
+        answer.map(drop).map_err(untaken)
+    }
+
+    async fn evidence(&self, digest: &Digest) -> Option<Vec<u8>> {
+        let answer = self.quick.get_evidence(digest).await;
+        answer.inspect_err(|error| tracing::debug!(%digest, %error, "no evidence")).ok()
+    }
+
+    async fn vote(&self, vote: &Signed<Vote>) -> Result<(), Asked> {
+        let request = pb::SubmitVoteRequest {
+            note: vote.to_bytes(),
+            view: pb::View::Basic.into(),
+            ..pb::SubmitVoteRequest::default()
+        };
+        self.client.submit_vote(request).await.map(drop).map_err(asked)
+    }
+
+    async fn open(&self, proposal: &Proposal) -> Result<ProposalId, Asked> {
+        let text = proposal.text().into_bytes();
+        let request = pb::OpenProposalRequest { text, ..pb::OpenProposalRequest::default() };
+        let answer = self.client.open_proposal(request).await.map_err(asked)?;
+        let id = answer.proposal.and_then(|proposal| proposal.id.parse().ok());
+        id.ok_or_else(|| unreadable("the proposal's id"))
+    }
+
+    async fn proposals(&self, cluster: &ClusterId) -> Result<Vec<OpenProposal>, Asked> {
+        let states = [pb::ProposalState::Open, pb::ProposalState::Approved];
+        let mut request = pb::ListProposalsRequest {
+            page_size: PROPOSALS_MAX,
+            cluster: cluster.to_string(),
+            states: states.map(Into::into).to_vec(),
+            consistency: pb::Consistency::Stale.into(),
+            view: pb::View::Full.into(),
+            ..pb::ListProposalsRequest::default()
+        };
+        let (mut open, mut ids) = (Vec::new(), std::collections::BTreeSet::new());
+        // Long proposals fill a page by bytes. Each page has at least one.
+        for _ in 0..PROPOSALS_MAX {
+            let answer = self.quick.list_proposals(request.clone()).await.map_err(asked)?;
+            self.current(answer.read)?;
+            let new = answer.proposals.iter().filter(|shown| ids.insert(shown.id.clone()));
+            // One that cannot be read, or whose id is not the digest of its text, gets no vote.
+            open.extend(new.filter_map(open_proposal));
+            if answer.next_page_token.is_empty() {
+                break;
+            }
+            request.page_token = answer.next_page_token;
+        }
+        Ok(open)
+    }
+
+    async fn facts(&self, cluster: &ClusterId) -> Result<Vec<PeerFact>, Asked> {
+        self.facts_about(cluster, &[]).await
+    }
+
+    async fn facts_about(
+        &self,
+        cluster: &ClusterId,
+        members: &[MemberId],
+    ) -> Result<Vec<PeerFact>, Asked> {
+        let request = pb::ListFactsRequest {
+            cluster: cluster.to_string(),
+            about: members.iter().map(ToString::to_string).collect(),
+            consistency: pb::Consistency::Stale.into(),
+            ..pb::ListFactsRequest::default()
+        };
+        let answer = self.quick.list_facts(request).await.map_err(asked)?;
+        self.current(answer.read)?;
+        Ok(answer.facts.iter().filter_map(peer_fact).collect())
+    }
+
+    /// Asks every coordinator and needs a majority: one that has restarted, or lies, hides nothing.
+    async fn positions(&self, cluster: &ClusterId) -> Result<Vec<Signed<Position>>, Asked> {
+        let request = pb::ListPositionsRequest {
+            cluster: cluster.to_string(),
+            consistency: pb::Consistency::Stale.into(),
+        };
+        let mut calls = JoinSet::new();
+        for id in self.coordinators() {
+            let (client, request) = (self.quick.clone(), request.clone());
+            calls.spawn(async move { client.list_positions(Route::Only(id), request).await });
+        }
+        let majority = calls.len() / 2 + 1;
+        let mut answers: Vec<pb::ListPositionsResponse> = Vec::new();
+        loop {
+            let limit = if answers.len() < majority { QUICK * 2 } else { STRAGGLERS };
+            let Ok(Some(joined)) = tokio::time::timeout(limit, calls.join_next()).await else {
+                break;
+            };
+            answers.extend(joined.ok().and_then(Result::ok));
+        }
+        if answers.len() < majority {
+            let why = format!("{} listed positions, and {majority} are needed", answers.len());
+            return Err(Unanswered { why }.into());
+        }
+        let notes = answers.iter().flat_map(|answer| &answer.notes);
+        Ok(notes.filter_map(|note| Signed::parse(note).ok()).collect())
+    }
+
+    fn explain(&self, number: DecisionNumber, detail: &str) {
+        let detail = printable(detail, PROGRESS_BYTES_MAX);
+        self.progress.send_replace(Some(pb::Progress { number: number.get(), detail }));
+    }
+}
+
+fn open_proposal(wire: &pb::Proposal) -> Option<OpenProposal> {
+    let text = std::str::from_utf8(&wire.text).ok()?;
+    let proposal = Proposal::parse(text).ok()?;
+    let stage = match wire.state() {
+        pb::ProposalState::Open => Stage::Voting,
+        pb::ProposalState::Approved => Stage::Approved,
+        pb::ProposalState::Unspecified
+        | pb::ProposalState::Decided
+        | pb::ProposalState::Rejected
+        | pb::ProposalState::Vetoed
+        | pb::ProposalState::Withdrawn
+        | pb::ProposalState::Expired
+        | pb::ProposalState::Superseded
+        | pb::ProposalState::EpochEnded => return None,
+    };
+    (proposal.id().to_string() == wire.id).then_some(OpenProposal { proposal, stage })
+}
+
+/// Reads a `member` fact; `None` for any other fact.
+#[must_use]
+pub fn peer_fact(wire: &pb::Fact) -> Option<PeerFact> {
+    if wire.key != crate::probe::MEMBER_FACT {
+        return None;
+    }
+    let [member, word] = wire.values.as_slice() else { return None };
+    let reading = [Reading::Up, Reading::Down, Reading::Unreachable]
+        .into_iter()
+        .find(|reading| reading.word() == word)?;
+    Some(PeerFact {
+        agent: wire.agent.parse().ok()?,
+        member: member.parse().ok()?,
+        reading,
+        observed: LogTime::try_from(wire.observed?).ok()?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_decision_it_does_not_know_is_an_answer_and_no_room_is_none() {
+        let of = |code| untaken(CallError::Refused(Problem::new(code, "no").into()));
+        let unknown = of(ErrorCode::UnknownDecision);
+        assert!(
+            matches!(&unknown, Asked::Declined(why) if why.reason == "UNKNOWN_DECISION"),
+            "{unknown:?}"
+        );
+        assert!(matches!(of(ErrorCode::StoreQuota), Asked::Unanswered(_)));
+    }
+}

@@ -1,0 +1,6 @@
+//! The agent's connection to the coordinators, and its verified view of their log.
+
+pub mod link;
+pub mod quorum;
+pub mod tail;
+pub mod trust;

@@ -1,0 +1,148 @@
+//! The bans and unbans of the verified log, until they expire (rules version 2).
+//!
+//! The history keeps only the newest decision of a target, not its kind or outcome, so the agent
+//! tracks them here. They are stored after the pinned history, and only if there are any.
+
+use std::sync::Arc;
+
+use borsh::{BorshDeserialize, BorshSerialize};
+use quorate_attest::agent_statement::Effect;
+use quorate_attest::history::History;
+use quorate_attest::id::{ClusterId, ProposalId, Word};
+use quorate_attest::leaf::{Decision, Leaf, Outcome};
+use quorate_attest::log_time::LogTime;
+use quorate_attest::mutant;
+use quorate_attest::number::FencingToken;
+use quorate_attest::remediation::Kind;
+
+use crate::action::Action;
+
+const HEADER: &[u8] = b"quorate-bans/v1\n";
+
+/// A decided `ban-peer` or `unban-peer`.
+#[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
+pub(crate) struct BanDecision {
+    cluster: ClusterId,
+    /// The token of its first decision.
+    pub(crate) token: FencingToken,
+    pub(crate) proposal: ProposalId,
+    pub(crate) action: Action,
+    /// The end of a ban: its time to live after the earliest start that the decision allows.
+    pub(crate) expires: LogTime,
+    result: Reported,
+}
+
+/// The executors' reports, combined. A later variant outweighs an earlier one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
+enum Reported {
+    /// No executor has reported a change, so the decision may still be void or cancelled.
+    Nothing,
+    /// A ban was effective, or an unban was attempted.
+    Counts,
+    /// A ban was harmful, so it is rolled back.
+    RolledBack,
+}
+
+impl BanDecision {
+    /// Returns whether this is a ban that has not expired at `now`.
+    pub(crate) fn bans_at(&self, now: LogTime) -> bool {
+        self.action.kind == Kind::BanPeer && now < self.expires
+    }
+
+    fn is_on(&self, cluster: &ClusterId, target: &Word) -> bool {
+        self.cluster == *cluster && self.action.target == *target
+    }
+}
+
+/// The decisions in the order of the log. Cheap to clone.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Bans(Arc<Vec<BanDecision>>);
+
+impl Bans {
+    /// Records a leaf that was just appended to `history`.
+    pub(super) fn note(&mut self, history: &History, leaf: &Leaf) {
+        if !history.charter().is_v2() {
+            return;
+        }
+        if let Leaf::Decision(decision) = leaf {
+            self.decided(decision);
+        } else if let Leaf::Outcome(outcome) = leaf {
+            self.reported(outcome);
+        }
+    }
+
+    fn decided(&mut self, decision: &Decision) {
+        let proposal = &decision.proposal;
+        if self.0.iter().any(|known| known.expires <= decision.time) {
+            Arc::make_mut(&mut self.0).retain(|known| known.expires > decision.time);
+        }
+        if decision.continues.is_some() || !matches!(proposal.kind, Kind::BanPeer | Kind::UnbanPeer)
+        {
+            return;
+        }
+        // An unban is kept for as long as a ban that it lifts.
+        let earlier = self.0.iter().filter(|it| it.is_on(&decision.cluster, &proposal.target));
+        let expires = match proposal.ttl() {
+            Some(ttl) => Some(decision.not_before.saturating_add(ttl)),
+            None => earlier.map(|it| it.expires).max(),
+        };
+        let Some(expires) = expires else { return };
+        Arc::make_mut(&mut self.0).push(BanDecision {
+            cluster: decision.cluster.clone(),
+            token: decision.token(),
+            proposal: proposal.id(),
+            action: Action::of(proposal),
+            expires,
+            result: Reported::Nothing,
+        });
+    }
+
+    fn reported(&mut self, outcome: &Outcome) {
+        let report = &outcome.report.statement;
+        let Some(at) = self.0.iter().rposition(|it| it.proposal == report.proposal) else { return };
+        let known = &mut Arc::make_mut(&mut self.0)[at];
+        let result = if known.action.kind == Kind::UnbanPeer {
+            let counts = report.effect != Effect::None && !mutant::is("lifted-ban-reapplied");
+            if counts { Reported::Counts } else { Reported::Nothing }
+        } else if report.effect == Effect::Harmful && !mutant::is("harmful-ban-reapplied") {
+            Reported::RolledBack
+        } else if report.effect == Effect::Effective {
+            Reported::Counts
+        } else {
+            Reported::Nothing
+        };
+        known.result = known.result.max(result);
+    }
+
+    /// Returns the newest ban or unban of `target` that took effect and was not rolled back.
+    pub(crate) fn newest(&self, cluster: &ClusterId, target: &Word) -> Option<&BanDecision> {
+        self.0.iter().rev().find(|it| it.result == Reported::Counts && it.is_on(cluster, target))
+    }
+
+    /// Returns the bans in force at `now`. The answer is final only while the cluster's slot is free.
+    pub(crate) fn in_force(&self, cluster: &ClusterId, now: LogTime) -> Vec<&BanDecision> {
+        let mut seen = std::collections::BTreeSet::new();
+        let counted = self
+            .0
+            .iter()
+            .rev()
+            .filter(|it| it.result == Reported::Counts && it.cluster == *cluster);
+        counted.filter(|it| seen.insert(it.action.target.clone()) && it.bans_at(now)).collect()
+    }
+
+    /// Appends the stored form to `bytes`.
+    pub(super) fn write(&self, bytes: &mut Vec<u8>) -> std::io::Result<()> {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        bytes.extend(HEADER);
+        borsh::to_writer(bytes, &*self.0)
+    }
+
+    /// Reads what [`Self::write`] appended, if anything, and advances `bytes`.
+    pub(super) fn read(bytes: &mut &[u8]) -> std::io::Result<Self> {
+        let Some(rest) = bytes.strip_prefix(HEADER) else { return Ok(Self::default()) };
+        *bytes = rest;
+        Vec::<BanDecision>::deserialize(bytes).map(|all| Self(Arc::new(all)))
+    }
+}

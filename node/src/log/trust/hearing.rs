@@ -1,0 +1,33 @@
+//! Whether enough coordinators have shown this process their newest head.
+//!
+//! Every later certificate has k cosignatures, so one of any `enough` coordinators knew of it when it was
+//! heard. One alone may have slept as long as this machine has, with as old a clock (*dead-stays-dead*).
+
+use std::collections::BTreeSet;
+
+use quorate_attest::charter::Charter;
+
+use crate::host::hold::enough;
+
+/// Those whose newest head is what is believed here, or became it.
+#[derive(Debug, Default)]
+pub(super) struct Hearing {
+    sources: BTreeSet<u64>,
+    /// Once they were enough, this machine's clock is right: from then on it tells what is too old.
+    enough: bool,
+}
+
+impl Hearing {
+    /// Takes note of one. Whether that makes it enough for the first time.
+    pub(super) fn note(&mut self, source: u64, charter: &Charter) -> bool {
+        self.sources.insert(source);
+        let before = self.enough;
+        self.enough |= self.sources.len() >= enough(charter);
+        self.enough != before
+    }
+
+    /// Whether they were.
+    pub(super) const fn is_enough(&self) -> bool {
+        self.enough
+    }
+}

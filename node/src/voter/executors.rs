@@ -1,0 +1,80 @@
+//! The agents that are running according to their facts, as input to [`default_executors`].
+
+use std::collections::BTreeSet;
+
+use quorate_attest::charter::{AgentLine, Charter};
+pub use quorate_attest::executors::can_perform;
+use quorate_attest::executors::default_executors;
+use quorate_attest::id::{ClusterId, KeyName, MemberId, Word};
+use quorate_attest::log_time::LogTime;
+use quorate_attest::proposal::Param;
+use quorate_attest::remediation::Kind;
+
+use crate::probe::Reading;
+use crate::probe::detect::Agreement;
+
+/// The evidence about which agents of a cluster are running.
+#[derive(Debug, Clone, Copy)]
+pub struct Roster<'a> {
+    /// The charter in force.
+    pub charter: &'a Charter,
+    /// The guarded cluster.
+    pub cluster: &'a ClusterId,
+    /// Its tombstoned members.
+    pub tombstoned: &'a BTreeSet<MemberId>,
+    /// The newest facts of its agents.
+    pub facts: &'a Agreement,
+    /// The current time.
+    pub now: LogTime,
+}
+
+impl Roster<'_> {
+    /// Chooses the default executors of an action; `None` if the kind has no default for the target.
+    ///
+    /// An action that only certain agents can perform gets those, silent or not. Any other action gets
+    /// agents that are running; the list is empty if there is none.
+    #[must_use]
+    pub fn choose(&self, kind: Kind, target: &Word, params: &[Param]) -> Option<Vec<KeyName>> {
+        default_executors((self.charter, self.cluster), (kind, target, params), |line| {
+            self.is_running(line).then(|| (self.is_suspected(line), !self.is_heard(line)))
+        })
+    }
+
+    /// Returns the agents that are neither tombstoned nor silent.
+    pub fn running(&self) -> impl Iterator<Item = &AgentLine> {
+        self.charter.agents(self.cluster).filter(|line| self.is_running(line))
+    }
+
+    fn is_running(&self, line: &AgentLine) -> bool {
+        !self.tombstoned.contains(&line.member) && !self.is_silent(line)
+    }
+
+    /// Returns whether an agent appears to be lost with its host.
+    ///
+    /// An idle agent reports nothing, so old facts alone prove nothing. But an agent that probes its own
+    /// member keeps reporting while that member fails.
+    #[must_use]
+    pub fn is_silent(&self, line: &AgentLine) -> bool {
+        let probes = self.facts.of(line.key.name(), &line.member).is_some();
+        probes && self.is_suspected(line) && !self.is_heard(line)
+    }
+
+    /// Returns whether an agent is silent, or has reported nothing about the failure of its member that
+    /// began at `since`. This detects a lost host before its last observation becomes stale.
+    #[must_use]
+    pub fn is_silent_since(&self, line: &AgentLine, since: LogTime) -> bool {
+        self.facts.of(line.key.name(), &line.member).is_some_and(|(reading, observed)| {
+            !self.is_heard(line) || reading == Reading::Up && observed <= since
+        })
+    }
+
+    fn is_heard(&self, line: &AgentLine) -> bool {
+        let freshness = self.charter.freshness(self.cluster);
+        self.facts.last_heard(line.key.name()).is_some_and(|at| self.now.since(at) <= freshness)
+    }
+
+    fn is_suspected(&self, line: &AgentLine) -> bool {
+        let freshness = self.charter.freshness(self.cluster);
+        self.facts.against(&line.member, line.key.name(), self.now, freshness) > 0
+    }
+}

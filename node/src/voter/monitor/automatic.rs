@@ -1,0 +1,309 @@
+//! Proposals that this agent opens by itself, from a suspicion that others share: the attempt that
+//! the pinned playbook has next, or a plain `restart` where no pinned playbook is about it.
+
+use std::sync::Arc;
+
+use quorate_attest::charter::{AgentLine, Charter};
+use quorate_attest::history::History;
+use quorate_attest::id::{Digest, IncidentId, KeyName, MemberId, Nonce, Word};
+use quorate_attest::ladder::Rung;
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::number::DecisionNumber;
+use quorate_attest::proposal::{Param, Proposal, Target};
+use quorate_attest::remediation::Kind;
+use quorate_attest::text::Statement as _;
+use tokio::sync::mpsc;
+
+use super::{Beliefs, News, Question, Watchman, beside};
+use crate::action::plan::{ROLLBACK_PARAM, plan};
+use crate::config::Automation;
+use crate::log::trust::View;
+use crate::playbook::{Due, Lookup, Playbook};
+use crate::probe::Reading;
+use crate::probe::detect::{Surroundings, Suspicion, surroundings};
+use crate::voter::executors::Roster;
+
+/// After how many seconds the same may be proposed again.
+pub(super) const REOPEN_SECONDS: u64 = 30;
+/// How long a proposal outside a playbook collects votes.
+const EXPIRES: Span = Span::from_secs(600);
+/// Observers, this one included, whose fresh facts must say the same outside a playbook.
+const OBSERVERS: usize = 2;
+
+/// What is to be proposed.
+pub(super) struct Wish {
+    pub(super) kind: Kind,
+    pub(super) params: Vec<Param>,
+    /// Its place on the playbook's ladder.
+    pub(super) rung: Option<Rung>,
+    pub(super) incident: IncidentId,
+    /// How long it may wait for its decision.
+    pub(super) open_for: Span,
+    /// Observers that must see it themselves, this one included.
+    pub(super) observers: usize,
+    /// When the target's failure began, if this agent's probes show one.
+    pub(super) failing_since: Option<LogTime>,
+    pub(super) reason: String,
+    pub(super) evidence: Vec<Digest>,
+}
+
+impl Watchman {
+    /// Says once which pinned playbook does not lie here.
+    fn tell_missing(&self, beliefs: &mut Beliefs, charter: &Charter) {
+        let missing = self.shelf.missing(charter);
+        if missing == beliefs.missing {
+            return;
+        }
+        if let Some(playbook) = &missing {
+            let what = "the charter pins a playbook that is not among the files of `playbooks`: \
+                        what it may answer, this agent opens nothing for";
+            tracing::warn!(%playbook, what);
+        }
+        beliefs.missing = missing;
+    }
+
+    /// The verified log, unless nothing may be opened by itself now.
+    pub(super) fn may_open<'v>(&self, view: &'v View, now: LogTime) -> Option<&'v History> {
+        let history = view.history()?;
+        let silent = self.automation == Automation::Off
+            || view.alarm().is_some()
+            || history.paused(&self.cluster, now).is_some();
+        (!silent).then_some(history)
+    }
+
+    /// Opens what is due for each suspicion that others share and nobody has proposed yet.
+    pub(super) fn open_what_is_agreed(&self, beliefs: &mut Beliefs, tell: &mpsc::Sender<News>) {
+        let now = self.clock.now();
+        let view = self.view.borrow().clone();
+        let Some(history) = self.may_open(&view, now) else { return };
+        self.tell_missing(beliefs, history.charter());
+        beliefs.opening.retain(|_, until| now < *until);
+        for suspicion in beliefs.liveness.suspicions(now) {
+            let Some(target) = target_of(&suspicion.member) else { continue };
+            let Some(wish) = self.wish(history, &suspicion, &target, now) else { continue };
+            if self.is_wanted(beliefs, history, &suspicion, (&target, &wish), now) {
+                self.open(beliefs, history, (&target, wish), tell);
+            }
+        }
+    }
+
+    /// Opens a wish, unless this agent asked the same a while ago.
+    pub(super) fn open(
+        &self,
+        beliefs: &mut Beliefs,
+        history: &History,
+        (target, wish): (&Word, Wish),
+        tell: &mpsc::Sender<News>,
+    ) {
+        let place = wish.rung.as_ref().map(|rung| (rung.step, rung.attempt));
+        let question: Question = (target.clone(), place);
+        if beliefs.opening.contains_key(&question)
+            || history.left_alone(&self.cluster, target, &wish.incident).is_some()
+        {
+            return;
+        }
+        let Some(executor) = self.executors(beliefs, history, (target, &wish)) else {
+            tracing::debug!(kind = %wish.kind, %target, "not proposed: its executor is silent");
+            return;
+        };
+        let Some(proposal) = self.proposal(history, (target, wish), executor) else { return };
+        // Until the answer is here; it sets the time after which it may be asked again.
+        beliefs.opening.insert(question.clone(), LogTime::MAX);
+        let (quorum, tell, target) = (Arc::clone(&self.quorum), tell.clone(), target.clone());
+        beside(async move {
+            let kind = proposal.kind;
+            match quorum.open(&proposal).await {
+                Ok(id) => tracing::info!(%id, %kind, %target, "proposed"),
+                Err(asked) => tracing::warn!(%kind, %target, %asked, "not proposed"),
+            }
+            let _stopped = tell.send(News::Opened { question }).await;
+        });
+    }
+
+    /// The name of an incident that begins: after the decision it begins with.
+    pub(super) fn new_incident(
+        &self,
+        history: &History,
+        playbook: &Playbook,
+        whose: &str,
+    ) -> Option<IncidentId> {
+        let cluster = history.cluster(&self.cluster);
+        let next = cluster.map_or(Some(DecisionNumber::MIN), |cluster| cluster.next_number())?;
+        let plain = |letter: char| if letter.is_ascii_alphanumeric() { letter } else { '-' };
+        let whose: String = whose.to_ascii_lowercase().chars().map(plain).take(20).collect();
+        format!("{:.20}-{whose}-{next}", playbook.id.as_str()).parse().ok()
+    }
+
+    /// Whether the same is proposed already, or the target is acted on, or dead.
+    pub(super) fn is_under_way(
+        &self,
+        beliefs: &Beliefs,
+        history: &History,
+        (kind, target): (Kind, &Word),
+    ) -> bool {
+        let is_it = |proposal: &Proposal| proposal.kind == kind && proposal.target == *target;
+        let slot = history.cluster(&self.cluster).and_then(|cluster| cluster.slot());
+        let member = match Target::of(target) {
+            Target::Member(member) => Some(member),
+            Target::Key(_) | Target::Decision(_) | Target::Other => None,
+        };
+        beliefs.open.iter().any(|open| is_it(&open.proposal))
+            || slot.is_some_and(|slot| slot.target == *target)
+            || member.is_some_and(|it| history.tombstoned(&self.cluster).contains(&it))
+    }
+
+    /// What is due for a suspicion: by the pinned playbook that answers it; a restart if none does.
+    fn wish(
+        &self,
+        history: &History,
+        suspicion: &Suspicion,
+        target: &Word,
+        now: LogTime,
+    ) -> Option<Wish> {
+        let charter = history.charter();
+        let member = suspicion.member.as_str();
+        let failing_since = Some(suspicion.since);
+        let reason = format!(
+            "{member} is {} for {}, {} failures in a row",
+            suspicion.reading.word(),
+            now.since(suspicion.since).words(),
+            suspicion.failures
+        );
+        let answer = match self.shelf.for_member(charter, &self.cluster, suspicion) {
+            Lookup::Answered(answer) => answer,
+            Lookup::Unknown(_) => return None,
+            Lookup::Unanswered => {
+                let seconds = suspicion.since.get() / 1_000;
+                return Some(Wish {
+                    kind: Kind::Restart,
+                    params: Vec::new(),
+                    rung: None,
+                    incident: format!("restart-{member:.40}-{seconds}").parse().ok()?,
+                    open_for: EXPIRES,
+                    observers: OBSERVERS,
+                    failing_since,
+                    reason,
+                    evidence: Vec::new(),
+                });
+            }
+        };
+        if now < answer.from {
+            return None;
+        }
+        let playbook = answer.playbook;
+        let (incident, due) = playbook.due(history, (&self.cluster, target), now);
+        let (step, rung) = match due {
+            Due::Attempt { step, rung } => (step, rung),
+            Due::Wait { .. } | Due::Running | Due::People => return None,
+        };
+        let incident = match incident {
+            Some(incident) => incident.clone(),
+            None => self.new_incident(history, playbook, member)?,
+        };
+        let mut params = step.params.clone();
+        params.extend(playbook.place_of(&rung));
+        Some(Wish {
+            kind: step.kind,
+            params,
+            rung: Some(rung),
+            incident,
+            open_for: step.deadline,
+            observers: answer.observers,
+            failing_since,
+            reason,
+            evidence: Vec::new(),
+        })
+    }
+
+    /// Whether a wish is agreed on and not under way in any form.
+    fn is_wanted(
+        &self,
+        beliefs: &Beliefs,
+        history: &History,
+        suspicion: &Suspicion,
+        (target, wish): (&Word, &Wish),
+        now: LogTime,
+    ) -> bool {
+        let member = &suspicion.member;
+        let freshness = self.settings.freshness;
+        let against = beliefs.agreement.against(member, &self.name, now, freshness);
+        let for_it = beliefs.agreement.for_it(member, &self.name, now, freshness);
+        if against + 1 < wish.observers || for_it > against {
+            return false;
+        }
+        let others = beliefs.liveness.readings(now).filter(|(other, _)| *other != member);
+        let around = surroundings(others.map(|(_, reading)| reading));
+        if suspicion.reading == Reading::Unreachable && around == Surroundings::CutOff {
+            return false;
+        }
+        !self.is_under_way(beliefs, history, (wish.kind, target))
+    }
+
+    /// Chooses the executors; `None` if an agent that is needed is silent.
+    fn executors(
+        &self,
+        beliefs: &Beliefs,
+        history: &History,
+        (target, wish): (&Word, &Wish),
+    ) -> Option<Vec<KeyName>> {
+        let (charter, tombstoned) = (history.charter(), &history.tombstoned(&self.cluster));
+        let (cluster, facts, now) = (&self.cluster, &beliefs.agreement, self.clock.now());
+        let roster = Roster { charter, cluster, tombstoned, facts, now };
+        // Trouble that concerns no single member is handled by each agent on its own member.
+        let each = || roster.running().map(|line| line.key.name().clone()).collect();
+        let chosen = roster.choose(wish.kind, target, &wish.params).unwrap_or_else(each);
+        let is_silent = |line: &AgentLine| match wish.failing_since {
+            Some(since) if target_of(&line.member).as_ref() == Some(target) => {
+                roster.is_silent_since(line, since)
+            }
+            Some(_) | None => roster.is_silent(line),
+        };
+        let others = chosen.iter().filter(|name| **name != self.name);
+        let waits = others.filter_map(|name| charter.agent(name)).any(is_silent);
+        (!waits && !chosen.is_empty()).then_some(chosen)
+    }
+
+    /// The proposal: of the charter in force, its plan computed like everybody's.
+    fn proposal(
+        &self,
+        history: &History,
+        (target, wish): (&Word, Wish),
+        executor: Vec<KeyName>,
+    ) -> Option<Proposal> {
+        let charter = history.charter();
+        let adapter = &charter.cluster(&self.cluster)?.adapter;
+        let mut param = wish.params;
+        let plan = plan(adapter, wish.kind, target, &param);
+        if let Some(rollback) = plan.rollback {
+            let value = rollback.to_string().parse().ok()?;
+            param.push(Param::new(ROLLBACK_PARAM.parse().ok()?, value));
+        }
+        param.sort();
+        let mut nonce = [0; 16];
+        getrandom::fill(&mut nonce).ok()?;
+        let proposal = Proposal {
+            origin: history.origin().clone(),
+            epoch: history.epoch(),
+            charter: history.charter_id(),
+            cluster: self.cluster.clone(),
+            incident: wish.incident,
+            kind: wish.kind,
+            target: target.clone(),
+            proposer: self.name.clone(),
+            executor,
+            param,
+            plan: plan.digest,
+            reason: wish.reason.parse().ok()?,
+            evidence: wish.evidence,
+            expires: self.clock.now().saturating_add(wish.open_for),
+            nonce: Nonce::from_bytes(nonce),
+        };
+        // What does not read back as itself is nothing anybody could vote on.
+        proposal.check().ok()?;
+        Some(proposal)
+    }
+}
+
+fn target_of(member: &MemberId) -> Option<Word> {
+    format!("member:{member}").parse().ok()
+}

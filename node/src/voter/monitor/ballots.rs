@@ -1,0 +1,217 @@
+//! Votes: what the own evidence says of each open proposal, and the signature under it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::id::{AdapterName, ProposalId};
+use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
+use quorate_attest::vote::{Verdict, Vote};
+use tokio::sync::mpsc;
+
+use super::inquiry::Inquiry;
+use super::{Asking, Beliefs, Done, Judged, News, Watchman, WatchmanHalt, beside};
+use crate::action::Action;
+use crate::log::quorum::{Asked, Stage};
+use crate::voter::vote::{Abstains, Ballot, BanCase, Bench, GuardError};
+
+/// The pause after a vote could not be recorded.
+const RETRY: Duration = Duration::from_secs(1);
+
+/// What the own evidence says at once.
+enum Evidence {
+    /// It is for it.
+    For,
+    /// It is not, now, for this reason.
+    Missing(String),
+    /// This observer is not asked.
+    NoVoice,
+    /// Only an adapter can tell: that of this charter's name.
+    Ask(Box<Action>, AdapterName),
+}
+
+impl Watchman {
+    pub(super) async fn vote_on_all(
+        &self,
+        beliefs: &mut Beliefs,
+        tell: &mpsc::Sender<News>,
+    ) -> Result<(), WatchmanHalt> {
+        let voting: Vec<Proposal> = beliefs
+            .open
+            .iter()
+            // Oldest first: of two bans for one offence, every observer approves the same.
+            .rev()
+            .filter(|open| open.stage == Stage::Voting)
+            .map(|open| open.proposal.clone())
+            .collect();
+        let mut waiting = false;
+        for proposal in voting {
+            let id = proposal.id();
+            if beliefs.voted.contains(&id) || beliefs.voting.contains(&id) {
+                continue;
+            }
+            match self.evidence(beliefs, &proposal).await? {
+                Evidence::For => self.cast(beliefs, &proposal, tell),
+                Evidence::Missing(why) => beliefs.abstentions.note(id, why, self.clock.now()),
+                Evidence::NoVoice => {}
+                Evidence::Ask(..) if beliefs.judged.contains(&id) => {}
+                Evidence::Ask(..) if beliefs.judging == Asking::Yes => waiting = true,
+                Evidence::Ask(action, charter) => {
+                    beliefs.judging = Asking::Yes;
+                    beliefs.judged.insert(id);
+                    self.ask_adapter(&proposal, *action, charter, tell);
+                }
+            }
+        }
+        if !waiting && beliefs.judging == Asking::No {
+            // Each was asked once: the next round begins.
+            beliefs.judged.clear();
+        }
+        Ok(())
+    }
+
+    /// What this observer's own evidence says of it.
+    async fn evidence(
+        &self,
+        beliefs: &Beliefs,
+        proposal: &Proposal,
+    ) -> Result<Evidence, WatchmanHalt> {
+        let view = self.view.borrow().clone();
+        let Some(history) = view.history().filter(|_| view.alarm().is_none()) else {
+            return Ok(Evidence::Missing("this agent has no verified log to judge by".into()));
+        };
+        let ballot = {
+            let (name, cluster) = (&self.name, &self.cluster);
+            let (liveness, agreement) = (&beliefs.liveness, &beliefs.agreement);
+            let (freshness, shelf) = (self.settings.freshness, &self.shelf);
+            let now = self.clock.now();
+            Bench { history, name, cluster, liveness, agreement, freshness, shelf, now }
+                .judge(proposal)
+        };
+        let ask = |action| {
+            let line = history.charter().cluster(&self.cluster);
+            line.map_or(Evidence::NoVoice, |line| Evidence::Ask(action, line.adapter.clone()))
+        };
+        match ballot {
+            Ok(Ballot::Approve) => Ok(Evidence::For),
+            Ok(Ballot::ByEvidence(agents)) => {
+                let evidence = proposal.evidence.clone();
+                let known = self.journal.with(move |journal| {
+                    let mut accused = evidence.iter().filter_map(|leaf| journal.evidence(leaf));
+                    accused.any(|accused| agents.contains(accused))
+                });
+                let target = proposal.target.to_string();
+                Ok(if known.await? {
+                    Evidence::For
+                } else if proposal.evidence.is_empty() {
+                    Evidence::Missing(Abstains::NoEvidence { target }.to_string())
+                } else if self.adapters.evidence().is_none() {
+                    Evidence::Missing(format!(
+                        "it cannot verify evidence against {target}: its configuration has no \
+                         [evidence] table"
+                    ))
+                } else {
+                    ask(Box::new(Action::of(proposal)))
+                })
+            }
+            Ok(Ballot::ByAdapter(action)) => Ok(ask(action)),
+            Err(Abstains::NoProbe { .. } | Abstains::NoVoice) => Ok(Evidence::NoVoice),
+            Err(abstains) => Ok(Evidence::Missing(abstains.to_string())),
+        }
+    }
+
+    /// Kinds that only an adapter can judge: its own `prepare`, its own preconditions, now. One at a
+    /// time and beside the watchman: a system that hangs stops no probe and no observation.
+    fn ask_adapter(
+        &self,
+        proposal: &Proposal,
+        action: Action,
+        charter: AdapterName,
+        tell: &mpsc::Sender<News>,
+    ) {
+        let (adapters, tell) = (self.adapters.clone(), tell.clone());
+        let (id, proposal) = (proposal.id(), proposal.clone());
+        let case = self.ban_case(&proposal);
+        let is_target = proposal.target_member().as_ref() == Some(&self.member);
+        beside(async move {
+            let inquiry = Inquiry { adapters, proposal, action, charter };
+            let judged = match case {
+                Some(case) => inquiry.by_evidence(case, is_target).await,
+                None => inquiry.by_adapter().await,
+            };
+            let verdict = judged.map_or_else(Judged::Fails, |()| Judged::Holds);
+            let _stopped = tell.send(News::Judged { proposal: id, verdict }).await;
+        });
+    }
+
+    /// Returns the case of a ban, if this agent has an `[evidence]` table.
+    fn ban_case(&self, proposal: &Proposal) -> Option<BanCase> {
+        let check = self.adapters.evidence().filter(|_| proposal.kind == Kind::BanPeer)?;
+        let history = self.view.borrow().history()?.clone();
+        Some(BanCase {
+            proposal: proposal.clone(),
+            check: Arc::clone(check),
+            quorum: Arc::clone(&self.quorum),
+            history,
+            now: self.clock.now(),
+        })
+    }
+
+    /// An adapter has judged: it is voted on at once, if it is open still.
+    pub(super) fn take_verdict(
+        &self,
+        beliefs: &mut Beliefs,
+        id: ProposalId,
+        verdict: Judged,
+        tell: &mpsc::Sender<News>,
+    ) {
+        beliefs.judging = Asking::No;
+        let mut open = beliefs.open.iter().filter(|open| open.stage == Stage::Voting);
+        let Some(open) = open.find(|open| open.proposal.id() == id) else { return };
+        let proposal = open.proposal.clone();
+        let new = !beliefs.voted.contains(&id) && !beliefs.voting.contains(&id);
+        if !new || self.clock.now() >= proposal.expires {
+            return;
+        }
+        match verdict {
+            Judged::Holds => self.cast(beliefs, &proposal, tell),
+            Judged::Fails(why) => beliefs.abstentions.note(id, why, self.clock.now()),
+        }
+    }
+
+    /// Signs through the guard, durably, then submits. The same bytes again after a crash.
+    fn cast(&self, beliefs: &mut Beliefs, proposal: &Proposal, tell: &mpsc::Sender<News>) {
+        beliefs.voting.insert(proposal.id());
+        let vote = Vote::on(proposal, Verdict::Approve);
+        let (guard, signer) = (self.guard.clone(), Arc::clone(&self.signer));
+        let (quorum, tell, id) = (Arc::clone(&self.quorum), tell.clone(), proposal.id());
+        beside(async move {
+            let signed = tokio::task::spawn_blocking(move || guard.sign_vote(&signer, vote)).await;
+            let done = match signed {
+                Ok(Ok(signed)) => {
+                    let _stopped = tell.send(News::Recorded(id, Ok(()))).await;
+                    match quorum.vote(&signed).await {
+                        Ok(()) => Done::Yes,
+                        Err(Asked::Declined(declined)) => {
+                            tracing::info!(proposal = %id, %declined, "the vote was declined");
+                            Done::Yes
+                        }
+                        Err(Asked::Unanswered(_)) => Done::AskAgain,
+                    }
+                }
+                Ok(Err(refused @ GuardError::SignedOtherwise { .. })) => {
+                    tracing::error!(proposal = %id, %refused, "not signed");
+                    Done::Yes
+                }
+                Ok(Err(failure)) => {
+                    let _stopped = tell.send(News::Recorded(id, Err(failure.to_string()))).await;
+                    // A vote that an adapter judges would otherwise be tried again without a pause.
+                    tokio::time::sleep(RETRY).await;
+                    Done::AskAgain
+                }
+                Err(_) => Done::AskAgain,
+            };
+            let _stopped = tell.send(News::Voted { proposal: id, done }).await;
+        });
+    }
+}

@@ -1,0 +1,186 @@
+//! What the adapters of this agent find by themselves, as long as a pinned playbook answers it: a stall,
+//! a proven forger. The first agent opens the playbook's step; whoever votes measures anew.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::history::History;
+use quorate_attest::id::Word;
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::remediation::Kind;
+use tokio::sync::mpsc;
+
+use super::automatic::Wish;
+use super::{Asking, Beliefs, News, Watchman, beside};
+use crate::action::{Adapter, Finding};
+use crate::config::Automation;
+use crate::playbook::Due;
+
+/// Between two looks.
+const LOOK_EVERY: Span = Span::from_secs(5);
+/// The time between two looks for a stall; shorter than a round, so that each round has one.
+const LOOK_FOR_STALL_EVERY: Span = Span::from_millis(900);
+/// How long an adapter may take to look.
+const LOOK: Duration = Duration::from_secs(5);
+/// Agents that see the same open it one after the other, in the order of their names, so that the
+/// first one's proposal is there before the next asks.
+const STAGGER: Span = Span::from_secs(5);
+
+/// Trouble that is found, and how long it has been the same.
+#[derive(Debug)]
+pub(super) struct Found {
+    pub(super) finding: Finding,
+    /// Its place in the adapter's answer.
+    pub(super) rank: usize,
+    /// Whether this agent's own member still takes part in the stalled consensus.
+    pub(super) takes_part: bool,
+    pub(super) since: LogTime,
+}
+
+/// One adapter's answer for one kind.
+pub(super) struct Look {
+    kind: Kind,
+    findings: Vec<Finding>,
+    takes_part: bool,
+}
+
+async fn look(adapter: &dyn Adapter, kind: Kind) -> Look {
+    let found = tokio::time::timeout(LOOK, adapter.find(kind, LOOK)).await;
+    let findings = found.unwrap_or_default();
+    let takes_part = match findings.first() {
+        Some(stall) if kind == Kind::ForceViewChange => {
+            tokio::time::timeout(LOOK, adapter.takes_part(stall, LOOK)).await.unwrap_or_default()
+        }
+        Some(_) | None => false,
+    };
+    Look { kind, findings, takes_part }
+}
+
+/// By the remedy and whom it concerns.
+pub(super) type AllFound = BTreeMap<(Kind, Word), Found>;
+
+impl Watchman {
+    /// Has the adapters look, if it is time and a playbook answers what they could find.
+    pub(super) fn look_around(&self, beliefs: &mut Beliefs, tell: &mpsc::Sender<News>) {
+        let now = self.clock.now();
+        let view = self.view.borrow().clone();
+        let Some(history) = view.history().filter(|_| self.automation != Automation::Off) else {
+            return;
+        };
+        if beliefs.looking == Asking::Yes {
+            return;
+        }
+        let charter = history.charter();
+        let mut sought = self.shelf.sought(charter, &self.cluster);
+        beliefs.found.retain(|(kind, _), _| sought.contains(kind));
+        sought.retain(|kind| beliefs.look_at.get(kind).is_none_or(|at| now >= *at));
+        let Some(line) = charter.cluster(&self.cluster).filter(|_| !sought.is_empty()) else {
+            return;
+        };
+        beliefs.looking = Asking::Yes;
+        for kind in &sought {
+            let is_stall = *kind == Kind::ForceViewChange;
+            let pause = if is_stall { LOOK_FOR_STALL_EVERY } else { LOOK_EVERY };
+            beliefs.look_at.insert(*kind, now.saturating_add(pause));
+        }
+        let named = |kind: Kind| Some((kind, self.adapters.named_by(&line.adapter, kind).ok()?));
+        let adapters: Vec<_> = sought.into_iter().filter_map(named).collect();
+        let tell = tell.clone();
+        beside(async move {
+            let mut all = Vec::new();
+            for (kind, adapter) in adapters {
+                all.push(look(&*adapter, kind).await);
+            }
+            let _stopped = tell.send(News::Found(all)).await;
+        });
+    }
+
+    /// What is found now; what has changed begins anew.
+    pub(super) fn take_found(&self, beliefs: &mut Beliefs, looks: Vec<Look>) {
+        let now = self.clock.now();
+        beliefs.looking = Asking::No;
+        for Look { kind, findings, takes_part } in looks {
+            let all = std::mem::take(&mut beliefs.found).into_iter();
+            let (before, others): (AllFound, AllFound) = all.partition(|((of, _), _)| *of == kind);
+            beliefs.found = others;
+            for (rank, finding) in findings.into_iter().enumerate() {
+                let place = (kind, finding.target.clone());
+                let known = before.get(&place).filter(|known| known.finding == finding);
+                if known.is_none() {
+                    tracing::info!(%kind, target = %finding.target, signal = finding.signal, "found");
+                }
+                let since = known.map_or(now, |known| known.since);
+                beliefs.found.insert(place, Found { finding, rank, takes_part, since });
+            }
+        }
+    }
+
+    /// Opens what is due for each finding that has no proposal yet, except for view changes.
+    pub(super) fn open_what_is_found(&self, beliefs: &mut Beliefs, tell: &mpsc::Sender<News>) {
+        let now = self.clock.now();
+        let view = self.view.borrow().clone();
+        let Some(history) = self.may_open(&view, now) else { return };
+        let places: Vec<(Kind, Word)> = beliefs.found.keys().cloned().collect();
+        let staggered = now.saturating_sub(self.stagger(history.charter()));
+        for (kind, target) in places.into_iter().filter(|(kind, _)| *kind != Kind::ForceViewChange)
+        {
+            let Some(found) = beliefs.found.get(&(kind, target.clone())) else { continue };
+            let Some(wish) = self.wish_for(history, (kind, found), (now, staggered)) else {
+                continue;
+            };
+            if self.is_under_way(beliefs, history, (kind, &target)) {
+                continue;
+            }
+            self.open(beliefs, history, (&target, wish), tell);
+        }
+    }
+
+    /// What is due for a finding, by the pinned playbook that answers it. The finding must have lasted
+    /// long enough by `lasted_by`.
+    pub(super) fn wish_for(
+        &self,
+        history: &History,
+        (kind, found): (Kind, &Found),
+        (now, lasted_by): (LogTime, LogTime),
+    ) -> Option<Wish> {
+        let charter = history.charter();
+        let Found { finding, since, .. } = found;
+        let answer = self.shelf.for_finding(charter, &self.cluster, (kind, finding), *since)?;
+        if lasted_by < answer.from {
+            return None;
+        }
+        let playbook = answer.playbook;
+        let place = (&self.cluster, &finding.target);
+        if playbook.is_busy(history, place, now) {
+            return None;
+        }
+        let (incident, Due::Attempt { step, rung }) = playbook.due(history, place, now) else {
+            return None;
+        };
+        let incident = match incident {
+            Some(incident) => incident.clone(),
+            None => self.new_incident(history, playbook, finding.target.as_str())?,
+        };
+        let mut params = step.params.clone();
+        params.extend(playbook.place_of(&rung));
+        params.extend(finding.params.iter().cloned());
+        Some(Wish {
+            kind,
+            params,
+            rung: Some(rung),
+            incident,
+            open_for: step.deadline,
+            observers: answer.observers,
+            failing_since: None,
+            reason: format!("{} for {}", finding.signal, now.since(*since).words()),
+            evidence: finding.evidence.clone(),
+        })
+    }
+
+    /// How long this agent waits for those before it.
+    pub(super) fn stagger(&self, charter: &Charter) -> Span {
+        let before = charter.agents(&self.cluster).filter(|line| *line.key.name() < self.name);
+        Span::from_millis(STAGGER.get().saturating_mul(before.count() as u64))
+    }
+}

@@ -1,0 +1,426 @@
+//! The watchman: one task that owns what this agent believes of the members, and acts on it by
+//! signed words alone: observations, votes, and proposals to restart.
+//!
+//! It waits neither for the network nor for an adapter: each call runs beside it and comes back as a
+//! `News`. So a dead coordinator or a system that hangs delays one answer, not the next probe.
+
+mod abstain;
+mod automatic;
+mod ballots;
+mod candidates;
+mod found;
+mod guard_health;
+mod inquiry;
+mod own;
+mod steps;
+mod voters;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::agent_statement::Observe;
+use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId, PlaybookId, ProposalId, Word};
+use quorate_attest::key::NoteSigner;
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::number::Sequence;
+use quorate_attest::remediation::Kind;
+use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
+
+use self::found::AllFound;
+use self::guard_health::GuardHealth;
+use super::observe::{Attention, Observer};
+use super::vote::Guard;
+use crate::adapters::Adapters;
+use crate::config::Automation;
+use crate::host::clock::{Clock, Steps};
+use crate::host::hold::{Standstill, Told};
+use crate::journal::{Journal, JournalClosed, JournalFault, JournalHandle};
+use crate::log::quorum::{Asked, OpenProposal, Quorum, Taken};
+use crate::log::trust::View;
+use crate::playbook::Shelf;
+use crate::probe::Reading;
+use crate::probe::detect::{Agreement, Change, Liveness, PeerFact, Settings};
+
+/// Everything the watchman needs.
+pub struct Watchman {
+    /// Key name of this agent.
+    pub name: KeyName,
+    /// Its cluster.
+    pub cluster: ClusterId,
+    /// Its member.
+    pub member: MemberId,
+    /// Signs observations and, through the guard, votes.
+    pub signer: Arc<NoteSigner>,
+    /// Sign-once for votes.
+    pub guard: Guard,
+    /// The journal: observation numbers and evidence.
+    pub journal: JournalHandle,
+    /// What this agent can do, and judge.
+    pub adapters: Adapters,
+    /// The coordinators.
+    pub quorum: Arc<dyn Quorum>,
+    /// What the verified log says.
+    pub view: watch::Receiver<View>,
+    /// Whether the own member is kept stopped.
+    pub standstill: watch::Receiver<Standstill>,
+    /// Whom a fencing device says to be cut off now.
+    pub fenced: watch::Receiver<BTreeMap<MemberId, Digest>>,
+    /// What the coordinators have heard of that.
+    pub told: watch::Sender<Option<Told>>,
+    /// Now.
+    pub clock: Clock,
+    /// When failures become a suspicion.
+    pub settings: Settings,
+    /// How often it looks around.
+    pub interval: Duration,
+    /// The playbooks it has.
+    pub shelf: Shelf,
+    /// Whether it opens proposals.
+    pub automation: Automation,
+}
+
+/// What a probe has found, and when: it counts from then on, however long it was on its way.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Seen {
+    /// The member.
+    pub member: MemberId,
+    /// What was found.
+    pub reading: Reading,
+    /// When.
+    pub at: LogTime,
+}
+
+/// The watchman must stop: the journal failed.
+#[derive(Debug, thiserror::Error)]
+pub enum WatchmanHalt {
+    /// The journal failed.
+    #[error(transparent)]
+    Journal(#[from] JournalFault),
+    /// The journal is closed.
+    #[error(transparent)]
+    Closed(#[from] JournalClosed),
+}
+
+/// What comes back from the network.
+enum News {
+    Proposals(Result<Vec<OpenProposal>, Asked>),
+    Facts(Result<Vec<PeerFact>, Asked>),
+    Published {
+        said: Standstill,
+        taken: Taken,
+    },
+    /// What an adapter's own measurements say of it.
+    Judged {
+        proposal: ProposalId,
+        verdict: Judged,
+    },
+    Voted {
+        proposal: ProposalId,
+        done: Done,
+    },
+    /// The result of a periodic check of the vote guard.
+    GuardChecked(Result<(), String>),
+    /// The result of recording a vote.
+    Recorded(ProposalId, Result<(), String>),
+    Opened {
+        question: Question,
+    },
+    /// What the adapters find, each with its remedy.
+    Found(Vec<found::Look>),
+    /// The voters outside the charter, and whether each works.
+    Voters(BTreeMap<MemberId, bool>),
+    /// Whether the own member is still starting.
+    Starting(bool),
+}
+
+/// What was asked: a target, and which attempt of which step; none outside a playbook.
+type Question = (Word, Option<(u32, u32)>);
+
+/// What an adapter says of a proposal.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Judged {
+    /// Its plan and all its preconditions hold.
+    Holds,
+    /// They do not, or it cannot tell, for this reason.
+    Fails(String),
+}
+
+/// Whether a vote is settled.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Done {
+    Yes,
+    AskAgain,
+}
+
+/// What the watchman believes and has under way.
+struct Beliefs {
+    liveness: Liveness,
+    agreement: Agreement,
+    observer: Observer,
+    open: Vec<OpenProposal>,
+    /// Votes that are acknowledged, or refused for good.
+    voted: BTreeSet<ProposalId>,
+    /// Votes and openings under way.
+    voting: BTreeSet<ProposalId>,
+    opening: BTreeMap<Question, LogTime>,
+    /// What adapters have judged in this round, so that one that hangs does not keep the others out.
+    judged: BTreeSet<ProposalId>,
+    judging: Asking,
+    abstentions: abstain::Abstentions,
+    guard: GuardHealth,
+    /// The pinned playbook that was last said not to lie here.
+    missing: Option<PlaybookId>,
+    asking: Asking,
+    publishing: Asking,
+    /// What the adapters find now.
+    found: AllFound,
+    looking: Asking,
+    /// The time of the next look for each kind.
+    look_at: BTreeMap<Kind, LogTime>,
+    steps: Steps,
+    voters: voters::OutsideVoters,
+    /// Whether the own member was still starting at its last failed probe.
+    is_starting: bool,
+}
+
+/// Whether a call is under way; one of each kind at a time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Asking {
+    No,
+    Yes,
+}
+
+impl Watchman {
+    /// Watches until `stop`. `readings` come from the probes.
+    ///
+    /// # Errors
+    /// [`WatchmanHalt`] if the journal fails.
+    pub async fn run(
+        mut self,
+        mut readings: mpsc::Receiver<Seen>,
+        stop: CancellationToken,
+    ) -> Result<(), WatchmanHalt> {
+        let (tell, mut news) = mpsc::channel(64);
+        let mut beliefs = Beliefs {
+            liveness: Liveness::new(self.settings),
+            agreement: Agreement::default(),
+            observer: Observer::new(self.settings.freshness),
+            open: Vec::new(),
+            voted: BTreeSet::new(),
+            voting: BTreeSet::new(),
+            opening: BTreeMap::new(),
+            judged: BTreeSet::new(),
+            judging: Asking::No,
+            abstentions: abstain::Abstentions::default(),
+            guard: GuardHealth::new(),
+            missing: None,
+            asking: Asking::No,
+            publishing: Asking::No,
+            found: AllFound::new(),
+            looking: Asking::No,
+            look_at: BTreeMap::new(),
+            steps: Steps::default(),
+            voters: voters::OutsideVoters::new(),
+            is_starting: false,
+        };
+        let mut round = tokio::time::interval(self.interval);
+        round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        // The agent has checked its guard at start.
+        let first = tokio::time::Instant::now() + guard_health::INTERVAL;
+        let mut guard_check = tokio::time::interval_at(first, guard_health::INTERVAL);
+        guard_check.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        loop {
+            tokio::select! {
+                () = stop.cancelled() => return Ok(()),
+                _ = guard_check.tick() => beliefs.guard.check(&self.guard, &tell),
+                _ = round.tick() => {
+                    self.shelf.refresh();
+                    self.follow_clock(&mut beliefs);
+                    self.ask(&mut beliefs, &tell);
+                    self.read_voters(&mut beliefs.voters, &tell);
+                    self.look_around(&mut beliefs, &tell);
+                    self.publish(&mut beliefs, &tell).await?;
+                }
+                Some(Seen { member, reading, at }) = readings.recv() => {
+                    self.follow_clock(&mut beliefs);
+                    // The reading may be from before a step backward.
+                    let at = at.min(self.clock.now());
+                    let change = beliefs.liveness.observe(&member, reading, at);
+                    if member == self.member {
+                        self.follow_startup(&mut beliefs, reading, &tell);
+                    }
+                    if change == Change::New {
+                        tracing::info!(%member, reading = reading.word(), "seen");
+                        self.publish(&mut beliefs, &tell).await?;
+                    }
+                }
+                Some(news) = news.recv() => {
+                    self.follow_clock(&mut beliefs);
+                    self.take(&mut beliefs, news, &tell).await?;
+                }
+            }
+        }
+    }
+
+    /// Asks for the open proposals, and for the others' facts if there is something to agree on.
+    fn ask(&self, beliefs: &mut Beliefs, tell: &mpsc::Sender<News>) {
+        if beliefs.asking == Asking::Yes {
+            return;
+        }
+        beliefs.asking = Asking::Yes;
+        let (quorum, cluster) = (Arc::clone(&self.quorum), self.cluster.clone());
+        let suspicions = beliefs.liveness.suspicions(self.clock.now());
+        let suspects: Vec<MemberId> = suspicions.into_iter().map(|it| it.member).collect();
+        let tell = tell.clone();
+        beside(async move {
+            let proposals = quorum.proposals(&cluster).await;
+            if !suspects.is_empty() {
+                let facts = quorum.facts_about(&cluster, &suspects).await;
+                let _stopped = tell.send(News::Facts(facts)).await;
+            }
+            let _stopped = tell.send(News::Proposals(proposals)).await;
+        });
+    }
+
+    async fn take(
+        &self,
+        beliefs: &mut Beliefs,
+        news: News,
+        tell: &mpsc::Sender<News>,
+    ) -> Result<(), WatchmanHalt> {
+        match news {
+            News::Facts(Ok(facts)) => {
+                let latest = self.clock.now().saturating_add(self.settings.freshness);
+                beliefs.agreement.forget_after(latest);
+                let current = facts.into_iter().filter(|fact| fact.observed <= latest);
+                current.for_each(|fact| beliefs.agreement.take(fact));
+            }
+            News::Facts(Err(asked)) => tracing::debug!(%asked, "no facts"),
+            News::Proposals(answered) => {
+                beliefs.asking = Asking::No;
+                match answered {
+                    Ok(open) => {
+                        let known: BTreeSet<_> =
+                            open.iter().map(|open| open.proposal.id()).collect();
+                        beliefs.voted.retain(|id| known.contains(id));
+                        let voted = &beliefs.voted;
+                        beliefs.abstentions.retain(|id| known.contains(id) && !voted.contains(id));
+                        beliefs.open = open;
+                        self.vote_on_all(beliefs, tell).await?;
+                        self.open_what_is_agreed(beliefs, tell);
+                        self.open_what_is_found(beliefs, tell);
+                    }
+                    Err(asked) => tracing::debug!(%asked, "no proposals"),
+                }
+            }
+            News::Published { said, taken } => {
+                beliefs.publishing = Asking::No;
+                self.published(beliefs, said, taken);
+            }
+            News::Judged { proposal, verdict } => {
+                self.take_verdict(beliefs, proposal, verdict, tell);
+                self.vote_on_all(beliefs, tell).await?;
+            }
+            News::Voted { proposal, done } => {
+                beliefs.voting.remove(&proposal);
+                if done == Done::Yes {
+                    beliefs.voted.insert(proposal);
+                }
+            }
+            News::Voters(works) => beliefs.voters.take(works),
+            News::GuardChecked(result) => beliefs.guard.checked(result),
+            News::Recorded(proposal, result) => {
+                if let Err(why) = &result {
+                    beliefs.abstentions.note(proposal, why.clone(), self.clock.now());
+                }
+                beliefs.guard.note(result);
+            }
+            News::Starting(is_starting) => beliefs.is_starting = is_starting,
+            News::Found(found) => {
+                self.take_found(beliefs, found);
+                self.open_view_change(beliefs, tell);
+            }
+            News::Opened { question } => {
+                // Not again at once, whatever came of it: the machine has its reasons.
+                let pause = Span::from_secs(automatic::REOPEN_SECONDS);
+                beliefs.opening.insert(question, self.clock.now().saturating_add(pause));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether an incident of this cluster follows a playbook and is not over.
+    fn has_incident(&self, now: LogTime) -> bool {
+        let view = self.view.borrow();
+        view.history().is_some_and(|history| {
+            let mut incidents = history.incidents();
+            incidents.any(|(of, _, incident)| *of == self.cluster && !incident.is_over(now))
+        })
+    }
+
+    /// Returns whether a decision awaits this agent and is cancelled if the agent seems silent.
+    fn may_be_cancelled(&self) -> bool {
+        let view = self.view.borrow();
+        view.order_for(&self.cluster, &self.name).is_some()
+            && view.history().is_some_and(|history| history.may_cancel(&self.cluster))
+    }
+
+    /// Signs the facts that are due and hands them to every coordinator.
+    async fn publish(
+        &self,
+        beliefs: &mut Beliefs,
+        tell: &mpsc::Sender<News>,
+    ) -> Result<(), WatchmanHalt> {
+        let now = self.clock.now();
+        let own = *self.standstill.borrow();
+        // While somebody is suspected the others' agreement rests on fresh facts too, and while an
+        // incident goes on its closing checks. What says nothing new is held, and not replicated.
+        let calm = beliefs.open.is_empty()
+            && beliefs.liveness.suspicions(now).is_empty()
+            && !matches!(own, Standstill::Releasing(_))
+            && !self.has_incident(now)
+            && !self.may_be_cancelled();
+        let attention = if calm { Attention::Idle } else { Attention::Open };
+        let (said, facts) = self.own_facts(beliefs, own, now);
+        let due = beliefs.observer.is_due(&facts, attention, now);
+        if !due || beliefs.publishing == Asking::Yes {
+            return Ok(());
+        }
+        let view = self.view.borrow().clone();
+        let Some(history) = view.history() else { return Ok(()) };
+        // No lower than the newest certified time, in milliseconds: whatever a lying leader told the
+        // others was this agent's number, they take none above the log's time, so that the next
+        // head's time is above it.
+        let from = view.head().map_or(0, |head| head.as_of().to_log_time().get());
+        let next = move |journal: &mut Journal| {
+            journal.forget_numbers_ahead(from.max(now.get()))?;
+            journal.next_observation(from)
+        };
+        let number = self.journal.with(next).await??;
+        let Ok(sequence) = Sequence::new(number) else { return Ok(()) };
+        let observe = self.signer.signed(Observe {
+            origin: history.origin().clone(),
+            epoch: history.epoch(),
+            cluster: self.cluster.clone(),
+            agent: self.name.clone(),
+            sequence,
+            observed: now,
+            fact: facts.clone(),
+        });
+        beliefs.observer.sent(facts, now);
+        beliefs.publishing = Asking::Yes;
+        let (quorum, tell) = (Arc::clone(&self.quorum), tell.clone());
+        beside(async move {
+            let taken = quorum.observe(&observe).await;
+            let _stopped = tell.send(News::Published { said, taken }).await;
+        });
+        Ok(())
+    }
+}
+
+/// Runs a call beside the watchman; its result comes back as news.
+fn beside(call: impl Future<Output = ()> + Send + 'static) {
+    drop(tokio::spawn(call));
+}

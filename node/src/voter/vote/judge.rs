@@ -1,0 +1,355 @@
+//! What this observer votes: from its own evidence only, whoever opened the proposal.
+//!
+//! It approves exactly if its own plan is the proposal's and the kind's preconditions hold by its
+//! own fresh measurement. Otherwise it abstains, and looks again while the proposal is open: a
+//! reject could not be taken back once its own probes agree.
+
+use quorate_attest::history::{History, judge_proposal};
+use quorate_attest::id::{ClusterId, KeyName, MemberId};
+use quorate_attest::ladder::Rung;
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::proposal::{Param, Proposal, Target};
+use quorate_attest::quorum::{Electorate, Silenced};
+use quorate_attest::remediation::Kind;
+use thiserror::Error;
+
+use crate::action::plan::{self, PlanDiffers};
+use crate::action::{Action, plan_of};
+use crate::journal::Accused;
+use crate::playbook::{Answer, Due, Lookup, Playbook, Shelf};
+use crate::probe::Reading;
+use crate::probe::detect::{
+    Agreement, Liveness, MemberView, Surroundings, Suspicion, surroundings,
+};
+use crate::voter::executors::can_perform;
+
+/// Why this observer does not approve, now or at all.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+pub enum Abstains {
+    /// No probe can judge it: the electorate is the operators.
+    #[error("{kind} has no probe; operators decide")]
+    NoProbe {
+        /// The kind.
+        kind: Kind,
+    },
+    /// It is not in the proposal's electorate.
+    #[error("this observer has no voice in it")]
+    NoVoice,
+    /// Past its expiry.
+    #[error("it expired")]
+    Expired,
+    /// Not of the charter in force, or its executors are none.
+    #[error("{why}")]
+    NotInForce {
+        /// The rule.
+        why: String,
+    },
+    /// Its plan is not the one computed here.
+    #[error(transparent)]
+    Plan(#[from] PlanDiffers),
+    /// Its executors cannot perform the action: see [`can_perform`].
+    #[error("its executors are the wrong agents for this action on {target}")]
+    Executors {
+        /// The target.
+        target: String,
+    },
+    /// The target works, or too little is known of it.
+    #[error("by its own probes {target} is {view}")]
+    NotSuspected {
+        /// The target.
+        target: String,
+        /// What is believed of it.
+        view: String,
+    },
+    /// This agent may be the one that is cut off.
+    #[error("most other members are silent too: this agent may be cut off itself")]
+    CutOff,
+    /// It is not what the pinned playbook has next.
+    #[error("it is not what the playbook has next: {why}")]
+    NotDue {
+        /// What was computed here.
+        why: String,
+    },
+    /// It names no evidence that could be verified here.
+    #[error("it names no evidence against {target}")]
+    NoEvidence {
+        /// The target.
+        target: String,
+    },
+    /// Only an adapter can tell, and its preconditions do not hold here.
+    #[error("the adapter's preconditions do not hold: {why}")]
+    Preconditions {
+        /// Which, and what was measured.
+        why: String,
+    },
+}
+
+/// What a judgement needs besides the proposal.
+#[derive(Debug)]
+pub struct Bench<'a> {
+    /// The verified log.
+    pub history: &'a History,
+    /// Key name of this agent.
+    pub name: &'a KeyName,
+    /// Its cluster.
+    pub cluster: &'a ClusterId,
+    /// Its own readings.
+    pub liveness: &'a Liveness,
+    /// What the others have signed.
+    pub agreement: &'a Agreement,
+    /// How old a fact may be and still count.
+    pub freshness: Span,
+    /// The playbooks it has.
+    pub shelf: &'a Shelf,
+    /// Now.
+    pub now: LogTime,
+}
+
+/// How far probes alone can judge.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Ballot {
+    /// Approve.
+    Approve,
+    /// Approve if evidence of the log, by its digest, speaks against one of these: the
+    /// target's own agents in this cluster, with the keys they have now. Or if the agent's
+    /// [`EvidenceCheck`](crate::adapters::EvidenceCheck) proves an offence.
+    ByEvidence(Vec<Accused>),
+    /// Approve exactly if the adapter's own preconditions hold.
+    ByAdapter(Box<Action>),
+}
+
+impl Bench<'_> {
+    /// Judges one proposal.
+    ///
+    /// # Errors
+    /// [`Abstains`]; the first reason.
+    pub fn judge(&self, proposal: &Proposal) -> Result<Ballot, Abstains> {
+        if !proposal.kind.has_probe() {
+            return Err(Abstains::NoProbe { kind: proposal.kind });
+        }
+        self.check_voice(proposal)?;
+        if self.now >= proposal.expires {
+            return Err(Abstains::Expired);
+        }
+        let charter = self.history.charter();
+        let not_in_force = |why: String| Abstains::NotInForce { why };
+        judge_proposal(charter, self.history.charter_id(), proposal)
+            .map_err(|refused| not_in_force(refused.to_string()))?;
+        let Some(line) = charter.cluster(&proposal.cluster) else {
+            return Err(not_in_force("the charter has no such cluster".into()));
+        };
+        let action = Action::of(proposal);
+        let here = plan_of(&line.adapter, &action);
+        plan::check(&here, proposal.plan, proposal.rollback())?;
+        self.ladder(proposal)?;
+        match (proposal.kind, proposal.target()) {
+            (Kind::Restart, Target::Member(member)) => self.restart(proposal, &member),
+            (Kind::BanPeer, _) if !can_perform(charter, proposal) => {
+                Err(Abstains::Executors { target: proposal.target.to_string() })
+            }
+            (Kind::BanPeer, Target::Member(member)) => {
+                let own = charter.agents(self.cluster).filter(|line| line.member == member);
+                Ok(Ballot::ByEvidence(own.map(Accused::of).collect()))
+            }
+            // Other peers than members: the adapter verifies the evidence, but there must be some.
+            (Kind::BanPeer, _) if proposal.evidence.is_empty() => {
+                Err(Abstains::NoEvidence { target: proposal.target.to_string() })
+            }
+            (_, _) => Ok(Ballot::ByAdapter(Box::new(action))),
+        }
+    }
+
+    fn check_voice(&self, proposal: &Proposal) -> Result<(), Abstains> {
+        let (charter, tombstoned) = (self.history.charter(), self.history.tombstoned(self.cluster));
+        let electorate =
+            Electorate::of_proposal(charter, proposal, Silenced { tombstoned: &tombstoned });
+        if proposal.cluster == *self.cluster && electorate.is_some_and(|it| it.has(self.name)) {
+            return Ok(());
+        }
+        Err(Abstains::NoVoice)
+    }
+
+    /// The rung is the one computed here from the pinned playbook and the verified log; and where a
+    /// playbook answers, automation does nothing beside it (*budget*).
+    fn ladder(&self, proposal: &Proposal) -> Result<(), Abstains> {
+        let not_due = |why: String| Err(Abstains::NotDue { why });
+        let charter = self.history.charter();
+        let suspicion = match proposal.target_member() {
+            Some(member) => match self.liveness.view(&member, self.now) {
+                MemberView::Suspected(suspicion) => Some(suspicion),
+                MemberView::Up | MemberView::Failing { .. } | MemberView::NotKnown => None,
+            },
+            None => None,
+        };
+        let answer = suspicion.as_ref().map_or(Lookup::Unanswered, |suspicion| {
+            self.shelf.for_member(charter, self.cluster, suspicion)
+        });
+        let Some(rung) =
+            Rung::of(proposal).map_err(|why| Abstains::NotDue { why: why.to_string() })?
+        else {
+            let automatic = charter.agent(&proposal.proposer).is_some();
+            return match answer {
+                Lookup::Answered(answer) if automatic => {
+                    not_due(format!("{} answers this", answer.playbook.id))
+                }
+                Lookup::Unknown(pinned) if automatic => {
+                    not_due(format!("{pinned} may answer this, and cannot be followed here"))
+                }
+                Lookup::Answered(_) | Lookup::Unknown(_) | Lookup::Unanswered => Ok(()),
+            };
+        };
+        if charter.agent(&proposal.proposer).is_none() {
+            return self.persons(proposal, &rung);
+        }
+        let playbook = match answer {
+            Lookup::Answered(answer)
+                if answer.playbook.id == rung.playbook && answer.playbook.digest == rung.digest =>
+            {
+                if let Some(suspicion) = &suspicion {
+                    self.is_agreed(&answer, suspicion)?;
+                }
+                answer.playbook
+            }
+            Lookup::Answered(_) | Lookup::Unknown(_) | Lookup::Unanswered => {
+                self.found(proposal, &rung)?
+            }
+        };
+        self.is_due(playbook, proposal, &rung)
+    }
+
+    /// Enough observers see it, and have long enough.
+    fn is_agreed(&self, answer: &Answer<'_>, suspicion: &Suspicion) -> Result<(), Abstains> {
+        let (own, member) = (self.name, &suspicion.member);
+        let see = self.agreement.against(member, own, self.now, self.freshness) + 1;
+        if see < answer.observers || self.now < answer.from {
+            let why = format!("{see} of {} observers see it", answer.observers);
+            return Err(Abstains::NotDue { why });
+        }
+        Ok(())
+    }
+
+    /// The pinned playbook of a rung that answers what adapters find. Whether the trouble is there says
+    /// the own adapter, by its conditions and its evidence.
+    fn found(&self, proposal: &Proposal, rung: &Rung) -> Result<&Playbook, Abstains> {
+        let not_due = |why: String| Abstains::NotDue { why };
+        let charter = self.history.charter();
+        let line = charter.cluster(self.cluster);
+        let playbook = self.shelf.get(&rung.playbook, &rung.digest).filter(|playbook| {
+            playbook.check_pinned(charter).is_ok()
+                && playbook.check(charter, self.cluster).is_ok()
+                && line
+                    .is_some_and(|line| playbook.answers_findings(&line.adapter, &proposal.target))
+        });
+        let playbook = playbook.ok_or_else(|| {
+            not_due(format!("{} does not answer what is seen here", rung.playbook))
+        })?;
+        if playbook.is_busy(self.history, (self.cluster, &proposal.target), self.now) {
+            return Err(not_due(format!("{} goes on at another member", rung.playbook)));
+        }
+        if !can_perform(charter, proposal) {
+            return Err(Abstains::Executors { target: proposal.target.to_string() });
+        }
+        Ok(playbook)
+    }
+
+    /// The rung is the one that the playbook has next, with what it says and asks for, and no more.
+    fn is_due(
+        &self,
+        playbook: &Playbook,
+        proposal: &Proposal,
+        rung: &Rung,
+    ) -> Result<(), Abstains> {
+        let not_due = |why: String| Err(Abstains::NotDue { why });
+        let place = (self.cluster, &proposal.target);
+        let (incident, due) = playbook.due(self.history, place, self.now);
+        let Due::Attempt { step, rung: here } = due else {
+            return not_due(format!("due is {due:?}"));
+        };
+        let named = match incident {
+            Some(incident) => *incident == proposal.incident,
+            None => self.history.incident(self.cluster, &proposal.incident).is_none(),
+        };
+        let asked = |param: &&Param| param.key.as_str() != plan::ROLLBACK_PARAM;
+        let all = proposal.param.iter().filter(asked);
+        let (told, mut params): (Vec<&Param>, Vec<&Param>) =
+            all.partition(|param| step.needs.contains(&param.key));
+        let said = playbook.place_of(&here);
+        let mut wanted: Vec<&Param> = step.params.iter().chain(&said).collect();
+        params.sort();
+        wanted.sort();
+        let tells_all = step.needs.iter().all(|key| told.iter().any(|param| param.key == *key))
+            && told.len() == step.needs.len();
+        if here != *rung || step.kind != proposal.kind || !named || params != wanted || !tells_all {
+            return not_due(format!(
+                "due is attempt {} of step {}, {}",
+                here.attempt, here.step, step.kind
+            ));
+        }
+        Ok(())
+    }
+
+    /// A person's step: of the pinned file that lies here, in its turn, with all it asks for.
+    fn persons(&self, proposal: &Proposal, rung: &Rung) -> Result<(), Abstains> {
+        let not_due = |why: String| Abstains::NotDue { why };
+        let playbook = self.shelf.get(&rung.playbook, &rung.digest);
+        let playbook = playbook.ok_or_else(|| not_due(format!("{} is not here", rung.playbook)))?;
+        playbook
+            .check_pinned(self.history.charter())
+            .map_err(|refused| not_due(refused.to_string()))?;
+        self.history.rung_due(proposal, self.now).map_err(|why| not_due(why.to_string()))?;
+        let incident = self.history.incident(self.cluster, &proposal.incident);
+        playbook
+            .check_persons(proposal, rung, incident)
+            .map_err(|refused| not_due(refused.to_string()))
+    }
+
+    /// Approves an operator's planned restart if the member is failing anyway, or if a majority answers
+    /// without it. Version 1 would decide before the operator has voted, so there only operators vote.
+    fn planned_restart(&self, proposal: &Proposal, member: &MemberId) -> Result<Ballot, Abstains> {
+        let charter = self.history.charter();
+        if !charter.is_v2() || charter.operator(&proposal.proposer).is_none() {
+            let why =
+                "observers approve a planned restart only for an operator, under rules version 2";
+            return Err(Abstains::NotInForce { why: why.into() });
+        }
+        let dead = self.history.tombstoned(self.cluster);
+        let live = charter.members(self.cluster).filter(|line| !dead.contains(&line.member));
+        let live: Vec<&MemberId> = live.map(|line| &line.member).collect();
+        let answers = |other: &MemberId| self.liveness.view(other, self.now) == MemberView::Up;
+        let others = live.iter().filter(|other| **other != member && answers(other)).count();
+        let is_failing = matches!(self.liveness.view(member, self.now), MemberView::Suspected(_));
+        if is_failing || others * 2 > live.len() {
+            return Ok(Ballot::Approve);
+        }
+        let why = format!("without {member}, {others} of {} members answer", live.len());
+        Err(Abstains::NotInForce { why })
+    }
+
+    /// A restart: the member was silent often enough, freshly, and it is not this agent that is cut
+    /// off. Only the member's own agents may carry it out.
+    fn restart(&self, proposal: &Proposal, member: &MemberId) -> Result<Ballot, Abstains> {
+        let target = proposal.target.to_string();
+        if !can_perform(self.history.charter(), proposal) {
+            return Err(Abstains::Executors { target });
+        }
+        if proposal.is_planned_restart() {
+            return self.planned_restart(proposal, member);
+        }
+        let suspicion = match self.liveness.view(member, self.now) {
+            MemberView::Suspected(suspicion) => suspicion,
+            view @ (MemberView::Up | MemberView::Failing { .. } | MemberView::NotKnown) => {
+                return Err(Abstains::NotSuspected { target, view: format!("{view:?}") });
+            }
+        };
+        match suspicion.reading {
+            Reading::Up | Reading::Down => Ok(Ballot::Approve),
+            Reading::Unreachable => {
+                let others = self.liveness.readings(self.now).filter(|(other, _)| *other != member);
+                match surroundings(others.map(|(_, reading)| reading)) {
+                    Surroundings::Connected => Ok(Ballot::Approve),
+                    Surroundings::CutOff => Err(Abstains::CutOff),
+                }
+            }
+        }
+    }
+}
