@@ -41,7 +41,7 @@ fn wait_until(what: &str, holds: impl Fn() -> bool) {
 }
 
 /// Runs the demo with `--assert` in `kept`, and calls `on_event` while it runs.
-fn run(kept: &Path, more: &[&str], mut on_event: impl FnMut(&Value)) -> (Vec<Value>, support::Ran) {
+fn run(kept: &Path, more: &[&str], on_event: impl FnMut(&Value)) -> (Vec<Value>, support::Ran) {
     let _alone = exclusive();
     let mut demo = command()
         .args(["demo", "--assert", "--json", "--port", "0", "--keep", text(kept)])
@@ -52,7 +52,7 @@ fn run(kept: &Path, more: &[&str], mut on_event: impl FnMut(&Value)) -> (Vec<Val
         .expect("the demo starts");
     let lines = BufReader::new(demo.stdout.take().expect("piped")).lines();
     let events = lines.map(|line| serde_json::from_str(&line.expect("a line")).expect("JSON"));
-    let events = events.inspect(|event| on_event(event)).collect();
+    let events = events.inspect(on_event).collect();
     let ran = demo.wait_with_output().expect("the demo ends").into();
     wait_until("no process is left", || processes_of(kept).is_empty());
     (events, ran)
