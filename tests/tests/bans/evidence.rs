@@ -107,7 +107,7 @@ async fn evidence_bans_once_with_an_agent_lost_and_is_served_by_a_coordinator_th
     let operator = deployment.operator("o1");
     let ban = operator.ends(&deployment.cluster, 1, DecisionState::Effective, WITHIN).await;
     assert!(ban.approved_by.iter().all(|voter| voter.contains("/agent/")), "{ban:?}");
-    assert_eq!(banning(&deployment), ["n1", "n2"]);
+    wait::until_true("n1 and n2 ban", WITHIN, || banning(&deployment) == ["n1", "n2"]).await;
 
     let swapped = submit(&deployment, "signed: b, a");
     await_abstention(&deployment, &swapped, "the evidence is replayed").await;
