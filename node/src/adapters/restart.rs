@@ -3,7 +3,6 @@
 //! A supervisor or systemd knows only that a new process answers. Whether the member came back with
 //! its data is for the adapter of the guarded system to say.
 
-use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -32,7 +32,7 @@ pub use part::{
 };
 pub use person::{Newest, NotOpen};
 pub use refused::{Place, PlaybookRefused, Why};
-pub use shelf::{Answer, Beginning, Lookup, Shelf};
+pub use registry::{Answer, Beginning, Lookup, Shelf};
 
 /// The schema this program reads.
 pub const SCHEMA: u32 = 1;
