@@ -10,9 +10,9 @@
 use std::io::{BufRead, IsTerminal, Write};
 
 use quorate_attest::terminal::escape;
+use quorate_ops::failure::{Failure, LocalReason};
 
 use crate::args::Confirmation;
-use crate::failure::{Failure, LocalReason};
 use crate::output::Printer;
 
 /// The danger level, which follows from the remediation's class.
@@ -139,7 +139,7 @@ fn ask(question: &str) -> Result<String, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::exit::Exit;
+    use quorate_ops::failure::FailureKind;
 
     fn question(danger: Danger) -> Question {
         Question {
@@ -164,7 +164,7 @@ mod tests {
         assert_eq!(question.by_flag(Some("shop"), Some(2)).ok(), Some(Some(2)));
         for (name, number) in [(None, Some(2)), (Some("shop2"), Some(2)), (Some("shop"), None)] {
             let failure = question.by_flag(name, number).expect_err("refused");
-            assert_eq!(failure.exit, Exit::NotConfirmed);
+            assert_eq!(failure.kind, FailureKind::NotConfirmed);
             assert_eq!(failure.metadata["flags"], "--confirm=shop --expect-answering 2");
         }
     }

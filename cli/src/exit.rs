@@ -2,6 +2,12 @@
 
 use std::process::ExitCode;
 
+use quorate_ops::failure::{Failure, FailureKind};
+use quorate_proto::error_code::ErrorCode;
+
+/// The result of a command.
+pub(crate) type Done = Result<Exit, Failure>;
+
 /// A command's exit code. The numbers are part of the interface and never change their meaning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Exit {
@@ -84,6 +90,29 @@ impl Exit {
             Exit::Interrupted => "interrupted (SIGINT)",
             Exit::Terminated => "terminated (SIGTERM)",
         }
+    }
+}
+
+impl From<FailureKind> for Exit {
+    fn from(kind: FailureKind) -> Self {
+        match kind {
+            FailureKind::Error => Exit::Error,
+            FailureKind::Usage => Exit::Usage,
+            FailureKind::Negative => Exit::Negative,
+            FailureKind::NoQuorum => Exit::NoQuorum,
+            FailureKind::RateLimited => Exit::RateLimited,
+            FailureKind::NotConfirmed => Exit::NotConfirmed,
+            FailureKind::Precondition => Exit::Precondition,
+            FailureKind::NotAuthorised => Exit::NotAuthorised,
+            FailureKind::WaitTimedOut => Exit::WaitTimedOut,
+            FailureKind::Interrupted => Exit::Interrupted,
+        }
+    }
+}
+
+impl From<ErrorCode> for Exit {
+    fn from(code: ErrorCode) -> Self {
+        FailureKind::from(code.exit()).into()
     }
 }
 

@@ -1,35 +1,26 @@
 //! The `quorate` binary.
 //!
-//! [`args`] parses the command line and [`command`] runs it. [`output`] and [`failure`] print the
-//! result, and [`exit`] defines the exit codes. [`demo`] is the demo.
+//! Parses the command line, calls [`quorate_ops`] and prints the result. Each module imports only
+//! from those before it: [`exit`], [`output`], [`view`], [`args`], [`confirm`], [`env`](mod@env),
+//! [`service`], [`demo`], [`command`].
 
 mod args;
-mod checks;
-mod clock;
 mod command;
 mod confirm;
-mod connect;
 mod demo;
-mod evidence;
+mod env;
 mod exit;
 #[cfg(debug_assertions)]
 mod failpoint;
-mod failure;
-mod files;
-mod guard;
-mod layout;
 mod output;
-mod remote;
-mod signing;
+mod service;
 mod view;
 
 use std::process::ExitCode;
 
 use clap::Parser;
 
-use crate::args::Cli;
-use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::command::Cli;
 
 /// A coordinator makes many small allocations, on which glibc's allocator spent a tenth of its CPU
 /// time. mimalloc is built without huge pages, which would nearly double an idle daemon's memory.
@@ -39,23 +30,20 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     #[cfg(debug_assertions)]
     failpoint::listen();
-    let cli = match Cli::try_parse_from(args::typed()) {
+    let cli = match Cli::try_parse_from(command::typed()) {
         Ok(cli) => cli,
-        Err(error) => return args::refused(error).into(),
+        Err(error) => return command::refused(error).into(),
     };
     let printer = cli.printer();
-    let done = command::run(cli, printer);
-    let exit = done.as_ref().map_or_else(|failure| failure.exit, |exit| *exit);
-    command::service::finish(move || {
+    let done = command::run(cli, printer).map_err(command::with_retry_command);
+    let exit = done.as_ref().map_or_else(|failure| failure.kind.into(), |exit| *exit);
+    service::finish(move || {
         if let Err(failure) = done {
             printer.fail(&failure);
         }
     });
     exit.into()
 }
-
-/// The result of a command.
-type Done = Result<Exit, Failure>;
 
 #[cfg(test)]
 mod tests {

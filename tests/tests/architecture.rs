@@ -16,7 +16,11 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("quorate-proto", &["quorate-attest"]),
     ("quorate-coordinator", &["quorate-attest", "quorate-core", "quorate-proto", "quorate-store"]),
     ("quorate-node", &["quorate-attest", "quorate-proto"]),
-    ("quorate", &["quorate-attest", "quorate-coordinator", "quorate-node", "quorate-proto"]),
+    ("quorate-ops", &["quorate-attest", "quorate-coordinator", "quorate-node", "quorate-proto"]),
+    (
+        "quorate",
+        &["quorate-attest", "quorate-coordinator", "quorate-node", "quorate-ops", "quorate-proto"],
+    ),
 ];
 
 /// Crate, and the foreign crates that must not be reachable from it, however indirectly.
@@ -26,11 +30,18 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
     ("quorate-store", &["tonic", "prost"]),
     ("quorate-proto", &["openraft", "redb"]),
     ("quorate-node", &["openraft"]),
+    ("quorate-ops", &["clap", "comfy-table"]),
     ("quorate", &["aws-lc-rs", "openssl"]),
 ];
 
 /// A source folder and its top-level modules, lowest first. Each imports only from earlier ones.
 const LAYERS: &[(&str, &str)] = &[
+    ("cli/src", "exit failpoint output view args confirm env service demo command"),
+    (
+        "cli/ops/src",
+        "failure names clock files session signing audit evidence checklist deployment proposal \
+         recovery",
+    ),
     (
         "coordinator/src",
         "runtime admission telemetry transport replica signer storage tasks api app",
@@ -269,7 +280,14 @@ fn openraft_is_named_only_in_the_store_and_the_raft_layer() {
 fn files_are_read_only_through_the_bounded_helper() {
     let root = root();
     let mut found = Vec::new();
-    for folder in ["cli/src", "coordinator/src", "coordinator/store/src", "node/src", "proto/src"] {
+    for folder in [
+        "cli/src",
+        "cli/ops/src",
+        "coordinator/src",
+        "coordinator/store/src",
+        "node/src",
+        "proto/src",
+    ] {
         sources(&root.join(folder), &mut found);
     }
     // These modules are compiled for tests only.

@@ -7,17 +7,18 @@ use quorate_attest::id::ClusterId;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement;
+use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::proposal::{Draft, open_draft};
+use quorate_ops::signing::sentence;
 use quorate_proto::pb::v1::{
     DecisionRef, ListActionsRequest, OpenProposalRequest, ReissueActionRequest,
 };
 
-use super::{Env, decision, proposal};
-use crate::Done;
+use super::{decision, proposal};
 use crate::args::{Confirmation, Expect, Mutation, Wait};
 use crate::confirm::{Danger, Question};
-use crate::exit::Exit;
-use crate::failure::{Failure, LocalReason};
-use crate::signing::sentence;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::view::next_votes;
 
 /// Subcommands of `action`.
@@ -168,7 +169,7 @@ async fn abandon(args: AbandonArgs, env: &Env) -> Done {
     let stopped = "stopped".parse().map_err(|_| Failure::usage("invalid parameter key"))?;
     let cluster =
         ClusterId::new(of.cluster.as_str()).map_err(|error| Failure::usage(error.to_string()))?;
-    let draft = proposal::Draft {
+    let draft = Draft {
         kind: Kind::Abandon,
         target: word("decision", &format!("decision:{}", of.number))?,
         cluster: cluster.clone(),
@@ -179,7 +180,7 @@ async fn abandon(args: AbandonArgs, env: &Env) -> Done {
         evidence: Vec::new(),
         expires: Some(Duration::from_secs(3_600)),
     };
-    let statement = proposal::open_draft(draft, &charter, proposer)?;
+    let statement = open_draft(draft, &charter, proposer)?;
     if !args.mutation.dry_run {
         let question = Question {
             danger: Danger::Irreversible,

@@ -11,18 +11,19 @@ use clap::{Args, Subcommand};
 use quorate_attest::id::{ClusterId, Digest};
 use quorate_attest::operator_statement::{Act, ActKind};
 use quorate_attest::text::Statement;
+use quorate_ops::clock;
+use quorate_ops::failure::Failure;
+use quorate_ops::files::AGENT_CONFIG;
+use quorate_ops::session::Session;
+use quorate_ops::signing::{Signer, nonce, sentence};
 use quorate_proto::pb::v1::{
     ListAgentsRequest, ListAgentsResponse, SubmitActRequest, SubmitActResponse,
 };
 
-use super::{Env, block_on, service};
 use crate::args::Mutation;
-use crate::connect::Session;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::files::AGENT_CONFIG;
-use crate::signing::{Signer, nonce, sentence};
-use crate::{Done, clock};
+use crate::env::{Env, block_on};
+use crate::exit::{Done, Exit};
+use crate::service;
 
 /// The validity period of a signed act.
 const ACT_VALIDITY: Duration = Duration::from_secs(600);

@@ -8,16 +8,16 @@ use quorate_attest::id::ClusterId;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::operator_statement::{Automation, Pause, Scope};
 use quorate_attest::signed::Signed;
+use quorate_ops::clock;
+use quorate_ops::failure::Failure;
+use quorate_ops::session::Session;
+use quorate_ops::signing::{Signer, nonce, sentence};
 use quorate_proto::pb::v1::SubmitPauseRequest;
 
-use super::Env;
 use crate::args::Mutation;
-use crate::connect::Session;
-use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::time::parse_span;
-use crate::signing::{Signer, nonce, sentence};
-use crate::{Done, clock};
 
 /// The validity period of a signed statement.
 const VALIDITY: Duration = Duration::from_secs(600);

@@ -5,10 +5,10 @@ use quorate_attest::id::ClusterId;
 use quorate_attest::operator_statement::ActKind;
 use quorate_proto::pb::v1::ListBudgetsRequest;
 
-use super::{Env, agent};
-use crate::Done;
+use super::agent;
 use crate::args::Mutation;
-use crate::exit::Exit;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 
 /// Subcommands of `budget`.
 #[derive(Debug, Subcommand)]

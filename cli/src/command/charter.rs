@@ -7,17 +7,17 @@ use quorate_attest::charter::{Charter, Gate, Version};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
+use quorate_ops::failure::{Failure, chain};
+use quorate_ops::files;
+use quorate_ops::files::playbook;
+use quorate_ops::signing::Signer;
 use quorate_proto::pb::v1;
 use quorate_proto::pb::v1::{AmendCharterRequest, GetCharterRequest, View};
 
-use super::Env;
-use crate::Done;
 use crate::args::{Confirmation, Expect, Mutation};
 use crate::confirm::{Danger, Question};
-use crate::exit::Exit;
-use crate::failure::{Failure, chain};
-use crate::files;
-use crate::signing::Signer;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 
 /// Subcommands of `charter`.
 #[derive(Debug, Subcommand)]
@@ -234,11 +234,9 @@ async fn next(args: &NextArgs, env: &Env) -> Done {
         set_reset_time(&mut charter)?;
     }
     for path in &args.playbooks {
-        let (playbook, _) = super::playbook::read(path)?;
+        let (playbook, _) = playbook::read(path)?;
         for line in &charter.cluster {
-            playbook
-                .check(&charter, &line.name)
-                .map_err(|why| super::playbook::refused(path, &why))?;
+            playbook.check(&charter, &line.name).map_err(|why| playbook::refused(path, &why))?;
         }
         charter.playbook.retain(|line| line.playbook != playbook.id);
         charter.playbook.push(playbook.pinned_by());
@@ -269,7 +267,7 @@ fn set_reset_time(charter: &mut Charter) -> Result<LogTime, Failure> {
         return Err(Failure::usage("cannot reset the log's time under rules version 1")
             .help("upgrade every coordinator and agent, then add --upgrade"));
     }
-    let now = crate::clock::now()?;
+    let now = quorate_ops::clock::now()?;
     charter.set_reset_time(now);
     Ok(now)
 }
@@ -297,7 +295,7 @@ async fn in_force(env: &Env) -> Result<Charter, Failure> {
 
 /// Warns of exceeded limits, and of classes that the loss of one operator or member would block.
 fn warn(charter: &Charter, env: &Env) {
-    for warning in crate::layout::warning_lines(&charter.warnings()) {
+    for warning in quorate_ops::deployment::warning_lines(&charter.warnings()) {
         env.printer.say(format!("warning: {warning}"));
     }
     for excess in charter.excesses() {

@@ -3,10 +3,9 @@
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
 
-use super::Env;
-use crate::Done;
-use crate::args::Cli;
-use crate::exit::Exit;
+use crate::command::Cli;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 
 /// Arguments of `completions`.
 #[derive(Debug, Args)]

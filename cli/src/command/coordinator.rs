@@ -3,10 +3,11 @@
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use quorate_ops::files::COORDINATOR_CONFIG;
 
-use super::{Env, service};
-use crate::Done;
-use crate::files::COORDINATOR_CONFIG;
+use crate::env::Env;
+use crate::exit::Done;
+use crate::service;
 
 /// Subcommands of `coordinator`.
 #[derive(Debug, Subcommand)]

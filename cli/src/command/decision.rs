@@ -5,6 +5,9 @@ use quorate_attest::id::ClusterId;
 use quorate_attest::number::FencingToken;
 use quorate_attest::operator_statement::ActKind;
 use quorate_attest::shell;
+use quorate_ops::failure::Failure;
+use quorate_ops::proposal::{fetch, resolve};
+use quorate_ops::session::Session;
 use quorate_proto::pb::v1::get_certificate_request::Of;
 use quorate_proto::pb::v1::watch_decisions_response::Event;
 use quorate_proto::pb::v1::{
@@ -12,12 +15,10 @@ use quorate_proto::pb::v1::{
     ListDecisionsResponse, View, WatchDecisionsRequest,
 };
 
-use super::{Env, agent};
-use crate::Done;
+use super::agent;
 use crate::args::{Mutation, Wait};
-use crate::connect::Session;
-use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::Format;
 use crate::view::Plain;
 
@@ -238,7 +239,7 @@ async fn watch(args: &WatchArgs, env: &Env) -> Done {
                 let from = watch.position().from_index;
                 let resume = shell::quorate("decision watch").option("--from", from);
                 env.printer.say(format!("resume with: {resume}"));
-                return Err(crate::remote::interrupted(stopped.err()));
+                return Err(crate::env::interrupted(stopped.err()));
             }
         };
         if let Some(Event::Decision(decision)) = event.event {
@@ -252,8 +253,8 @@ async fn watch(args: &WatchArgs, env: &Env) -> Done {
 async fn ack(args: AckArgs, env: &Env) -> Done {
     let session = env.session()?;
     let (cluster, subject) = if args.decision.starts_with("sha256:") {
-        let id = super::proposal::resolve(&session, &args.decision).await?;
-        let (statement, _) = super::proposal::statement(&session, &id).await?;
+        let id = resolve(&session, &args.decision).await?;
+        let (statement, _) = fetch(&session, &id).await?;
         (statement.cluster.to_string(), id)
     } else {
         let of = named(&session, &args.decision, None).await?;

@@ -10,17 +10,19 @@ use quorate_attest::id::{ClusterId, Digest};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::shell;
+use quorate_ops::failure::Failure;
+use quorate_ops::proposal::{abstentions, fetch};
+use quorate_ops::session::Session;
+use quorate_ops::{files, signing};
 use quorate_proto::evidence::EVIDENCE_BYTES_MAX;
 use quorate_proto::pb::v1::{SubmitEvidenceRequest, View};
 
-use super::{Env, decision, proposal};
+use super::{decision, proposal};
 use crate::args::Wait;
-use crate::connect::Session;
-use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::time::parse_span;
 use crate::view::short;
-use crate::{Done, files, signing};
 
 /// The interval between two looks for abstentions.
 const LOOK: Duration = Duration::from_secs(1);
@@ -121,8 +123,8 @@ async fn show_abstentions(session: &Session, id: &str, env: &Env) -> Infallible 
     loop {
         tokio::time::sleep(LOOK).await;
         // The wait beside this loop reports coordinators that do not answer.
-        let Ok((_, open)) = proposal::statement(session, id).await else { continue };
-        for line in proposal::abstentions(&open, session).await.unwrap_or_default() {
+        let Ok((_, open)) = fetch(session, id).await else { continue };
+        for line in abstentions(&open, session).await.unwrap_or_default() {
             if shown.insert(line.clone()) {
                 env.printer.say(line);
             }

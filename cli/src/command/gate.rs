@@ -12,16 +12,17 @@ use quorate_node::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::gate::{Allowed, Gate, Means, Refusal, Start, join_only};
 use quorate_node::host::launch::{FORCE_NEW_CLUSTER, Launch, LaunchError};
+use quorate_ops::failure::{Failure, LocalReason, chain};
+use quorate_ops::files::AGENT_CONFIG;
 use quorate_proto::error_code::ErrorCode;
 use serde::Serialize;
 
-use super::{Env, permit, service};
-use crate::Done;
-use crate::exit::Exit;
-use crate::failure::{Failure, LocalReason, chain};
-use crate::files::AGENT_CONFIG;
+use super::permit;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::time::parse_span;
 use crate::output::{Paper, View};
+use crate::service;
 
 /// The wait after a boot for the agent to reach the coordinators. It is shorter than systemd's
 /// start timeout.

@@ -1,14 +1,13 @@
 //! `quorate help`: a command's help, and the tables of exit codes and reasons.
 
 use clap::{Args, CommandFactory};
+use quorate_ops::failure::{Failure, LocalReason};
 use quorate_proto::error_code::{ErrorCode, Retry};
 use serde::Serialize;
 
-use super::Env;
-use crate::Done;
-use crate::args::Cli;
-use crate::exit::Exit;
-use crate::failure::{Failure, LocalReason};
+use crate::command::Cli;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::{Paper, Tone, View, items};
 
 /// Arguments of `help`.
@@ -116,7 +115,7 @@ fn reasons() -> Reasons {
     });
     let local = LocalReason::ALL.iter().map(|reason| ReasonRow {
         reason: reason.word(),
-        exit: reason.exit().code(),
+        exit: Exit::from(reason.kind()).code(),
         code: "LOCAL".to_owned(),
         retry: "never",
         meaning: reason.meaning().to_owned(),
@@ -149,6 +148,7 @@ mod reference;
 
 #[cfg(test)]
 mod tests {
+    use quorate_ops::failure::FailureKind;
     use quorate_proto::client::{Attempts, CallError};
 
     use super::*;
@@ -178,9 +178,9 @@ mod tests {
             (unknown(""), "NO_QUORUM"),
             (unknown("6f1c"), "OUTCOME_UNKNOWN"),
         ] {
-            let exit = Exit::from(error.exit_code());
+            let exit = Exit::from(FailureKind::from(error.exit_code()));
             let failure = Failure::from(error);
-            assert_eq!((failure.reason.as_str(), failure.exit), (reason, exit));
+            assert_eq!((failure.reason.as_str(), Exit::from(failure.kind)), (reason, exit));
             let row = listed.iter().find(|row| row.reason == reason);
             let row = row.map(|row| (row.exit, row.code.as_str()));
             assert_eq!(row, Some((exit.code(), failure.code.as_str())), "{reason}");

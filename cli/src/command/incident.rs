@@ -6,21 +6,15 @@ use std::collections::BTreeSet;
 
 use clap::{Args, Subcommand};
 use quorate_attest::id::{ClusterId, IncidentId, MemberId};
-use quorate_proto::pb::v1::{
-    GetStatusRequest, Incident, ListIncidentsRequest, ListIncidentsResponse,
-};
+use quorate_ops::checklist::{self, Checked, Of};
+use quorate_ops::failure::Failure;
+use quorate_ops::session::{Session, incidents};
+use quorate_proto::pb::v1::{GetStatusRequest, Incident, ListIncidentsResponse};
 use serde::Serialize;
 
-use super::Env;
-use crate::Done;
-use crate::checks::{self, Checked, Of};
-use crate::connect::Session;
-use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::{Paper, View};
-
-/// The page size.
-const PAGE: i32 = 1_000;
 
 /// Subcommands of `incident`.
 #[derive(Debug, Subcommand)]
@@ -86,28 +80,6 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     }
 }
 
-/// Reads every page of incidents.
-pub(super) async fn all(
-    session: &Session,
-    cluster: Option<&ClusterId>,
-) -> Result<ListIncidentsResponse, Failure> {
-    let mut request = ListIncidentsRequest {
-        page_size: PAGE,
-        page_token: String::new(),
-        cluster: cluster.map(ToString::to_string).unwrap_or_default(),
-        consistency: session.consistency,
-    };
-    let mut incidents = Vec::new();
-    loop {
-        let page = session.client.list_incidents(request.clone()).await?;
-        incidents.extend(page.incidents);
-        if page.next_page_token.is_empty() {
-            return Ok(ListIncidentsResponse { incidents, ..page });
-        }
-        request.page_token = page.next_page_token;
-    }
-}
-
 /// Describes the part of the log that was not searched, if there is one.
 fn horizon(answer: &ListIncidentsResponse) -> Option<String> {
     let from = answer.searched_from;
@@ -117,7 +89,7 @@ fn horizon(answer: &ListIncidentsResponse) -> Option<String> {
 }
 
 async fn list(args: &ListArgs, env: &Env) -> Done {
-    let mut answer = all(&env.session()?, args.cluster.as_ref()).await?;
+    let mut answer = incidents(&env.session()?, args.cluster.as_ref()).await?;
     answer.incidents.retain(|incident| !args.escalated || incident.escalated.is_some());
     env.printer.print(&answer)?;
     if let Some(horizon) = horizon(&answer) {
@@ -129,7 +101,7 @@ async fn list(args: &ListArgs, env: &Env) -> Done {
 async fn show(args: &ShowArgs, env: &Env) -> Done {
     let id = args.incident.as_str();
     let session = env.session()?;
-    let known = all(&session, None).await?;
+    let known = incidents(&session, None).await?;
     let older = horizon(&known).map(|horizon| format!("; {horizon}")).unwrap_or_default();
     let found = known.incidents.into_iter().find(|one| one.id == id).ok_or_else(|| {
         Failure::usage(format!("no incident {id} in the log{older}")).help("quorate incident list")
@@ -143,7 +115,7 @@ async fn show(args: &ShowArgs, env: &Env) -> Done {
     })?;
     let dead = tombstoned(&session, &found.cluster).await?;
     let of = Of { charter: &charter, cluster: &cluster, dead: &dead, target: &found.target };
-    let checks = checks::of(&session, &of, &found.closing).await?;
+    let checks = checklist::of(&session, &of, &found.closing).await?;
     env.printer.print(&Shown { incident: found, checks })?;
     Ok(Exit::Ok)
 }
@@ -170,6 +142,6 @@ struct Shown {
 impl View for Shown {
     fn draw(&self, paper: &mut Paper) {
         self.incident.draw(paper);
-        checks::draw(paper, &self.checks);
+        crate::view::draw_checklist(paper, &self.checks);
     }
 }

@@ -13,19 +13,21 @@ use clap::Args;
 use quorate_attest::id::{AdapterName, ClusterId, MemberId, NetworkName};
 use quorate_node::playbook::Playbook;
 use quorate_node::probe::Probe;
+use quorate_ops::deployment::system::System;
+use quorate_ops::deployment::{
+    Addresses, Deployment, Member, PORT_DEFAULT, Patience, PinnedPlaybook, Policy, RecoveryTime,
+    addresses, coordinator_threshold, faults_default, parse_host, warning_lines, write,
+};
+use quorate_ops::failure::Failure;
+use quorate_ops::files::playbook;
 use quorate_proto::shell;
 use serde::Serialize;
 
 use self::system::{Named, SystemArgs};
-use super::Env;
-use crate::Done;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::layout::system::System;
-use crate::layout::{
-    Addresses, Deployment, Member, PORT_DEFAULT, Patience, PinnedPlaybook, Policy, RecoveryTime,
-    addresses, coordinator_threshold, faults_default, parse_host, warning_lines, write,
-};
+use crate::args::parse_count;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
+use crate::output::time::span;
 use crate::output::{Paper, Tone, View};
 
 /// Arguments of `init`.
@@ -107,13 +109,6 @@ impl FromStr for NamedMember {
     }
 }
 
-pub(crate) fn parse_count(text: &str) -> Result<u16, String> {
-    match text.parse() {
-        Ok(count @ (3 | 4 | 5 | 7)) => Ok(count),
-        Ok(_) | Err(_) => Err("a quorum has 3, 4, 5 or 7 coordinators".to_owned()),
-    }
-}
-
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct InitView {
@@ -150,7 +145,7 @@ impl View for InitView {
             ("playbooks", self.playbooks.join(" ")),
         ]);
         if let Some(recovery) = &self.recovery {
-            recovery.draw(paper);
+            draw_recovery_time(recovery, paper);
         }
         for warning in &self.warnings {
             let text = paper.tone(Tone::Warn, format!("● {warning}"));
@@ -236,7 +231,7 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
 }
 
 fn pinned(path: &Path) -> Result<PinnedPlaybook, Failure> {
-    let (playbook, text) = super::playbook::read(path)?;
+    let (playbook, text) = playbook::read(path)?;
     let name = path.file_name().and_then(|name| name.to_str());
     let name = name.ok_or_else(|| Failure::file(path, "its name is not UTF-8"))?;
     // Agents load only files that end in `.toml`.
@@ -254,7 +249,7 @@ fn playbooks(args: &InitArgs, members: &[Member]) -> Result<Vec<PinnedPlaybook>,
     let mut shipped = Vec::new();
     for (file, text) in system.playbooks() {
         let playbook =
-            Playbook::parse(text).map_err(|why| super::playbook::refused(Path::new(file), &why))?;
+            Playbook::parse(text).map_err(|why| playbook::refused(Path::new(file), &why))?;
         let mut observers = playbook.detect.signals.iter().map(|signal| signal.observers);
         if observers.all(|needed| usize::try_from(needed).is_ok_and(|n| n <= members.len())) {
             let (file, text) = ((*file).to_owned(), (*text).to_owned());
@@ -365,4 +360,20 @@ fn next_steps(dir: &Path, deployment: &Deployment) -> Vec<String> {
     steps.push(format!("export QUORATE_CONFIG={config}"));
     steps.push("quorate status".to_owned());
     steps
+}
+
+/// Draws the recovery times under their own heading.
+fn draw_recovery_time(time: &RecoveryTime, paper: &mut Paper) {
+    paper.heading("Expected recovery time after a lost quorum");
+    let attested = format!(
+        "{} (grace and veto window {}, then max-age and clock skew {})",
+        span(time.attested_wait_ms),
+        span(time.decision_wait_ms),
+        span(time.start_wait_ms),
+    );
+    paper.facts(&[
+        ("attested loss", attested),
+        ("signed stops", "no wait if every operator approves".to_owned()),
+        ("in addition", "the time to vote and to copy the survivor's data".to_owned()),
+    ]);
 }

@@ -5,13 +5,12 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_attest::id::KeyName;
 use quorate_attest::key::{KeyType, VerifierKey};
+use quorate_ops::failure::Failure;
+use quorate_ops::files;
 use serde::Serialize;
 
-use super::Env;
-use crate::Done;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::files;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::{Paper, View};
 
 /// Subcommands of `key`.

@@ -4,10 +4,6 @@ mod export;
 mod replay;
 mod verify;
 
-pub(crate) use export::write as export_to;
-pub(crate) use replay::stream as replay;
-pub(crate) use verify::{latest, read_charter};
-
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
@@ -18,9 +14,8 @@ use quorate_proto::pb::v1::{
     ListLeavesRequest, ListLeavesResponse, View,
 };
 
-use super::Env;
-use crate::Done;
-use crate::exit::Exit;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::Format;
 use crate::view::Plain;
 
@@ -146,10 +141,13 @@ impl Kind {
 }
 
 /// Returns the path of the pinned charter: the given one, or else the context's.
-fn pinned(named: Option<&PathBuf>, env: &Env) -> Result<Option<PathBuf>, crate::failure::Failure> {
+fn pinned(
+    named: Option<&PathBuf>,
+    env: &Env,
+) -> Result<Option<PathBuf>, quorate_ops::failure::Failure> {
     match named {
         Some(path) => Ok(Some(path.clone())),
-        None => Ok(crate::connect::Context::of(&env.global.connection)?.charter),
+        None => Ok(env.context()?.charter),
     }
 }
 

@@ -16,24 +16,22 @@ mod init;
 mod key;
 mod log;
 mod overrides;
+mod parse;
 mod permit;
 mod playbook;
 mod proposal;
 mod quorum;
-pub(crate) mod service;
 mod status;
 mod vote;
 
 use clap::Subcommand;
 
-pub(crate) use init::parse_count;
-pub(crate) use log::{export_to, latest, read_charter, replay};
-
-use crate::args::{Cli, Global};
 use crate::demo;
-use crate::failure::{Failure, LocalReason};
+use crate::env::{Env, block_on};
+use crate::exit::Done;
 use crate::output::Printer;
-use crate::{Done, remote};
+
+pub(crate) use parse::{Cli, refused, typed, with_retry_command};
 
 /// The top-level commands.
 #[derive(Debug, Subcommand)]
@@ -106,15 +104,6 @@ pub(crate) enum Command {
     Completions(completions::CompletionsArgs),
 }
 
-/// The printer and the global options, which every command receives.
-#[derive(Debug, Clone)]
-pub(crate) struct Env {
-    /// The global options.
-    pub global: Global,
-    /// The printer.
-    pub printer: Printer,
-}
-
 /// Runs the parsed command.
 ///
 /// # Errors
@@ -147,21 +136,4 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Status(args) => block_on(status::run(args, &env)),
         Command::Overrides(verb) => block_on(overrides::run(verb, &env)),
     }
-}
-
-/// Runs a command until it completes or Ctrl-C. An interrupt does not cancel requests that were
-/// already sent.
-pub(crate) fn block_on(command: impl Future<Output = Done>) -> Done {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
-            Failure::local(LocalReason::FileFailed, format!("cannot start the runtime: {error}"))
-        })?;
-    runtime.block_on(async {
-        tokio::select! {
-            // Poll the command first, because a watch prints its own message on Ctrl-C.
-            biased;
-            done = command => done,
-            signal = tokio::signal::ctrl_c() => Err(remote::interrupted(signal.err())),
-        }
-    })
 }

@@ -7,20 +7,21 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use quorate_attest::id::RuleName;
 use quorate_attest::operator_statement::{OVERRIDE_MAX, Override};
+use quorate_ops::clock;
+use quorate_ops::failure::Failure;
+use quorate_ops::proposal::successor::{self, Successor};
+use quorate_ops::proposal::{fetch, resolve};
+use quorate_ops::session::Session;
+use quorate_ops::signing::{Signer, nonce, sentence};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{ListOverridesRequest, SubmitOverrideRequest};
 use quorate_proto::shell;
 
-use super::proposal::successor::{self, Successor};
-use super::{Env, proposal};
 use crate::args::Mutation;
-use crate::connect::Session;
-use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::time::{ms_of, parse_span};
-use crate::signing::{Signer, nonce, sentence};
 use crate::view::{next_votes, short};
-use crate::{Done, clock};
 
 /// The file that suggested commands pass from one operator to the next.
 const NOTE: &str = "override.note";
@@ -94,7 +95,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
         Verb::Sign(args) => sign(args, env).await,
         Verb::List(args) => {
             let proposal_id = match &args.proposal {
-                Some(typed) => proposal::resolve(&session, typed).await?,
+                Some(typed) => resolve(&session, typed).await?,
                 None => String::new(),
             };
             let response = session
@@ -164,7 +165,7 @@ async fn sign(args: SignArgs, env: &Env) -> Done {
 async fn name_successor(proposal: &str, session: &Session, env: &Env) -> Result<(), Failure> {
     let Some(successor) = Successor::of(session, proposal).await? else { return Ok(()) };
     env.printer.say(successor.describe());
-    let (_, shown) = proposal::statement(session, &successor.id).await?;
+    let (_, shown) = fetch(session, &successor.id).await?;
     let votes = next_votes(&shown, &session.context.contexts);
     if !votes.is_empty() {
         env.printer.say("Earlier votes do not count for it. Observers vote again; operators with:");
@@ -184,11 +185,11 @@ async fn begin(args: &SignArgs, session: &Session, env: &Env) -> Result<Override
     if Override::operators_needed(rule).is_none() {
         return Err(Failure::usage(format!("the rule {rule} cannot be overridden")));
     }
-    let id = proposal::resolve(session, typed).await?;
-    let statement = successor::newest(session, id, env).await?;
+    let id = resolve(session, typed).await?;
+    let statement = successor::newest(session, id, |it| env.printer.explain(it.describe())).await?;
     let charter = session.charter().await?;
     if !charter.is_v2() {
-        let (_, shown) = proposal::statement(session, &statement.id().to_string()).await?;
+        let (_, shown) = fetch(session, &statement.id().to_string()).await?;
         let refused = |why: &str, otherwise: &str| {
             let failure = Failure::known(
                 ErrorCode::RuleRefused,

@@ -20,17 +20,16 @@ use quorate_node::config::Config;
 use quorate_node::gate::{Allowed, Gate, GateState, Means, Refusal};
 use quorate_node::offline::PermitFiles;
 use quorate_node::trust::Anchor;
+use quorate_ops::failure::{Failure, LocalReason, chain};
+use quorate_ops::files::{self, AGENT_CONFIG};
+use quorate_ops::signing::Signer;
 use quorate_proto::shell;
 use serde::Serialize;
 
-use super::{Env, service};
-use crate::Done;
-use crate::connect::Context;
-use crate::exit::Exit;
-use crate::failure::{Failure, LocalReason, chain};
-use crate::files::{self, AGENT_CONFIG};
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::{Paper, View};
-use crate::signing::Signer;
+use crate::service;
 
 /// The environment variable equivalent to the gate's `--wait-for-permit`.
 pub(super) const WAIT_VARIABLE: &str = "QUORATE_WAIT_FOR_PERMIT";
@@ -139,7 +138,7 @@ pub(crate) fn run(verb: Verb, env: &Env) -> Done {
 }
 
 fn sign(args: SignArgs, env: &Env) -> Done {
-    let context = Context::of(&env.global.connection)?;
+    let context = env.context()?;
     let signer = Signer::of(args.key.as_deref(), &context)?;
     let charter = args.charter.or(context.charter);
     let state = args.state.map(|state| verified_state(&state, charter.as_deref())).transpose()?;
@@ -153,7 +152,7 @@ fn sign(args: SignArgs, env: &Env) -> Done {
         ended: args.ended,
         nonce: args.nonce,
     };
-    let guard = crate::guard::of(&signer, &env.printer)?;
+    let guard = env.guard(&signer)?;
     let permit = guard.sign_permit(signer.inner(), &request, state.as_ref())?;
     env.printer.say(format!(
         "{} has signed a permit: {} of {} may start once without a fresh head",

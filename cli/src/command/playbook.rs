@@ -10,13 +10,13 @@ use quorate_attest::id::ClusterId;
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{carrier_of, carriers_of, is_out_of_reach};
 use quorate_node::playbook::{Playbook, PlaybookRefused, Step};
+use quorate_ops::failure::Failure;
+use quorate_ops::files::playbook::{read, read_for, refused};
 use serde::Serialize;
 
-use super::{Env, charter};
-use crate::Done;
-use crate::exit::Exit;
-use crate::failure::{Failure, LocalReason};
-use crate::files;
+use super::charter;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::{Paper, View};
 
 /// Subcommands of `playbook`.
@@ -83,35 +83,6 @@ pub(crate) fn run(verb: Verb, env: &Env) -> Done {
             Ok(Exit::Ok)
         }
     }
-}
-
-/// Reads a playbook, with its bytes.
-///
-/// # Errors
-/// The file cannot be read, or is refused: exit 3.
-pub(crate) fn read(path: &Path) -> Result<(Playbook, String), Failure> {
-    let parsed = Playbook::from_file(files::read_bytes(path)?);
-    parsed.map_err(|why| Failure::file(path, why))?.map_err(|why| refused(path, &why))
-}
-
-/// Reads a playbook in the form that `charter` pins, if the two differ only in white space.
-///
-/// # Errors
-/// As [`read`].
-pub(crate) fn read_for(path: &Path, charter: Option<&Charter>) -> Result<Playbook, Failure> {
-    let (playbook, text) = read(path)?;
-    let is_pinned = |it: &Playbook| charter.is_some_and(|charter| it.check_pinned(charter).is_ok());
-    Ok(Playbook::normalised(&text).filter(is_pinned).unwrap_or(playbook))
-}
-
-/// Converts a refusal to a failure with its location as metadata.
-pub(crate) fn refused(path: &Path, why: &PlaybookRefused) -> Failure {
-    Failure::local(LocalReason::VerificationFailed, format!("{}: {why}", path.display()))
-        .with("path", path.display())
-        .with("line", why.at.line)
-        .with("key", &why.at.key)
-        .with("value", &why.at.value)
-        .help("quorate help playbook")
 }
 
 /// Checks that every step sets or asks for the parameters that its adapter needs.

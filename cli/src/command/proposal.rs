@@ -1,49 +1,37 @@
 //! `quorate proposal`: creates, shows, withdraws and vetoes proposals.
 
-mod build;
-mod declare;
-mod executors;
-pub(super) mod list;
+mod list;
 mod open;
 mod preflight;
 mod rejoin;
 pub(super) mod restart;
-mod rung;
-mod seat;
-pub(super) mod successor;
 mod wait;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use quorate_attest::id::Sentence;
-use quorate_attest::id::{ClusterId, IncidentId};
+use quorate_attest::id::{ClusterId, IncidentId, MemberId, Sentence};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::Veto;
-use quorate_node::vote::Abstention;
+use quorate_ops::failure::Failure;
+use quorate_ops::proposal::declare::DeclareOptions;
+use quorate_ops::proposal::{abstentions, resolve, successor};
+use quorate_ops::session::Session;
+use quorate_ops::signing::{self, Signer};
 use quorate_proto::pb::v1::{
-    GetProposalRequest, ListFactsRequest, Proposal, ProposalState, VetoProposalRequest,
-    VetoProposalResponse, View,
+    GetProposalRequest, Proposal, ProposalState, VetoProposalRequest, VetoProposalResponse, View,
 };
 
-use super::Env;
-use crate::Done;
 use crate::args::{Confirmation, Expect, Mutation, Wait};
-use crate::connect::Session;
-use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::time::parse_span;
-use crate::signing::{self, Signer};
 
-pub(super) use build::check_time_to_live;
-pub(super) use build::{Draft, open_draft};
-pub(super) use declare::warn_of_attestations;
-pub(super) use list::resolve;
-pub(super) use open::danger_of;
+pub(super) use open::{danger_of, warn_of_attestations};
 pub(super) use preflight::show_before_vote;
 pub(super) use wait::{wait_for, wait_for_outcome};
 
@@ -107,9 +95,9 @@ pub(crate) struct CreateArgs {
     #[arg(long = "param", value_name = "KEY=VALUE")]
     pub(super) params: Vec<String>,
     #[command(flatten)]
-    pub(super) declare: declare::DeclareArgs,
+    pub(super) declare: DeclareArgs,
     #[command(flatten)]
-    pub(super) rung: rung::RungArgs,
+    pub(super) rung: RungArgs,
     #[command(flatten)]
     rejoin: rejoin::RejoinArgs,
     /// Agents that execute it [default: the target's or survivor's own, or all others for a ban]
@@ -139,6 +127,48 @@ pub(crate) struct CreateArgs {
     pub(super) confirmation: Confirmation,
     #[command(flatten)]
     pub(super) wait: Wait,
+}
+
+/// The survivor, the dead members and the fenced ones. Together they must cover the whole cluster.
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct DeclareArgs {
+    /// The member that will restart as a single-node cluster
+    #[arg(long, value_name = "MEMBER", help_heading = "Declaration")]
+    survivor: Option<MemberId>,
+    /// A dead member, and the evidence that it has stopped: attest:TEXT, stop (its agent's current
+    /// signed stop), stop:DIGEST, proof (an agent's current fencing proof) or proof:DIGEST
+    #[arg(long, value_name = "MEMBER=HOW", requires = "survivor", help_heading = "Declaration")]
+    dead: Vec<String>,
+    /// A live member other than the survivor, and how it was stopped
+    #[arg(long, value_name = "MEMBER=HOW", requires = "survivor", help_heading = "Declaration")]
+    fenced: Vec<String>,
+    /// The disk identity of a dead or fenced member, if it is known
+    #[arg(long, value_name = "MEMBER=DIGEST", requires = "survivor", help_heading = "Declaration")]
+    disk: Vec<String>,
+}
+
+impl DeclareArgs {
+    fn options(&self) -> DeclareOptions {
+        let mut options = DeclareOptions::default();
+        Self {
+            survivor: options.survivor,
+            dead: options.dead,
+            fenced: options.fenced,
+            disk: options.disk,
+        } = self.clone();
+        options
+    }
+}
+
+/// The step of a playbook.
+#[derive(Debug, Clone, Default, Args)]
+pub(crate) struct RungArgs {
+    /// Open it as a step of this playbook, which the charter must pin
+    #[arg(long, value_name = "FILE", help_heading = "Playbook")]
+    playbook: Option<PathBuf>,
+    /// The step, by name or number [default: the only one of this kind]
+    #[arg(long, value_name = "STEP", requires = "playbook", help_heading = "Playbook")]
+    step: Option<String>,
 }
 
 fn parse_kind(word: &str) -> Result<Kind, String> {
@@ -183,7 +213,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Create(args) => {
             let args = rejoin::complete(*args, env).await?;
-            open::create(seat::complete(args, env).await?, env).await
+            open::create(rejoin::complete_seat(args, env).await?, env).await
         }
         Verb::List(args) => list::run(&args, env).await,
         Verb::Show(args) => show(&args, env).await,
@@ -227,64 +257,13 @@ async fn explain(proposal: &Proposal, session: &Session, env: &Env) -> Result<()
     Ok(())
 }
 
-/// Returns one line for each observer that has given a reason for not voting on an open proposal.
-pub(super) async fn abstentions(
-    proposal: &Proposal,
-    session: &Session,
-) -> Result<Vec<String>, Failure> {
-    let missing = proposal.tally.as_ref().map(|tally| tally.missing.as_slice()).unwrap_or_default();
-    if proposal.state() != ProposalState::Open || missing.is_empty() {
-        return Ok(Vec::new());
-    }
-    let request = ListFactsRequest {
-        cluster: proposal.cluster.clone(),
-        consistency: session.consistency,
-        ..ListFactsRequest::default()
-    };
-    let mut lines = Vec::new();
-    for fact in session.client.list_facts(request).await?.facts {
-        let is_reason =
-            fact.key == Abstention::KEY && missing.iter().any(|it| it.name == fact.agent);
-        if let Some(why) = Abstention::reason(&fact.values, &proposal.id).filter(|_| is_reason) {
-            lines.push(format!("{} abstains: {why}", crate::view::last(&fact.agent)));
-        }
-    }
-    Ok(lines)
-}
-
-/// Fetches and parses a proposal, and verifies its id against its text.
-pub(super) async fn statement(
-    session: &Session,
-    id: &str,
-) -> Result<(quorate_attest::proposal::Proposal, Proposal), Failure> {
-    let response = session
-        .client
-        .get_proposal(GetProposalRequest {
-            id: id.to_owned(),
-            consistency: session.consistency,
-            view: View::Full.into(),
-        })
-        .await?;
-    let message = response.proposal.unwrap_or_default();
-    let text = String::from_utf8(message.text.clone())
-        .map_err(|_| Failure::unverified("the proposal's text is not UTF-8"))?;
-    let statement = quorate_attest::proposal::Proposal::parse(&text)
-        .map_err(|error| Failure::unverified(format!("the proposal's text is invalid: {error}")))?;
-    if statement.id().to_string() != id {
-        return Err(Failure::unverified("the coordinator returned a different proposal")
-            .with("have", statement.id())
-            .with("want", id));
-    }
-    Ok((statement, message))
-}
-
 /// Vetoes or withdraws a proposal. Both use the same statement; the signer's role tells them apart.
 async fn end(args: &EndArgs, env: &Env) -> Done {
     let session = env.session()?;
     let signer = Signer::of(args.key.as_deref(), &session.context)?;
     let id = resolve(&session, &args.id).await?;
     // An objection to a proposal is one to its successor too.
-    let proposal = successor::newest(&session, id, env).await?;
+    let proposal = successor::newest(&session, id, |it| env.printer.explain(it.describe())).await?;
     // A veto is urgent, so the charter's version is fetched only for a long reason.
     let mut reason = signing::reason("--reason", &args.reason)?;
     if reason.as_str().len() > Sentence::BYTES_MAX {

@@ -7,15 +7,14 @@ use clap::{Args, Subcommand};
 use quorate_attest::charter::Charter;
 use quorate_attest::key::{KeyType, VerifierKey};
 use quorate_attest::text::Statement;
+use quorate_ops::deployment::coordinator_threshold;
+use quorate_ops::failure::Failure;
+use quorate_ops::files;
 use quorate_proto::pb::v1::{ListCoordinatorsRequest, TransferLeaderRequest};
 
-use super::Env;
-use crate::Done;
 use crate::args::Expect;
-use crate::exit::Exit;
-use crate::failure::Failure;
-use crate::files;
-use crate::layout::coordinator_threshold;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 
 /// Subcommands of `quorum`.
 #[derive(Debug, Subcommand)]

@@ -1,18 +1,15 @@
 //! `quorate status`: the overview of coordinators and clusters.
 
-mod advice;
-mod gather;
-
 use std::time::Duration;
 
 use clap::Args;
-use quorate_proto::pb::v1::GetStatusRequest;
+use quorate_ops::failure::Failure;
+use quorate_ops::recovery::{Recovery, advise};
+use quorate_ops::session::Session;
+use quorate_proto::pb::v1::{GetStatusRequest, GetStatusResponse};
 
-use super::Env;
-use crate::Done;
-use crate::connect::Session;
-use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::time::parse_span;
 use crate::output::{self, View};
 use crate::view::status::StatusPage;
@@ -89,7 +86,7 @@ async fn once(session: &Session, args: &StatusArgs, env: &Env) -> Result<(), Fai
             env!("CARGO_PKG_VERSION")
         ));
     }
-    let recovery = gather::recovery(session, &status, env).await;
+    let recovery = recovery(session, &status, env).await;
     let status = StatusPage { status, recovery };
     if args.watch.is_none() {
         return env.printer.print(&status);
@@ -117,6 +114,23 @@ fn is_skewed(one: &str, other: &str) -> bool {
         (Some((major, minor)), Some(theirs)) => major != theirs.0 || minor.abs_diff(theirs.1) > 1,
         _ => false,
     }
+}
+
+/// Returns advice for every cluster that needs it. A failed call is a warning: the status page is
+/// still worth printing.
+async fn recovery(session: &Session, status: &GetStatusResponse, env: &Env) -> Vec<Recovery> {
+    let mut all = Vec::new();
+    let context = env.global.connection.context.as_deref();
+    for cluster in &status.clusters {
+        match advise(session, status, cluster, context).await {
+            Ok(advice) => all.extend(advice),
+            Err(failure) => env.printer.say(format!(
+                "warning: no recovery advice for {}: {}; run `quorate status` again",
+                cluster.name, failure.message
+            )),
+        }
+    }
+    all
 }
 
 #[cfg(test)]

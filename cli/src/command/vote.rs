@@ -9,16 +9,17 @@ use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_node::vote::GuardError;
+use quorate_ops::failure::{Failure, LocalReason, chain};
+use quorate_ops::files;
+use quorate_ops::proposal::{check_time_to_live, fetch, resolve, successor};
+use quorate_ops::signing::Signer;
 use quorate_proto::pb::v1::SubmitVoteRequest;
 
-use super::{Env, proposal};
-use crate::Done;
+use super::proposal;
 use crate::args::{Confirmation, Expect, Mutation, Wait};
 use crate::confirm::{Danger, Question};
-use crate::exit::Exit;
-use crate::failure::{Failure, LocalReason, chain};
-use crate::signing::Signer;
-use crate::{files, guard};
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 
 /// Subcommands of `vote`.
 #[derive(Debug, Subcommand)]
@@ -92,23 +93,6 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     }
 }
 
-impl From<GuardError> for Failure {
-    fn from(error: GuardError) -> Self {
-        let reason = match &error {
-            GuardError::SignedOtherwise { .. } => LocalReason::WouldEquivocate,
-            GuardError::Damaged { .. } | GuardError::Disk { .. } => LocalReason::FileFailed,
-            GuardError::DeclaredDead { proposal, .. } => {
-                let failure = Failure::local(LocalReason::WouldEquivocate, chain(&error));
-                return failure.with("proposal", proposal).help(
-                    "if it was decided, rejoin the member when the coordinators are back; if it \
-                     ended undecided, add --state with a copy of another agent's gate.state",
-                );
-            }
-        };
-        Failure::local(reason, chain(&error))
-    }
-}
-
 /// Returns the earlier verdict, if the guard refused because of one.
 fn signed_before(error: &GuardError) -> Option<Verdict> {
     let GuardError::SignedOtherwise { before, .. } = error else { return None };
@@ -123,11 +107,11 @@ pub(super) fn signed(
     verdict: Verdict,
     env: &Env,
 ) -> Result<Signed<Vote>, Failure> {
-    proposal::check_time_to_live(proposal).map_err(|mut failure| {
+    check_time_to_live(proposal).map_err(|mut failure| {
         failure.message = format!("coordinators would refuse this proposal: {}", failure.message);
         failure.help("ask its proposer to create a new one with `quorate proposal create`")
     })?;
-    let guard = guard::of(signer, &env.printer)?;
+    let guard = env.guard(signer)?;
     guard.sign_vote_on(signer.inner(), proposal, verdict).map_err(|error| {
         match signed_before(&error) {
             Some(before) => Failure::local(
@@ -168,9 +152,12 @@ async fn cast(args: CastArgs, verdict: Verdict, env: &Env) -> Done {
     let session = env.session()?;
     let note = if let Some(id) = &args.id {
         let signer = Signer::of(args.key.as_deref(), &session.context)?;
-        let id = proposal::resolve(&session, id).await?;
-        let id = proposal::successor::to_vote_on(&session, id, signer.inner().vkey(), env).await?;
-        let (statement, shown) = proposal::statement(&session, &id).await?;
+        let id = resolve(&session, id).await?;
+        let id = successor::to_vote_on(&session, id, signer.inner().vkey(), |it| {
+            env.printer.explain(it.describe())
+        })
+        .await?;
+        let (statement, shown) = fetch(&session, &id).await?;
         if verdict == Verdict::Approve {
             proposal::show_before_vote(&session, &statement, shown, env).await?;
         }

@@ -15,6 +15,10 @@ use quorate_attest::merkle::{Frontier, leaf_hash};
 use quorate_attest::remediation::Kind;
 use quorate_node::config::journal_path;
 use quorate_node::journal::{Entry, Journal, Owner, Phase};
+use quorate_ops::audit::{export_to, replay};
+use quorate_ops::failure::{Failure, LocalReason, chain};
+use quorate_ops::files;
+use quorate_ops::session::Session;
 use quorate_proto::pb::v1::{ListProposalsRequest, ProposalState};
 use serde_json::json;
 
@@ -23,10 +27,6 @@ use super::deployment::OPERATORS;
 use super::narrator::{Narrator, list};
 use super::scenario::{PRIMARY, Record, SURVIVOR};
 use super::toy::{read_blocks, read_settings, read_starts};
-use crate::command::{export_to, replay};
-use crate::connect::Session;
-use crate::failure::{Failure, LocalReason, chain};
-use crate::files;
 use crate::output::time::{now_ms, rfc3339, span};
 use crate::view::{hex, last};
 

@@ -10,16 +10,18 @@ use std::time::Duration;
 use quorate_attest::charter::Charter;
 use quorate_node::adapters::process_marker;
 use quorate_node::config::Config;
+use quorate_ops::deployment as layout;
+use quorate_ops::deployment::Deployment;
+use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::files::read_charter;
+use quorate_ops::session::Session;
 use rustix::process::{Pid, Signal};
 use serde_json::Value;
 
 use super::deployment::{self, CLUSTER, OPERATORS};
 use super::ports::Ports;
 use super::process::{self, Process};
-use crate::command::{Env, read_charter};
-use crate::connect::Session;
-use crate::failure::{Failure, LocalReason};
-use crate::layout::{self, Deployment};
+use crate::env::Env;
 
 /// The longest time that a command may take.
 const COMMAND_MAX: Duration = Duration::from_secs(120);

@@ -4,14 +4,14 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
 use quorate_node::playbook::Playbook;
-use serde_json::json;
-
-use super::ports::Ports;
-use crate::layout::system::Include;
-use crate::layout::{
+use quorate_ops::deployment::system::Include;
+use quorate_ops::deployment::{
     Addresses, Budget, Deployment, Member, Patience, PinnedPlaybook, Policy, RaftTimes,
     faults_default,
 };
+use serde_json::json;
+
+use super::ports::Ports;
 
 /// The name of the guarded cluster.
 pub(super) const CLUSTER: &str = "shop";

@@ -17,6 +17,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use quorate_ops::failure::Failure;
 use tokio::signal::unix::{SignalKind, signal};
 
 use self::audit::Audit;
@@ -24,12 +25,10 @@ use self::cluster::{Cluster, failed};
 use self::narrator::{Narrator, status_command};
 use self::ports::Ports;
 use self::scenario::Scenario;
-use crate::Done;
-use crate::command::Env;
-use crate::command::service::{self, LogFormat, Purpose};
-use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::time::{ms_of, parse_span, span};
+use crate::service::{self, LogFormat, Purpose};
 
 /// Arguments of `demo`.
 #[derive(Debug, Args)]
@@ -61,14 +60,14 @@ pub(crate) struct DemoArgs {
     #[arg(long, default_value_t = 42, value_name = "N")]
     seed: u64,
     /// Number of coordinators
-    #[arg(long, default_value_t = 3, value_parser = crate::command::parse_count,
+    #[arg(long, default_value_t = 3, value_parser = crate::args::parse_count,
         value_name = "3|4|5|7")]
     coordinators: u16,
     /// Print events as JSON, one object per line
     #[arg(long)]
     json: bool,
     /// First port; 0 picks free ones
-    #[arg(long, default_value_t = crate::layout::PORT_DEFAULT, value_name = "PORT")]
+    #[arg(long, default_value_t = quorate_ops::deployment::PORT_DEFAULT, value_name = "PORT")]
     port: u16,
 }
 
@@ -130,13 +129,13 @@ pub(crate) fn run(args: DemoArgs, env: &Env) -> Done {
             process::clean_up_after(*leash);
             Ok(Exit::Ok)
         }
-        None => crate::command::block_on(async {
+        None => crate::env::block_on(async {
             // Both are registered before the first file is written. A signal drops the cluster.
             let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
             let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
             tokio::select! {
                 done = Box::pin(demo(&args, env)) => done,
-                _ = interrupt.recv() => Err(crate::remote::interrupted(None)),
+                _ = interrupt.recv() => Err(crate::env::interrupted(None)),
                 _ = terminate.recv() => Ok(Exit::Terminated),
             }
         }),

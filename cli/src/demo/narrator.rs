@@ -3,13 +3,13 @@
 use std::time::Instant;
 
 use quorate_attest::shell;
+use quorate_ops::deployment::Policy;
+use quorate_ops::failure::Failure;
 use serde::Serialize;
 use serde_json::{Value, json};
 
 use super::cluster::Cluster;
 use super::deployment::OPERATORS;
-use crate::failure::Failure;
-use crate::layout::Policy;
 use crate::output::time::{ms_of, span};
 use crate::output::{Format, Paper, Printer, Tone, View};
 

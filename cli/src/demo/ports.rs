@@ -2,7 +2,7 @@
 
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 
-use crate::failure::{Failure, LocalReason};
+use quorate_ops::failure::{Failure, LocalReason};
 
 /// The number of members in the guarded cluster.
 const MEMBERS: u16 = 5;

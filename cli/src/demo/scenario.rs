@@ -10,6 +10,8 @@ use std::time::{Duration, Instant};
 
 use quorate_attest::certificate::{Trusted, verify_certificate};
 use quorate_attest::shell;
+use quorate_ops::clock;
+use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_proto::client::{Client, Route};
 use quorate_proto::pb::v1::get_certificate_request::Of;
 use quorate_proto::pb::v1::{
@@ -23,8 +25,6 @@ use super::cluster::{Cluster, failed};
 use super::deployment::CLUSTER;
 use super::narrator::{Narrator, list};
 use super::toy;
-use crate::clock;
-use crate::failure::{Failure, LocalReason, chain};
 use crate::view::{last, progress, word};
 
 /// The primary of the first view.

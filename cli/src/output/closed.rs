@@ -4,10 +4,9 @@ use std::future::pending;
 use std::io;
 use std::os::fd::AsFd as _;
 
+use quorate_ops::failure::{Failure, LocalReason};
 use tokio::io::Interest;
 use tokio::net::unix::pipe::Sender;
-
-use crate::failure::{Failure, LocalReason};
 
 /// Resolves when the pipe, socket or terminal at standard output is closed; never for a file.
 pub(crate) async fn closed() {

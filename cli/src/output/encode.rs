@@ -1,10 +1,10 @@
 //! JSON and YAML encoding of results and failures.
 
 use quorate_attest::terminal::{escape_json, is_unsafe};
+use quorate_ops::failure::{Failure, LocalReason};
 use serde::Serialize;
 
 use super::Format;
-use crate::failure::{Failure, LocalReason};
 
 fn refused(error: impl std::fmt::Display) -> Failure {
     Failure::local(LocalReason::FileFailed, format!("cannot encode the output: {error}"))

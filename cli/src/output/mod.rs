@@ -14,12 +14,11 @@ use std::io::{self, IsTerminal, Write};
 
 use clap::ValueEnum;
 use quorate_attest::terminal::escape;
+use quorate_ops::failure::{Failure, LocalReason};
 use serde::Serialize;
 
 pub(crate) use closed::{closed, is_closed, wait_abandoned};
 pub(crate) use paper::{Paper, Tone};
-
-use crate::failure::{Failure, LocalReason};
 
 /// The output format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]

@@ -6,9 +6,9 @@ use std::fmt::Display;
 
 use comfy_table::{ContentArrangement, Table, presets};
 use quorate_attest::terminal::escape;
+use quorate_ops::failure::Failure;
 
 use super::{TimeFormat, time};
-use crate::failure::Failure;
 
 /// The emphasis of a piece of text. A word or symbol always conveys the same as the colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -1,17 +1,12 @@
 //! Formatting and parsing of times and durations. Times are milliseconds since 1970 internally, and
 //! RFC 3339 in output.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
+pub(crate) use quorate_ops::clock::{ms_of, now_ms};
 use quorate_proto::wkt::Timestamp;
 
 use super::TimeFormat;
-
-/// Returns the current time in milliseconds since 1970.
-pub(crate) fn now_ms() -> u64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
-}
 
 /// Formats a time exactly as the API's JSON does, such as `2026-01-31T05:06:51Z`, with milliseconds
 /// if there are any. A time out of range is printed in seconds.
@@ -55,11 +50,6 @@ pub(crate) fn shown(ms: u64, now: u64, format: TimeFormat) -> String {
 /// The text is not a duration.
 pub(crate) fn parse_span(text: &str) -> Result<Duration, String> {
     humantime::parse_duration(text).map_err(|error| format!("{error}; write it as 90s, 2h or 1d"))
-}
-
-/// Converts a duration to whole milliseconds.
-pub(crate) fn ms_of(span: Duration) -> u64 {
-    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]

@@ -1,9 +1,10 @@
 //! Views of incidents.
 
+use quorate_ops::checklist::{Checked, Standing};
 use quorate_proto::pb::v1::{Incident, ListIncidentsResponse};
 use quorate_proto::wkt::Timestamp;
 
-use super::{at, lasts, read_line};
+use super::{at, last, lasts, read_line};
 use crate::output::{Paper, Tone, View, items};
 
 /// Formats an incident's status: open, closed, escalated, or missing its evidence.
@@ -84,4 +85,29 @@ impl View for Incident {
             ("decisions", lasts(&self.tokens)),
         ]);
     }
+}
+
+/// Draws the checklist below an incident.
+pub(crate) fn draw_checklist(paper: &mut Paper, checks: &[Checked]) {
+    if checks.is_empty() {
+        return;
+    }
+    paper.heading("Closing");
+    let rows = checks.iter().map(|one| {
+        let standing = match one.standing {
+            Standing::Passed => paper.tone(Tone::Good, "passed"),
+            Standing::Failed => paper.tone(Tone::Bad, "NOT PASSED"),
+            Standing::NotMeasured => "needs an operator's sign-off".to_owned(),
+        };
+        let by: Vec<_> = one.by.iter().map(|name| last(name)).collect();
+        vec![
+            one.check.clone(),
+            standing,
+            one.value.clone(),
+            at(paper, one.at.as_ref()),
+            by.join(" "),
+        ]
+    });
+    let rows = rows.collect();
+    paper.table(&["check", "result", "value", "since", "by"], rows);
 }

@@ -10,16 +10,18 @@ mod leaf;
 mod preflight;
 pub(crate) mod proposal;
 mod quorum;
-pub(crate) mod recovery;
+mod recovery;
 pub(crate) mod status;
 mod tally;
 
 pub(crate) use decision::outcome as decision_outcome;
+pub(crate) use incident::draw_checklist;
 pub(crate) use preflight::draw as draw_preflight;
 pub(crate) use proposal::next_votes;
 pub(crate) use tally::{progress, tally_lines};
 
 pub(crate) use quorate_attest::hex;
+pub(crate) use quorate_ops::names::{last, short};
 use quorate_proto::pb::v1::ReadState;
 use quorate_proto::wkt::{Duration, Timestamp};
 
@@ -61,20 +63,9 @@ pub(crate) fn at(paper: &Paper, time: Option<&Timestamp>) -> String {
     ms(time).map(|ms| paper.time(ms)).unwrap_or_default()
 }
 
-/// Returns the last part of a key name, such as `ana` for `example.org/prod/operator/ana`.
-pub(crate) fn last(name: &str) -> &str {
-    name.rsplit('/').next().unwrap_or(name)
-}
-
 /// Formats key names as a short list.
 pub(crate) fn lasts<S: AsRef<str>>(names: &[S]) -> String {
     names.iter().map(|name| last(name.as_ref())).collect::<Vec<_>>().join(" ")
-}
-
-/// Returns the first twelve digits of a digest, which every command accepts.
-pub(crate) fn short(id: &str) -> &str {
-    let hex = id.strip_prefix("sha256:").unwrap_or(id);
-    hex.get(..12).unwrap_or(hex)
 }
 
 /// Adds the source and age of a stale read. A linearizable read gets no line.

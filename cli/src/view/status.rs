@@ -1,12 +1,12 @@
 //! The status page. Items that need an operator come first.
 
+use quorate_ops::recovery::Recovery;
 use quorate_proto::pb::v1::{
     AgentState, ClusterStatus, GetStatusResponse, MemberState, MemberStatus,
 };
 use serde::Serialize;
 
 use super::leaf::head_facts;
-use super::recovery::Recovery;
 use super::{automation, decision, last, read_line, short, word};
 use crate::output::{Paper, Tone, View};
 
@@ -142,7 +142,7 @@ impl View for StatusPage {
         self.status.draw(paper);
         // Last, where it stays on the screen above the prompt.
         for recovery in &self.recovery {
-            recovery.draw(paper);
+            super::recovery::draw(recovery, paper);
         }
     }
 }

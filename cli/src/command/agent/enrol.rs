@@ -7,17 +7,18 @@ use quorate_attest::id::{JournalInstance, KeyName};
 use quorate_attest::operator_statement::ActKind;
 use quorate_node::config::Config;
 use quorate_node::journal::{Journal, JournalFault, Owner};
+use quorate_ops::deployment;
+use quorate_ops::failure::{Failure, LocalReason, chain};
+use quorate_ops::signing::{Signer, sentence};
 use quorate_proto::{key_file, shell};
 use serde::Serialize;
 
 use super::{ActOf, submit_act};
 use crate::args::Mutation;
-use crate::command::{Env, service};
-use crate::exit::Exit;
-use crate::failure::{Failure, LocalReason, chain};
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::{Paper, View};
-use crate::signing::{Signer, sentence};
-use crate::{Done, layout};
+use crate::service;
 
 /// Arguments of `agent enrol`.
 #[derive(Debug, Args)]
@@ -170,7 +171,7 @@ fn create(config: &Config, args: &EnrolArgs) -> Result<JournalInstance, Failure>
                 .help("repeat this command with --replace, which moves the old journal aside"));
         }
     }
-    layout::enrol(&config.data_dir, config.name.clone(), config.cluster.clone())
+    deployment::enrol(&config.data_dir, config.name.clone(), config.cluster.clone())
 }
 
 fn move_aside(journal: &Path) -> Result<(), Failure> {

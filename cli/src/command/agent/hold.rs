@@ -7,15 +7,16 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use quorate_node::config::Config;
 use quorate_node::gate::{Answered, AskFailed, Progress, ask_hold, ask_release, ask_standing};
+use quorate_ops::failure::{Failure, LocalReason, chain};
+use quorate_ops::files::AGENT_CONFIG;
+use quorate_ops::signing;
 use serde::Serialize;
 
 use crate::args::Wait;
-use crate::command::{Env, service};
-use crate::exit::Exit;
-use crate::failure::{Failure, LocalReason, chain};
-use crate::files::AGENT_CONFIG;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::{Paper, View};
-use crate::{Done, signing};
+use crate::service;
 
 /// The interval at which a hold is polled.
 const LOOK: Duration = Duration::from_millis(200);

@@ -7,15 +7,16 @@ use clap::Args;
 use quorate_node::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::gate::{Gate, Means, Refusal};
+use quorate_ops::failure::{Failure, LocalReason, chain};
+use quorate_ops::files::AGENT_CONFIG;
 use serde::Serialize;
 
-use crate::Done;
-use crate::command::{Env, gate, permit, service};
-use crate::exit::Exit;
-use crate::failure::{Failure, LocalReason, chain};
-use crate::files::AGENT_CONFIG;
+use crate::command::{gate, permit};
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::time::parse_span;
 use crate::output::{Paper, View};
+use crate::service;
 
 /// The longest wait for a newly started agent to hear from the coordinators.
 const AGENT_TIMEOUT: Duration = Duration::from_secs(60);

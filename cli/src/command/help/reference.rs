@@ -3,10 +3,9 @@
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
+use quorate_ops::failure::LocalReason;
 use quorate_proto::error_code::{ErrorCode, Retry};
 use quorate_proto::exit_code::ExitCode;
-
-use crate::failure::LocalReason;
 
 #[test]
 fn the_reference_is_generated_from_both_tables() {
@@ -26,7 +25,7 @@ fn the_reference_is_generated_from_both_tables() {
 fn reference() -> String {
     let mut text = String::from(
         "# Reasons and exit codes\n\n\
-         <!-- Generated from proto/src/error_code.rs and cli/src/failure.rs:\n\
+         <!-- Generated from proto/src/error_code.rs and cli/ops/src/failure.rs:\n\
          \x20    UPDATE_REFERENCE=1 cargo test -p quorate reference -->\n\n\
          Every refusal carries a `google.rpc.ErrorInfo` with the domain `quorate.v1`, one of the \
          reasons below and\nits facts as metadata. A reason is never renamed and never reused. A refusal that\n\
@@ -82,7 +81,7 @@ fn push_local(text: &mut String) {
          | reason | exit | meaning |\n|---|---|---|\n",
     );
     for reason in LocalReason::ALL {
-        let (word, exit) = (reason.word(), reason.exit().code());
+        let (word, exit) = (reason.word(), crate::exit::Exit::from(reason.kind()).code());
         let _ = writeln!(text, "| {word} | {exit} | {} |", reason.meaning());
     }
 }

@@ -7,22 +7,23 @@ use clap::Args;
 use quorate_attest::id::{ClusterId, IncidentId};
 use quorate_attest::operator_statement::ActKind;
 use quorate_attest::shell;
+use quorate_ops::checklist::{self, Of};
+use quorate_ops::clock;
+use quorate_ops::evidence::check::{Checked, Trust, check};
+use quorate_ops::evidence::file::File;
+use quorate_ops::evidence::gather::{Wanted, gather};
+use quorate_ops::evidence::write::{default_path, write};
+use quorate_ops::failure::Failure;
+use quorate_ops::session::Session;
+use quorate_ops::signing::Signer;
 use quorate_proto::pb::v1::SubmitActResponse;
 use serde::Serialize;
 
 use crate::args::Mutation;
-use crate::checks::{self, Of};
-use crate::command::Env;
 use crate::command::agent::{ActOf, send_act};
-use crate::connect::Session;
-use crate::evidence::check::{Checked, Trust, check};
-use crate::evidence::file::File;
-use crate::evidence::gather::{Wanted, gather};
-use crate::evidence::write::{default_path, write};
-use crate::exit::Exit;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::{Paper, Tone, View};
-use crate::signing::Signer;
-use crate::{Done, clock, failure::Failure};
 
 /// The inputs and the path of the evidence file.
 #[derive(Debug, Args)]
@@ -171,12 +172,12 @@ async fn signed_reason(
             let dead = known.history.tombstoned(cluster);
             let charter = known.history.charter();
             let of = Of { charter, cluster, dead: &dead, target: &target };
-            checks::of(session, &of, &closing).await?
+            checklist::of(session, &of, &closing).await?
         }
         Trust::Charter(_) => Vec::new(),
     };
     let bytes_max = session.charter().await?.reason_bytes_max();
-    checks::sign_off(&args.reason, &checks, &args.sign_off, bytes_max)
+    checklist::sign_off(&args.reason, &checks, &args.sign_off, bytes_max)
 }
 
 /// Runs `incident close`. After a crash before the act is sent, the file exists and the incident is

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 
+use quorate_ops::deployment::{Deployment, HostPort, is_loopback};
+use quorate_ops::failure::Failure;
+
 use super::InitArgs;
-use crate::failure::Failure;
-use crate::layout::{Deployment, HostPort, is_loopback};
 
 /// Refuses repeated names, port 0, and a member at a coordinator's address.
 pub(super) fn check(args: &InitArgs, deployment: &Deployment) -> Result<(), Failure> {

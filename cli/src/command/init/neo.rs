@@ -7,12 +7,12 @@ use clap::Args;
 use data_encoding::{BASE64, HEXLOWER, HEXLOWER_PERMISSIVE};
 use quorate_attest::id::MemberId;
 use quorate_node::adapters::NeoGoConfig;
+use quorate_ops::deployment::HostPort;
+use quorate_ops::deployment::system::{SystemMember, Validator};
+use quorate_ops::failure::Failure;
 use quorate_proto::file;
 
 use super::system::resolve;
-use crate::failure::Failure;
-use crate::layout::HostPort;
-use crate::layout::system::{SystemMember, Validator};
 
 /// Facts about neo-go validators. What is not given is read from their files, where those exist on
 /// this host.

@@ -1,10 +1,10 @@
 //! The probes that `init` writes for a member.
 
 use quorate_attest::id::MemberId;
+use quorate_ops::deployment::Member;
+use quorate_ops::deployment::system::System;
 
 use super::InitArgs;
-use crate::layout::Member;
-use crate::layout::system::System;
 
 /// Splits a member's address into `host:port` and, if it was given as a URL, that URL.
 pub(super) fn split(address: &str) -> (&str, Option<&str>) {

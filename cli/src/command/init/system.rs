@@ -5,11 +5,11 @@ use std::path::Path;
 
 use clap::Args;
 use quorate_attest::id::MemberId;
+use quorate_ops::deployment::system::{Access, Auth, Identity, Start, System, SystemMember};
+use quorate_ops::deployment::{Addresses, HostPort};
+use quorate_ops::failure::Failure;
 
 use super::neo::NeoArgs;
-use crate::failure::Failure;
-use crate::layout::system::{Access, Auth, Identity, Start, System, SystemMember};
-use crate::layout::{Addresses, HostPort};
 
 const HEADING: &str = "Guarded etcd, InferaDB Ledger or neo-go (paths are on the members' hosts)";
 /// The program that the shipped systemd units run.

@@ -1,22 +1,17 @@
 //! `log replay`: rebuilds the state from an export and compares its hash with an independent one.
 
-use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use quorate_attest::export::Root;
 use quorate_attest::id::Digest;
-use quorate_attest::leaf::CanonicalLeaf;
-use quorate_attest::number::LeafIndex;
-use quorate_coordinator::replay::{Replay, ReplayError, Replayed};
+use quorate_ops::failure::Failure;
+use quorate_ops::{audit, files};
 use serde::Serialize;
 
-use super::verify;
-use crate::command::Env;
-use crate::exit::Exit;
-use crate::failure::{Failure, chain};
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::{Paper, Tone, View};
-use crate::{Done, files};
 
 /// Arguments of `log replay`.
 #[derive(Debug, Args)]
@@ -91,10 +86,10 @@ impl View for ReplayView {
 
 pub(super) async fn run(args: &ReplayArgs, env: &Env) -> Done {
     let root = match super::pinned(args.charter.as_ref(), env)? {
-        Some(path) => Root::Pinned(verify::read_charter(&path)?.id()),
+        Some(path) => Root::Pinned(files::read_charter(&path)?.id()),
         None => Root::OwnCharter,
     };
-    let replayed = stream(verify::open(&args.file)?, &args.file, root, |_, _| {})?;
+    let replayed = audit::replay(audit::open(&args.file)?, &args.file, root, |_, _| {})?;
     let (history, ledger_hash) = (&replayed.export.history, replayed.ledger_hash.to_string());
     let size = history.size().get();
     let compare = |with: String, log_size: u64, hash: String| {
@@ -142,32 +137,4 @@ pub(super) async fn run(args: &ReplayArgs, env: &Env) -> Done {
             .help("export the log again, or use --against DIGEST or --offline"));
     }
     Ok(Exit::Ok)
-}
-
-/// Verifies an export and folds its leaves into a fresh ledger, with the code that the coordinators
-/// run, in bounded memory.
-pub(crate) fn stream(
-    mut file: impl Read,
-    path: &Path,
-    root: Root,
-    mut on_leaf: impl FnMut(LeafIndex, &CanonicalLeaf),
-) -> Result<Replayed, Failure> {
-    let mut replay = Replay::new(root);
-    let mut chunk = vec![0; verify::CHUNK_BYTES];
-    loop {
-        let read = file.read(&mut chunk).map_err(|error| Failure::file(path, error))?;
-        if read == 0 {
-            break;
-        }
-        let bytes = chunk.get(..read).unwrap_or_default();
-        replay.push(bytes, &mut on_leaf).map_err(|error| refused(path, &error))?;
-    }
-    replay.finish(verify::latest()?).map_err(|error| refused(path, &error))
-}
-
-fn refused(path: &Path, error: &ReplayError) -> Failure {
-    match error {
-        ReplayError::Export(refused) => verify::bad_entry(path, refused),
-        ReplayError::Ledger { index, .. } => Failure::unverified(chain(error)).with("entry", index),
-    }
 }

@@ -1,33 +1,25 @@
 //! `log verify`: verifies an export, a certificate or an evidence file offline.
 
 mod evidence;
-mod signatures;
 
 use std::io::Read;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
-use quorate_attest::certificate::{Trusted, verify_certificate};
 use quorate_attest::charter::Charter;
-use quorate_attest::export::{ExportRefused, ExportVerifier, Root, VerifiedExport};
+use quorate_attest::export::{Root, VerifiedExport};
 use quorate_attest::id::CharterId;
-use quorate_attest::leaf::{CanonicalLeaf, LeafKind};
-use quorate_attest::log_time::{CosignTime, Span};
-use quorate_attest::number::LeafIndex;
-use quorate_attest::signed::Signed;
+use quorate_attest::leaf::LeafKind;
+use quorate_ops::audit;
+use quorate_ops::evidence::file::{FILE_BYTES_MAX, File};
+use quorate_ops::failure::Failure;
+use quorate_ops::files::read_charter;
 use serde::Serialize;
 
-use crate::command::Env;
-use crate::evidence::file::{FILE_BYTES_MAX, File};
-use crate::exit::Exit;
-use crate::failure::{Failure, chain};
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::{Paper, Tone, View};
-use crate::{Done, clock, files};
 
-use self::signatures::Checkers;
-
-/// The size of one read.
-pub(super) const CHUNK_BYTES: usize = 64 * 1024;
 /// The start of a tlog-proof file.
 const PROOF_HEADER: &[u8] = b"c2sp.org/tlog-proof@v1\n";
 
@@ -145,7 +137,7 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> Done {
         Some(path) => Some(read_charter(&path)?),
         None => None,
     };
-    let mut file = open(&args.file)?;
+    let mut file = audit::open(&args.file)?;
     let mut begin = vec![0; PROOF_HEADER.len()];
     let read = fill(&mut file, &mut begin).map_err(|error| Failure::file(&args.file, error))?;
     begin.truncate(read);
@@ -179,25 +171,10 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> Done {
     }
     let root = charter.as_ref().map_or(Root::OwnCharter, |charter| Root::Pinned(charter.id()));
     let mut counts = Counts::default();
-    let verified = stream(file, &begin, &args.file, root, |_, leaf| counts.note(leaf.kind()))?;
+    let verified =
+        audit::verify_export(file, &begin, &args.file, root, |_, leaf| counts.note(leaf.kind()))?;
     env.printer.print(&log_view(&verified, root, &counts))?;
     Ok(Exit::Ok)
-}
-
-/// Reads a signed charter. Its signatures are not checked, because the caller trusts the file.
-pub(crate) fn read_charter(path: &Path) -> Result<Charter, Failure> {
-    let bytes = files::read_note(path)?;
-    Signed::<Charter>::parse(&bytes).map(|signed| signed.statement).map_err(|error| {
-        Failure::usage(format!("{}: is not a signed charter: {}", path.display(), chain(&error)))
-    })
-}
-
-pub(super) fn open(path: &Path) -> Result<Box<dyn Read>, Failure> {
-    if path.as_os_str() == "-" {
-        return Ok(Box::new(std::io::stdin()));
-    }
-    let file = std::fs::File::open(path).map_err(|error| Failure::file(path, error))?;
-    Ok(Box::new(file))
 }
 
 /// Reads until the buffer is full or the file ends.
@@ -210,55 +187,6 @@ fn fill(file: &mut impl Read, buffer: &mut [u8]) -> std::io::Result<usize> {
         }
     }
     Ok(at)
-}
-
-/// Verifies an export in bounded memory. `on_leaf` sees entries before their signatures are
-/// checked, so its results are valid only if this function succeeds.
-fn stream(
-    mut file: impl Read,
-    begin: &[u8],
-    path: &Path,
-    root: Root,
-    mut on_leaf: impl FnMut(LeafIndex, &CanonicalLeaf),
-) -> Result<VerifiedExport, Failure> {
-    let mut verifier = ExportVerifier::deferring_signatures(root);
-    let mut checkers = Checkers::start();
-    let mut judged = verifier.push(begin, &mut on_leaf);
-    let mut chunk = vec![0; CHUNK_BYTES];
-    while judged.is_ok() {
-        let read = file.read(&mut chunk).map_err(|error| Failure::file(path, error))?;
-        if read == 0 {
-            break;
-        }
-        judged = verifier.push(chunk.get(..read).unwrap_or_default(), &mut on_leaf);
-        if !checkers.give(verifier.take_signatures()) {
-            break;
-        }
-    }
-    // An entry with an invalid signature precedes the one that was validated last.
-    if let Some(refused) = checkers.first_false() {
-        return Err(bad_entry(path, &refused));
-    }
-    let latest = latest()?;
-    judged.and_then(|()| verifier.finish(latest)).map_err(|refused| bad_entry(path, &refused))
-}
-
-/// Returns the latest acceptable cosignature time, allowing for coordinators' clocks that are
-/// slightly ahead.
-pub(crate) fn latest() -> Result<CosignTime, Failure> {
-    Ok(clock::now()?.saturating_add(Span::from_secs(10)).to_cosign_time())
-}
-
-/// Builds a failure with exit code 3 that names the entry, or the file if it is not an export.
-pub(super) fn bad_entry(path: &Path, error: &ExportRefused) -> Failure {
-    if matches!(error, ExportRefused::Header { .. }) {
-        return Failure::unverified(format!("{}: {error}", path.display()));
-    }
-    let failure = Failure::unverified(chain(error));
-    match error.entry() {
-        Some(index) => failure.with("entry", index),
-        None => failure,
-    }
 }
 
 /// The numbers of leaves in an export, by kind.
@@ -315,11 +243,7 @@ fn log_view(verified: &VerifiedExport, root: Root, counts: &Counts) -> LogView {
 }
 
 fn certificate(bytes: &[u8], charter: Charter) -> Result<CertificateView, Failure> {
-    let now = clock::now()?;
-    let verified = verify_certificate(bytes, &Trusted::pin(charter), now).map_err(|error| {
-        Failure::unverified(format!("step {}: {}", error.step(), chain(&error)))
-            .with("step", error.step())
-    })?;
+    let verified = audit::verify_certificate(bytes, charter)?;
     let decision = &verified.decision;
     let last = |name: &quorate_attest::id::KeyName| crate::view::last(name.as_str()).to_owned();
     Ok(CertificateView {

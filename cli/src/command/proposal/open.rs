@@ -9,22 +9,23 @@ use quorate_attest::shell;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::Verdict;
 use quorate_node::adapters::carrier_of;
+use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::proposal::declare::{DeclareOptions, add_default_method};
+use quorate_ops::proposal::preflight::DryRun;
+use quorate_ops::proposal::{Draft, executors, fetch, open_draft, step};
+use quorate_ops::session::Session;
+use quorate_ops::signing::{Signer, sentence};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{
     Assessment, Expectations, ListFactsRequest, OpenProposalRequest, OpenProposalResponse,
     ProposalState, Refusal, SubmitVoteRequest,
 };
 
-use super::declare::{DeclareArgs, add_default_method};
-use super::preflight::DryRun;
-use super::{CreateArgs, Draft, open_draft, wait_for};
-use crate::Done;
-use crate::command::{Env, vote};
+use super::{CreateArgs, wait_for};
+use crate::command::vote;
 use crate::confirm::{Danger, Question};
-use crate::connect::Session;
-use crate::exit::Exit;
-use crate::failure::{Failure, LocalReason};
-use crate::signing::{Signer, sentence};
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::view::{next_votes, progress, short};
 
 /// Returns the danger level of a class.
@@ -85,9 +86,15 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> Done {
     let signer = signer.transpose()?;
     let declare = declared(&args, &session, &charter).await?;
     let draft = draft(&args, &declare, &session, &charter)?;
-    let mut draft = args.rung.climb(draft, &session, &charter).await?;
+    let mut draft = match &args.rung.playbook {
+        Some(path) => {
+            step::apply(draft, path, args.rung.step.as_deref(), &session, &charter).await?
+        }
+        None => draft,
+    };
     add_default_method(&mut draft, &charter);
-    let draft = super::executors::choose(draft, &session, &charter, &env.printer).await?;
+    let warn = |warning: String| env.printer.explain(format!("warning: {warning}"));
+    let draft = executors::choose(draft, &session, &charter, warn).await?;
     let (proposal, dry_run, mut assessed) =
         assess(draft, proposer, &args, &session, &charter, env).await?;
     let is_binding = preflight::is_required(&charter, &proposal);
@@ -175,7 +182,8 @@ async fn assess(
     if !args.mutation.dry_run && proposal.kind.class() != Class::Irreversible {
         return Ok((proposal, DryRun::default(), assessed));
     }
-    let dry_run = DryRun::ask(session, charter, &proposal, env).await?;
+    let dry_run =
+        DryRun::ask(session, charter, &proposal, |text| env.printer.explain(text)).await?;
     if is_binding && proposal.params(ACCEPT_LOSS_PARAM).next().is_none() {
         draft.params.extend(dry_run.loss().map(AcceptedLoss::UpTo).map(loss_param).transpose()?);
     }
@@ -212,7 +220,7 @@ pub(super) async fn approve(
         Ok::<_, Failure>(session.client.submit_vote(request).await?.tally)
     };
     let voted = voting.await;
-    if let Ok((_, shown)) = super::statement(session, &id).await {
+    if let Ok((_, shown)) = fetch(session, &id).await {
         response.proposal = Some(shown);
     }
     match voted {
@@ -237,16 +245,17 @@ async fn declared(
     args: &CreateArgs,
     session: &Session,
     charter: &quorate_attest::charter::Charter,
-) -> Result<DeclareArgs, Failure> {
-    if !args.declare.needs_facts() {
-        return Ok(args.declare.clone());
+) -> Result<DeclareOptions, Failure> {
+    let declare = args.declare.options();
+    if !declare.needs_facts() {
+        return Ok(declare);
     }
     let request = ListFactsRequest {
         cluster: session.cluster(args.cluster.as_ref(), charter)?.to_string(),
         consistency: session.consistency,
         ..ListFactsRequest::default()
     };
-    args.declare.looked_up(&session.client.list_facts(request).await?.facts)
+    declare.looked_up(&session.client.list_facts(request).await?.facts)
 }
 
 /// Returns warnings for parameters that the cluster's adapter needs and that are missing. They are
@@ -272,7 +281,7 @@ fn not_said(
 
 fn draft(
     args: &CreateArgs,
-    declare: &DeclareArgs,
+    declare: &DeclareOptions,
     session: &Session,
     charter: &quorate_attest::charter::Charter,
 ) -> Result<Draft, Failure> {
@@ -332,7 +341,27 @@ fn exit_of(assessment: Option<&Assessment>) -> Exit {
 }
 
 fn refusal_exit(refusal: &Refusal) -> Exit {
-    ErrorCode::from_reason(&refusal.reason).map_or(Exit::Precondition, |code| code.exit().into())
+    ErrorCode::from_reason(&refusal.reason).map_or(Exit::Precondition, Exit::from)
+}
+
+/// Tells the proposer or approver of a declaration what its attestations promise.
+pub(in crate::command) fn warn_of_attestations(
+    proposal: &quorate_attest::proposal::Proposal,
+    env: &Env,
+) {
+    use quorate_attest::declaration::{Declaration, How};
+    let attested = Declaration::hows(proposal).filter(|(_, how)| matches!(how, How::Attest(_)));
+    let members: Vec<String> = attested.map(|(member, _)| member.to_string()).collect();
+    if !members.is_empty() {
+        env.printer.explain(format!(
+            "You attest that these members are stopped: {}. That must stay true until the survivor \
+             has started.",
+            members.join(", ")
+        ));
+        env.printer.explain(
+            "A paused member or host is not stopped: it resumes without passing its gate.",
+        );
+    }
 }
 
 #[cfg(test)]

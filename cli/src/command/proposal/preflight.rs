@@ -1,190 +1,22 @@
-//! Fetching the executors' preflights: a dry run before a proposal is opened, the binding one after.
+//! Printing of the executors' preflights.
 
 use std::time::Duration;
 
-use quorate_attest::charter::Charter;
-use quorate_attest::preflight::{self, AcceptedLoss, Loss, Preflight, Purpose, REQUEST_CHECK};
+use quorate_attest::preflight::{self, AcceptedLoss, Purpose};
 use quorate_attest::proposal::Proposal;
-use quorate_attest::signed::Signed;
-use quorate_attest::text::Statement;
-use quorate_proto::client::{CallError, Route};
-use quorate_proto::error_code::ErrorCode;
-use quorate_proto::pb::v1::{self as pb, AgentState, ProposalState, RunPreflightRequest};
+use quorate_ops::failure::Failure;
+use quorate_ops::proposal::fetch;
+use quorate_ops::proposal::preflight::{LOOK, verified};
+use quorate_ops::session::Session;
+use quorate_proto::pb::v1 as pb;
+use quorate_proto::pb::v1::ProposalState;
 use tokio::time::Instant;
 
-use crate::command::Env;
-use crate::connect::Session;
-use crate::failure::Failure;
-use crate::view::{self, last};
+use crate::env::Env;
+use crate::view;
 
-/// The interval between two requests for the results.
-const LOOK: Duration = Duration::from_millis(150);
-/// The time to wait for an agent that is not live, which may be starting or reconnecting.
-const SILENT_MAX: Duration = Duration::from_secs(3);
-/// The time to wait for a live agent: its adapter's limit of 120 s, and some more.
-const LIVE_MAX: Duration = Duration::from_secs(135);
 /// The time that a vote waits for the preflight of an open proposal.
 const BEFORE_VOTE_MAX: Duration = Duration::from_secs(15);
-/// The time after which a wait is announced.
-const ANNOUNCE_AFTER: Duration = Duration::from_secs(2);
-
-/// The results of a dry run.
-#[derive(Debug, Default)]
-pub(super) struct DryRun {
-    results: Vec<Signed<Preflight>>,
-    /// One sentence for each executor without a result, with the cause and the next step.
-    pub(super) missing: Vec<String>,
-}
-
-impl DryRun {
-    /// Asks the executors through the coordinators, and waits for those that are live.
-    pub(super) async fn ask(
-        session: &Session,
-        charter: &Charter,
-        proposal: &Proposal,
-        env: &Env,
-    ) -> Result<Self, Failure> {
-        let request = RunPreflightRequest { proposal: proposal.text().into_bytes() };
-        let (began, mut is_announced) = (Instant::now(), false);
-        let mut heard = began;
-        let mut dry_run = Self::default();
-        loop {
-            let answer = match session.client.run_preflight(Route::Any, request.clone()).await {
-                Ok(answer) => answer,
-                Err(error) if !charter.is_v2() || matches!(error, CallError::Refused(_)) => {
-                    let missing =
-                        format!("no preflight: the coordinators cannot run one ({error})");
-                    return Ok(Self { missing: vec![missing], ..dry_run });
-                }
-                Err(error) => return Err(error.into()),
-            };
-            let has = |results: &[Signed<Preflight>], agent: &str| {
-                results.iter().any(|signed| signed.statement.agent.as_str() == agent)
-            };
-            for run in &answer.runs {
-                if let Some(shown) = &run.preflight
-                    && !has(&dry_run.results, &run.agent)
-                {
-                    dry_run.results.push(verified(shown, charter, proposal, Purpose::DryRun)?);
-                }
-            }
-            let waiting: Vec<&pb::DryRun> =
-                answer.runs.iter().filter(|run| !has(&dry_run.results, &run.agent)).collect();
-            if waiting.iter().any(|run| run.agent_state() == AgentState::Live) {
-                heard = Instant::now();
-            } else if !waiting.is_empty() {
-                // The agent may reach another coordinator.
-                session.client.avoid(answer.coordinator_id);
-            }
-            if waiting.is_empty() || heard.elapsed() >= SILENT_MAX || began.elapsed() >= LIVE_MAX {
-                dry_run.missing = waiting.into_iter().map(why_missing).collect();
-                return Ok(dry_run);
-            }
-            if !is_announced && heard.duration_since(began) >= ANNOUNCE_AFTER {
-                is_announced = true;
-                env.printer.explain("waiting for the executor's preflight (at most 2m15s)");
-            }
-            tokio::time::sleep(LOOK).await;
-        }
-    }
-
-    /// Returns the sum of the executors' estimates of their work, which may run in series.
-    pub(super) fn estimate(&self) -> quorate_attest::log_time::Span {
-        let estimates = self.results.iter().filter_map(|signed| signed.statement.estimate);
-        let sum = estimates.fold(0, |sum: u64, estimate| sum.saturating_add(estimate.get()));
-        quorate_attest::log_time::Span::from_millis(sum)
-    }
-
-    /// Returns the loss that the executors found; none if none of them discards data.
-    pub(super) fn loss(&self) -> Option<Loss> {
-        self.results.iter().filter_map(|signed| signed.statement.loss).reduce(Loss::or)
-    }
-
-    /// Returns the results, evaluated against the loss that `proposal` accepts.
-    pub(super) fn shown(&self, charter: &Charter, proposal: &Proposal) -> Vec<pb::Preflight> {
-        let is_binding = preflight::is_required(charter, proposal);
-        let accepted = if is_binding { AcceptedLoss::of(proposal) } else { AcceptedLoss::Any };
-        self.results.iter().map(|signed| pb::Preflight::evaluated(signed, accepted)).collect()
-    }
-
-    /// Returns the reasons for which the opened proposal would wait for its own preflight.
-    pub(super) fn blocks(&self, proposal: &Proposal) -> Vec<pb::Refusal> {
-        let accepted = AcceptedLoss::of(proposal);
-        let failed = self.results.iter().filter_map(|signed| {
-            let failure = signed.statement.permits(accepted).err()?;
-            let agent = last(signed.statement.agent.as_str());
-            Some(format!(
-                "the preflight by {agent} failed: {failure}; nothing is decided until it passes. \
-                 The agent repeats it while the proposal is open"
-            ))
-        });
-        let refusal = |message| pb::Refusal {
-            reason: ErrorCode::RuleRefused.reason().to_owned(),
-            rule: "preflight".to_owned(),
-            message,
-            ..pb::Refusal::default()
-        };
-        failed.chain(self.missing.iter().cloned()).map(refusal).collect()
-    }
-
-    /// Refuses a proposal whose preflight cannot pass, however long it stays open.
-    pub(super) fn check(&self, proposal: &Proposal) -> Result<(), Failure> {
-        let refused = |agent: &str, cause: String| {
-            let message = format!("the preflight by {} failed: {cause}", last(agent));
-            Failure::known(ErrorCode::RuleRefused, message)
-                .with("rule", "preflight")
-                .with("agent", agent)
-        };
-        let accepted = AcceptedLoss::of(proposal);
-        for Signed { statement, .. } in &self.results {
-            let agent = statement.agent.as_str();
-            if let Some(check) = statement.unmet().find(|check| check.name == REQUEST_CHECK) {
-                let help = "correct the target and parameters, or the agent's configuration";
-                return Err(refused(agent, check.fact.clone()).help(help));
-            }
-            if let Ok(()) = statement.permits(AcceptedLoss::Any)
-                && let (Err(failure), Some(loss)) = (statement.permits(accepted), statement.loss)
-            {
-                let help = format!("choose another survivor, or give --accept-loss {loss}");
-                return Err(refused(agent, failure.to_string()).with("loss", loss).help(help));
-            }
-        }
-        Ok(())
-    }
-}
-
-fn why_missing(run: &pb::DryRun) -> String {
-    let agent = last(&run.agent);
-    let why = match run.agent_state() {
-        AgentState::Live => "it did not answer in time; read its log",
-        AgentState::Silent => "it is silent; start it with `quorate agent run`",
-        AgentState::Unspecified => {
-            "it has not checked in; start it with `quorate agent run`, or upgrade it if it runs"
-        }
-    };
-    format!("no preflight by agent {agent}: {why}")
-}
-
-/// Parses the note of `shown`, and verifies that an executor signed it for this proposal.
-fn verified(
-    shown: &pb::Preflight,
-    charter: &Charter,
-    proposal: &Proposal,
-    purpose: Purpose,
-) -> Result<Signed<Preflight>, Failure> {
-    let fits = |signed: &Signed<Preflight>| {
-        let statement = &signed.statement;
-        (statement.proposal, statement.purpose) == (proposal.id(), purpose)
-            && proposal.executor.contains(&statement.agent)
-            && signed.is_genuine(charter)
-    };
-    Signed::parse(&shown.note).ok().filter(fits).ok_or_else(|| {
-        Failure::unverified(
-            "the coordinator sent a preflight that no executor signed for this proposal",
-        )
-        .help("ask another coordinator with --endpoints")
-    })
-}
 
 /// Shows the preflights of an open proposal before a vote on it, and waits briefly for missing ones.
 pub(in crate::command) async fn show_before_vote(
@@ -210,7 +42,7 @@ pub(in crate::command) async fn show_before_vote(
     }
     while is_pending(&shown) && Instant::now() < end {
         tokio::time::sleep(LOOK).await;
-        (_, shown) = super::statement(session, &shown.id).await?;
+        (_, shown) = fetch(session, &shown.id).await?;
     }
     if !is_open(&shown) {
         return Ok(());

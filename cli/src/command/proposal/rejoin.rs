@@ -1,22 +1,15 @@
 //! `proposal create rejoin`: a `readmit` with `method join`, whose parameters are filled in.
 
-use std::time::Duration;
-
 use clap::Args;
 use quorate_attest::remediation::Kind;
-use quorate_node::observe::PLACE_FACT;
-use quorate_proto::error_code::ErrorCode;
-use tokio::time::Instant;
+use quorate_ops::failure::Failure;
+use quorate_ops::proposal::place::{SEAT_KEYS, add_seat, reported, typed};
 
 use super::CreateArgs;
-use crate::command::Env;
-use crate::failure::Failure;
+use crate::env::Env;
 
 /// The word that stands for `readmit` with `method join`.
 pub(super) const REJOIN: &str = "rejoin";
-/// How long an agent that was just started may take to report its place.
-pub(super) const PATIENCE: Duration = Duration::from_secs(15);
-pub(super) const POLL: Duration = Duration::from_millis(250);
 
 /// The place of a member that comes back.
 #[derive(Debug, Args)]
@@ -55,7 +48,7 @@ pub(super) async fn complete(mut args: CreateArgs, env: &Env) -> Result<CreateAr
     };
     add(&mut args.params, "member", &member)?;
     if ["host", "directory"].iter().any(|key| typed(&args.params, key).is_none()) {
-        let place = reported(&args, &member, env).await?;
+        let place = reported(&env.session()?, args.cluster.as_ref(), &member).await?;
         for (key, value) in ["host", "directory"].into_iter().zip(place) {
             if typed(&args.params, key).is_none() {
                 add(&mut args.params, key, &value)?;
@@ -63,10 +56,6 @@ pub(super) async fn complete(mut args: CreateArgs, env: &Env) -> Result<CreateAr
         }
     }
     Ok(args)
-}
-
-pub(super) fn typed<'a>(params: &'a [String], key: &str) -> Option<&'a str> {
-    params.iter().find_map(|param| param.strip_prefix(key)?.strip_prefix('='))
 }
 
 fn add(params: &mut Vec<String>, key: &str, value: &str) -> Result<(), Failure> {
@@ -81,45 +70,14 @@ fn add(params: &mut Vec<String>, key: &str, value: &str) -> Result<(), Failure> 
     Ok(())
 }
 
-/// Waits for the host and the directory that the member's agent reports. The agent checks both again
-/// before it acts, so a wrong answer here cannot start the member elsewhere.
-async fn reported(args: &CreateArgs, member: &str, env: &Env) -> Result<Vec<String>, Failure> {
+/// Adds the seat's parameters that were not typed.
+pub(super) async fn complete_seat(mut args: CreateArgs, env: &Env) -> Result<CreateArgs, Failure> {
+    let is_reseat = typed(&args.params, "method").is_none_or(|method| method == "reseat");
+    let is_typed = SEAT_KEYS.iter().all(|key| typed(&args.params, key).is_some());
+    if args.kind != Kind::DeclareDead || args.declare.dead.is_empty() || !is_reseat || is_typed {
+        return Ok(args);
+    }
     let session = env.session()?;
-    let charter = session.charter().await?;
-    let cluster = session.cluster(args.cluster.as_ref(), &charter)?;
-    let Some(agent) = charter.agents(&cluster).find(|line| line.member.as_str() == member) else {
-        return Err(Failure::usage(format!("{cluster} has no member {member} with an agent"))
-            .known_as(ErrorCode::UnknownTarget)
-            .with("name", member)
-            .help("quorate agent list"));
-    };
-    if !charter.is_v2() {
-        return Err(Failure::usage(
-            "agents report their host and directory only under a charter with `rule * version 2`: \
-             add --host and --directory",
-        ));
-    }
-    let end = Instant::now() + PATIENCE;
-    loop {
-        let facts = session.newest_facts(cluster.as_str(), agent.key.name().as_str()).await?;
-        let is_late = Instant::now() >= end;
-        // An idle agent does not repeat itself, so an old report is used if no newer one comes.
-        let place =
-            facts.into_iter().find(|fact| fact.key == PLACE_FACT && (fact.fresh || is_late));
-        match place.filter(|place| place.values.len() == 2) {
-            Some(place) => return Ok(place.values),
-            None if is_late => break,
-            None => tokio::time::sleep(POLL).await,
-        }
-    }
-    let message = format!(
-        "the agent of {member} reported no host and data directory within {} s: it is not running, \
-         its configuration has no [gate] directory, or {member} is up and needs no rejoin",
-        PATIENCE.as_secs()
-    );
-    let help = format!(
-        "on the host of {member}: quorate agent run --config agent.toml (on a new host, first: \
-         quorate agent enrol --new-journal agent.toml); or add --host and --directory"
-    );
-    Err(Failure::known(ErrorCode::StaleEvidence, message).with("member", member).help(help))
+    add_seat(&session, args.cluster.as_ref(), &args.declare.dead, &mut args.params).await?;
+    Ok(args)
 }

@@ -6,23 +6,20 @@ use std::time::Duration;
 use clap::Args;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, MemberId, Sentence};
-use quorate_attest::proposal::PLANNED_PARAM;
-use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::text::Statement as _;
-use quorate_node::observe::STOPPED_FACT;
-use quorate_proto::pb::v1::{GetStatusRequest, MemberState, MemberStatus, OpenProposalRequest};
+use quorate_ops::failure::Failure;
+use quorate_ops::proposal::{open_draft, restart};
+use quorate_ops::session::Session;
+use quorate_ops::signing::{Signer, sentence};
+use quorate_proto::pb::v1::OpenProposalRequest;
 
-use super::{Draft, open, open_draft, wait_for};
-use crate::Done;
+use super::{open, wait_for};
 use crate::args::Confirmation;
-use crate::command::Env;
 use crate::confirm::{Danger, Question};
-use crate::connect::Session;
-use crate::exit::Exit;
-use crate::failure::Failure;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output::time::parse_span;
-use crate::signing::{Signer, sentence};
 use crate::view::{next_votes, short};
 
 /// Arguments of `restart`.
@@ -111,47 +108,10 @@ fn names(members: &[MemberId]) -> String {
 impl Rollout<'_> {
     /// Returns the members in the order of their restarts. All are checked before the first one stops.
     async fn members(&self, charter: &Charter) -> Result<Vec<MemberId>, Failure> {
-        let (session, cluster) = (&self.session, self.cluster.as_str());
-        let request = GetStatusRequest { consistency: session.consistency, with_hashes: false };
-        let clusters = session.client.get_status(request).await?.clusters;
-        let found = clusters.into_iter().find(|it| it.name == cluster);
-        let mut all = found.map(|it| it.members).unwrap_or_default();
-        let facts = session.newest_facts(cluster, "").await?;
-        let obstacle = |it: &MemberStatus| {
-            let mut stops = facts.iter().filter(|fact| fact.key == STOPPED_FACT);
-            if !it.tombstoned_by.is_empty() || it.removed {
-                Some("is dead or removed; `quorate proposal create rejoin` brings it back")
-            } else if stops.any(|fact| fact.values.first() == Some(&it.member)) {
-                Some("is held; run `quorate agent release` on its host")
-            } else {
-                it.agent.is_empty().then_some("has no agent that could restart it")
-            }
-        };
-        let mut members = self.args.members.clone();
-        for (at, member) in members.iter().enumerate() {
-            let why = match all.iter().find(|it| it.member == member.as_str()) {
-                None => Some("is not a member of this cluster; `quorate status` lists them"),
-                Some(_) if members[..at].contains(member) => Some("is named twice"),
-                Some(status) => obstacle(status),
-            };
-            if let Some(why) = why {
-                return Err(Failure::usage(format!("nothing was restarted: {member} {why}")));
-            }
-        }
-        if self.args.all {
-            // The floors may refuse a healthy member while another one is failing.
-            all.sort_by_key(|it| it.health() == MemberState::Up);
-            for status in &all {
-                match obstacle(status) {
-                    Some(why) => self.env.printer.say(format!("skipped: {} {why}", status.member)),
-                    None => members.extend(status.member.parse::<MemberId>().ok()),
-                }
-            }
-        }
-        if members.is_empty() {
-            return Err(Failure::usage(format!("{cluster} has no member in service"))
-                .help("quorate status"));
-        }
+        let skipped =
+            |member: &str, why: &str| self.env.printer.say(format!("skipped: {member} {why}"));
+        let named = (!self.args.all).then_some(self.args.members.as_slice());
+        let members = restart::order(&self.session, &self.cluster, named, skipped).await?;
         if !charter.is_v2() {
             self.env.printer.say(
                 "under rules version 1 each restart needs a second operator's vote, and waits for \
@@ -164,18 +124,7 @@ impl Rollout<'_> {
     /// Opens and approves the restart of one member, and waits for its outcome.
     async fn step(&self, member: &MemberId) -> Done {
         let Self { args, env, session, signer, .. } = self;
-        let invalid = |_| Failure::usage(format!("{member} cannot be a target"));
-        let draft = Draft {
-            kind: Kind::Restart,
-            target: format!("member:{member}").parse().map_err(invalid)?,
-            cluster: self.cluster.clone(),
-            reason: self.reason.clone(),
-            incident: None,
-            params: format!("{PLANNED_PARAM} yes").parse().into_iter().collect(),
-            executors: Vec::new(),
-            evidence: Vec::new(),
-            expires: Some(args.expires),
-        };
+        let draft = restart::draft(&self.cluster, member, &self.reason, args.expires)?;
         // An amendment may have taken effect since the last step.
         let charter = session.charter().await?;
         let proposal = open_draft(draft, &charter, open::proposer(session)?)?;

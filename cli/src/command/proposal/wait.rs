@@ -5,6 +5,9 @@ use std::time::Duration;
 
 use quorate_attest::shell;
 use quorate_attest::terminal::escape;
+use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::proposal::successor::Successor;
+use quorate_ops::session::Session;
 use quorate_proto::client::CallError;
 use quorate_proto::pb::v1::watch_proposals_response::Event;
 use quorate_proto::pb::v1::{
@@ -13,12 +16,8 @@ use quorate_proto::pb::v1::{
 };
 use tokio::time::Instant;
 
-use super::successor::Successor;
-use crate::Done;
-use crate::command::Env;
-use crate::connect::Session;
-use crate::exit::Exit;
-use crate::failure::{Failure, LocalReason};
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 use crate::output;
 use crate::output::time::{now_ms, span};
 use crate::view::{decision_outcome, ms, progress, short, word};

@@ -1,10 +1,10 @@
 //! A member double-signs and is banned; the ban of a second one has to wait for the budget.
 
+use quorate_ops::failure::Failure;
 use quorate_proto::pb::v1::{Proposal, ProposalState};
 use serde_json::json;
 
 use super::{SURVIVOR, Scenario};
-use crate::failure::Failure;
 use crate::output::time::{now_ms, rfc3339, span};
 use crate::view::ms;
 
@@ -29,7 +29,10 @@ impl Scenario<'_> {
         );
         self.narrator.say("lie", &text)?;
         let (target, file) = (format!("member:{member}"), format!("{member}-votes.json"));
-        crate::files::create(&self.cluster.root.join(&file), json!(votes).to_string().as_bytes())?;
+        quorate_ops::files::create(
+            &self.cluster.root.join(&file),
+            json!(votes).to_string().as_bytes(),
+        )?;
         let identity = format!("agent-{SURVIVOR}");
         self.propose(&["evidence", "submit", &target, &file, "--identity", &identity]).await
     }

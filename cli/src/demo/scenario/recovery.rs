@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
+use quorate_ops::failure::{Failure, chain};
 use serde_json::json;
 
 use super::{PRIMARY, SURVIVOR, Scenario, require};
 use crate::demo::cluster::failed;
 use crate::demo::deployment::{CLUSTER, OPERATORS};
 use crate::demo::narrator::list;
-use crate::failure::{Failure, chain};
 use crate::output::time::{now_ms, span};
 use crate::view::{last, ms, short};
 

@@ -1,9 +1,9 @@
 //! The primary gets stuck, and the agents force a view change without an operator.
 
+use quorate_ops::failure::Failure;
 use serde_json::json;
 
 use super::{PRIMARY, SURVIVOR, Scenario};
-use crate::failure::Failure;
 
 const KIND: &str = "force-view-change";
 

@@ -7,16 +7,15 @@ use std::time::{Duration, Instant};
 
 use base64ct::{Base64, Encoding as _};
 use clap::Args;
+use quorate_ops::failure::{Failure, LocalReason};
 use quorate_proto::file;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::replica::{Status, Vote, read_blocks};
 use super::server::{put, status};
-use crate::Done;
-use crate::command::Env;
-use crate::exit::Exit;
-use crate::failure::{Failure, LocalReason};
+use crate::env::Env;
+use crate::exit::{Done, Exit};
 
 /// The longest wait for a new block after an action.
 const VERIFY: Duration = Duration::from_secs(60);
@@ -59,7 +58,7 @@ pub(crate) fn run(args: &AdapterArgs, env: &Env) -> Done {
     let input = input.map_err(|why| failed(format!("standard input: {why}")))?;
     let request =
         serde_json::from_slice(&input).map_err(|why| failed(format!("request: {why}")))?;
-    crate::command::block_on(async {
+    crate::env::block_on(async {
         let answer = answer(args, &request).await.map_err(failed)?;
         env.printer.raw(answer.to_string().as_bytes())?;
         Ok(Exit::Ok)

@@ -157,7 +157,7 @@ impl Replica {
         if data.join("settings").exists() {
             settings = read_settings(data)?;
         } else {
-            crate::files::random(&mut settings.secret)
+            quorate_ops::files::random(&mut settings.secret)
                 .map_err(|failure| io::Error::other(failure.message.clone()))?;
         }
         settings.single |= single;

@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use quorate_ops::failure::{Failure, LocalReason};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
@@ -21,9 +22,8 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, timeout};
 
 use super::replica::{Replica, Status};
-use crate::Done;
 use crate::demo::process;
-use crate::failure::{Failure, LocalReason};
+use crate::exit::Done;
 
 const TICK: Duration = Duration::from_millis(200);
 /// The timeout of one HTTP request.
@@ -63,7 +63,7 @@ fn parse_peer(text: &str) -> Result<(String, SocketAddr), &'static str> {
 /// Runs the member until it is killed.
 pub(crate) fn run(args: &MemberArgs) -> Done {
     process::exit_with(args.leash);
-    crate::command::block_on(async {
+    crate::env::block_on(async {
         serve(args).await.map_err(|error| {
             let message = format!("member {} at {}: {error}", args.name, args.listen);
             Failure::local(LocalReason::DemoFailed, message)

@@ -3,14 +3,12 @@
 use std::path::Path;
 
 use quorate_attest::charter::Charter;
+use quorate_ops::evidence::check;
+use quorate_ops::evidence::check::Checked;
+use quorate_ops::evidence::file::OutcomeTold;
+use quorate_ops::failure::Failure;
 use serde::Serialize;
 
-use super::latest;
-use crate::clock;
-use crate::evidence::check::{Checked, Trust, check};
-use crate::evidence::file::{File, OutcomeTold};
-use crate::evidence::known::{self, Reader};
-use crate::failure::Failure;
 use crate::output::{Paper, Tone, View};
 
 /// The checks that need the whole log.
@@ -80,27 +78,7 @@ pub(super) fn verify(
     charter: Charter,
     log: Option<&Path>,
 ) -> Result<EvidenceView, Failure> {
-    let trust = match log {
-        None => Trust::Charter(Box::new(charter)),
-        Some(path) => {
-            let file = File::from_bytes(bytes)?;
-            let wrong = |error: &dyn std::fmt::Display| Failure::unverified(error.to_string());
-            let cluster = file.cluster.parse().map_err(|error| wrong(&error))?;
-            let incident = file.incident.parse().map_err(|error| wrong(&error))?;
-            let reader = Reader::new(cluster, incident);
-            Trust::Log(Box::new(known::read(path, reader, charter.id(), latest()?)?))
-        }
-    };
-    let checked = check(bytes, &trust, clock::now()?)?;
-    if let Some(other) = &checked.closed_with_other {
-        let named = other.file.map_or_else(|| "none".to_owned(), |file| file.to_string());
-        let what = format!(
-            "leaf {} of the log closed the incident with a different file than this one, {}: \
-                 {named}",
-            other.index, checked.digest
-        );
-        return Err(Failure::unverified(what).with("where", "the whole file"));
-    }
+    let checked = check::verify(bytes, charter, log)?;
     Ok(view(checked, log.is_some()))
 }
 
@@ -134,7 +112,7 @@ fn view(checked: Checked, with_log: bool) -> EvidenceView {
 }
 
 /// Formats a decision as one line.
-fn told(one: &crate::evidence::file::DecisionTold) -> String {
+fn told(one: &quorate_ops::evidence::file::DecisionTold) -> String {
     let effects: Vec<String> = one
         .outcomes
         .iter()

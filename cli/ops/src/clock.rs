@@ -1,0 +1,36 @@
+//! This host's clock as log time. It sets the expiry of statements signed here, and is never used
+//! for validation.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use quorate_attest::log_time::LogTime;
+
+use crate::failure::Failure;
+
+/// Returns the current time.
+///
+/// # Errors
+/// The clock is before 2001, so every expiry would be refused.
+pub fn now() -> Result<LogTime, Failure> {
+    LogTime::new(now_ms()).map_err(|error| Failure::usage(format!("the clock is wrong: {error}")))
+}
+
+/// Returns the time `span` from now.
+///
+/// # Errors
+/// The clock is wrong, or the result is out of range.
+pub fn in_span(span: Duration) -> Result<LogTime, Failure> {
+    LogTime::new(now_ms().saturating_add(ms_of(span)))
+        .map_err(|error| Failure::usage(format!("the duration is too long: {error}")))
+}
+
+/// Returns the current time in milliseconds since 1970.
+pub fn now_ms() -> u64 {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
+    u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Converts a duration to whole milliseconds.
+pub fn ms_of(span: Duration) -> u64 {
+    u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}

@@ -1,0 +1,207 @@
+//! The description of a deployment, and the directory that `init` and the demo write for it.
+//!
+//! ```text
+//! config.toml                     contexts of the command line
+//! charter.leaf  ca.pem  ca.key    the root of trust; the authority of the TLS certificates
+//! operators/ID/                   key.pem (votes, charters) and a TLS identity, for one person
+//! coordinator-ID/                 coordinator.toml, cosign.pem, TLS, data/ with the three stores
+//! agent-ID/                       agent.toml, ADAPTER.toml, playbooks/, vote.pem, TLS, data/
+//! ```
+//!
+//! The operators' keys are generated here for convenience. Move each to its owner afterwards.
+
+mod address;
+mod charter;
+mod config;
+mod peer_statements;
+mod recovery_time;
+pub mod system;
+mod verify;
+mod warnings;
+mod write;
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+use quorate_attest::charter::{BudgetLine, ClassLine, RuleLine};
+use quorate_attest::id::{AdapterName, ClusterId, Domain, MemberId, NetworkName};
+use quorate_attest::log_time::Span;
+use quorate_node::playbook::Playbook;
+
+use address::is_same_host;
+pub use address::{HostPort, is_loopback, parse_host};
+pub use charter::{Budget, Policy, coordinator_threshold, faults_default};
+pub use recovery_time::RecoveryTime;
+pub use warnings::warning_lines;
+pub use write::{Written, enrol, write};
+
+/// The client port of the first coordinator on a host. Its peer port is the next one.
+pub const PORT_DEFAULT: u16 = 7700;
+
+/// The addresses of one coordinator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Addresses {
+    /// Its host, a name or an IP address.
+    pub host: String,
+    /// The port for clients, agents and browsers.
+    pub client_port: u16,
+    /// The port for the other coordinators.
+    pub peer_port: u16,
+}
+
+impl Addresses {
+    /// `host:port` for clients.
+    pub fn client(&self) -> String {
+        self.at(self.client_port).to_string()
+    }
+
+    /// `host:port` for the other coordinators.
+    pub fn peer(&self) -> String {
+        self.at(self.peer_port).to_string()
+    }
+
+    /// The socket to listen on: the host itself if it is an address, else every interface.
+    pub fn listen(&self, port: u16) -> SocketAddr {
+        self.at(port).listen()
+    }
+
+    fn at(&self, port: u16) -> HostPort {
+        HostPort { host: self.host.clone(), port }
+    }
+}
+
+/// Assigns two ports to each coordinator. Coordinators on the same host get consecutive pairs.
+pub fn addresses(hosts: &[String], count: u16, port: u16) -> Option<Vec<Addresses>> {
+    let mut all: Vec<Addresses> = Vec::new();
+    for at in 0..count {
+        let host = match hosts {
+            [one] => one,
+            several => several.get(usize::from(at))?,
+        };
+        let before = all.iter().filter(|other| is_same_host(&other.host, host)).count();
+        let client_port = port.checked_add(u16::try_from(before).ok()?.checked_mul(2)?)?;
+        let peer_port = client_port.checked_add(1)?;
+        all.push(Addresses { host: host.clone(), client_port, peer_port });
+    }
+    Some(all)
+}
+
+/// One guarded member.
+#[derive(Debug, Clone)]
+pub struct Member {
+    /// Its name, also its agent's id.
+    pub name: MemberId,
+    /// Its failure domain.
+    pub domain: Option<Domain>,
+    /// The addresses of its probes, one per line.
+    pub probe: String,
+    /// Its start command; empty if its agent cannot restart it.
+    pub command: Vec<String>,
+    /// Its pid file.
+    pub pid_file: PathBuf,
+    /// Its ban list, if it has one.
+    pub ban_list: Option<String>,
+    /// The tables for its system, if `init` knows that system.
+    pub include: Option<system::Include>,
+}
+
+/// A playbook that the charter pins and every agent gets a copy of.
+#[derive(Debug, Clone)]
+pub struct PinnedPlaybook {
+    /// The parsed playbook.
+    pub playbook: Playbook,
+    /// Its file name.
+    pub file: String,
+    /// The exact text whose digest is pinned.
+    pub text: String,
+}
+
+/// Raft's timeouts, in milliseconds.
+#[derive(Debug, Clone, Copy)]
+pub struct RaftTimes {
+    /// The interval between the leader's heartbeats.
+    pub heartbeat_ms: u64,
+    /// The minimum election timeout.
+    pub election_min_ms: u64,
+    /// The maximum election timeout.
+    pub election_max_ms: u64,
+}
+
+/// The agents' timeouts, in milliseconds.
+#[derive(Debug, Clone, Copy)]
+pub struct Patience {
+    /// The interval between probes.
+    pub probe_interval_ms: u64,
+    /// The timeout of one probe.
+    pub probe_timeout_ms: u64,
+    /// Probes that must fail in a row.
+    pub failures: u32,
+    /// The time for which an observation is valid.
+    pub freshness_ms: u64,
+    /// The time for which a restarted member must stay up.
+    pub stable_ms: u64,
+}
+
+impl Patience {
+    /// The defaults for real clusters.
+    pub const REAL: Patience = Patience {
+        probe_interval_ms: 1_000,
+        probe_timeout_ms: 5_000,
+        failures: 3,
+        freshness_ms: 15_000,
+        stable_ms: 30_000,
+    };
+}
+
+/// The description of a deployment, without its keys.
+#[derive(Debug, Clone)]
+pub struct Deployment {
+    /// The prefix of all its names.
+    pub network: NetworkName,
+    /// The guarded cluster.
+    pub cluster: ClusterId,
+    /// The cluster's adapter.
+    pub adapter: AdapterName,
+    /// Its members, one agent each.
+    pub members: Vec<Member>,
+    /// The coordinators; their ids are 1, 2, 3, …
+    pub coordinators: Vec<Addresses>,
+    /// f: the number of Byzantine coordinators tolerated.
+    pub faults: u32,
+    /// The operators' ids.
+    pub operators: Vec<String>,
+    /// The charter's numeric settings.
+    pub policy: Policy,
+    /// The playbooks to pin.
+    pub playbooks: Vec<PinnedPlaybook>,
+    /// The agents' timeouts.
+    pub patience: Patience,
+    /// Raft's timeouts, if they differ from the defaults.
+    pub raft: Option<RaftTimes>,
+    /// A plain-text listener of role `reader` at the first coordinator: the demo only.
+    pub reader_listen: Option<SocketAddr>,
+}
+
+/// The numeric lines of a charter.
+type Numbers = (Vec<ClassLine>, Vec<BudgetLine>, Vec<RuleLine>, Span);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ports_rise_by_two_on_one_host_and_repeat_on_several() {
+        let ports = |hosts: &[&str], count| {
+            let hosts: Vec<String> = hosts.iter().map(ToString::to_string).collect();
+            addresses(&hosts, count, 7700).map(|all| {
+                all.iter().map(|one| (one.client_port, one.peer_port)).collect::<Vec<_>>()
+            })
+        };
+        assert_eq!(ports(&["127.0.0.1"], 3), Some(vec![(7700, 7701), (7702, 7703), (7704, 7705)]));
+        assert_eq!(ports(&["a", "b", "c"], 3), Some(vec![(7700, 7701); 3]));
+        assert_eq!(ports(&["localhost", "127.0.0.1", "LocalHost"], 3), ports(&["a"], 3));
+        assert_eq!(ports(&["a", "b"], 3), None, "one host, or one for each");
+        let six = Addresses { host: "::1".to_owned(), client_port: 7700, peer_port: 7701 };
+        assert_eq!(six.client(), "[::1]:7700");
+    }
+}

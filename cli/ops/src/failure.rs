@@ -1,0 +1,251 @@
+//! The error of every operation: a kind, a stable reason, a message and metadata.
+//!
+//! A coordinator's refusal arrives as a gRPC status and keeps its reason. A failure detected on this
+//! host has a [`LocalReason`].
+
+mod remote;
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::path::Path;
+
+use quorate_attest::redact;
+use quorate_proto::error_code::ErrorCode;
+use serde::Serialize;
+
+/// The kind of a failure. The set is closed, because the CLI has one exit code for each kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum FailureKind {
+    /// A failure that no other kind covers.
+    Error,
+    /// An argument is wrong; nothing was sent.
+    Usage,
+    /// A negative answer, or a failed verification.
+    Negative,
+    /// No quorum, no leader or no reachable coordinator; the outcome of a write may be unknown.
+    NoQuorum,
+    /// A budget, cooldown or caller limit.
+    RateLimited,
+    /// A dangerous action was not confirmed.
+    NotConfirmed,
+    /// A rule, the slot, an expectation or a closed proposal.
+    Precondition,
+    /// This identity is not authorised.
+    NotAuthorised,
+    /// A wait timed out; the operation continues.
+    WaitTimedOut,
+    /// The caller interrupted the operation.
+    Interrupted,
+}
+
+macro_rules! local_reasons {
+    ($($variant:ident = $word:literal, $kind:ident, $meaning:literal;)*) => {
+        /// A reason that arises in this program, not in a coordinator.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq)]
+        #[non_exhaustive]
+        pub enum LocalReason {
+            $(#[doc = $meaning] $variant,)*
+        }
+
+        impl LocalReason {
+            /// Every local reason, alphabetically.
+            pub const ALL: &'static [Self] = &[$(Self::$variant,)*];
+
+            /// Returns the stable reason code.
+            pub const fn word(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $word,)*
+                }
+            }
+
+            /// Returns the kind of failure.
+            pub const fn kind(self) -> FailureKind {
+                match self {
+                    $(Self::$variant => FailureKind::$kind,)*
+                }
+            }
+
+            /// Returns the meaning, for `help reasons` and the reference.
+            pub const fn meaning(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $meaning,)*
+                }
+            }
+        }
+    };
+}
+
+local_reasons! {
+    BadArgument = "BAD_ARGUMENT", Usage, "a flag, an argument or a value is wrong";
+    ChecklistOpen = "CHECKLIST_OPEN", Precondition,
+        "a closing check did not pass automatically and was not signed off";
+    ConfigInvalid = "CONFIG_INVALID", Usage, "a configuration is wrong or names no coordinator";
+    DemoFailed = "DEMO_FAILED", Error, "a process of the demo ended, or a step did not happen";
+    FileExists = "FILE_EXISTS", Error, "the file already exists; nothing is overwritten";
+    FileFailed = "FILE_FAILED", Error, "a file could not be read or written";
+    GateClosed = "GATE_CLOSED", Precondition,
+        "the gate cannot confirm that the member may start; `why` says what is missing";
+    GuaranteeBroken = "GUARANTEE_BROKEN", Negative,
+        "`demo --assert` found a guarantee that does not hold";
+    HoldRefused = "HOLD_REFUSED", Precondition,
+        "this host's agent cannot hold or release its member; the message says why";
+    Interrupted = "INTERRUPTED", Interrupted, "stopped by Ctrl-C, or a wait whose output was closed";
+    NotConfirmed = "NOT_CONFIRMED", NotConfirmed, "a dangerous action was not confirmed";
+    NotServed = "NOT_SERVED", Error, "the address is not a coordinator's client port";
+    PortBusy = "PORT_BUSY", Error, "a port that the demo needs is taken";
+    ServerFailed = "SERVER_FAILED", Error, "a server could not start, or a fault stopped it";
+    VerificationFailed = "VERIFICATION_FAILED", Negative,
+        "a note, proof, leaf or log did not verify";
+    WaitTimedOut = "WAIT_TIMED_OUT", WaitTimedOut, "the awaited state was not reached in time";
+    WouldEquivocate = "WOULD_EQUIVOCATE", Precondition,
+        "this key has already signed a conflicting statement";
+}
+
+/// A failed operation. It is boxed, because almost every function may return one.
+#[derive(Debug, Clone, Serialize)]
+#[serde(transparent)]
+pub struct Failure(Box<Facts>);
+
+/// The content of a failure.
+#[derive(Debug, Clone, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Facts {
+    /// The kind, which tells a caller how to react.
+    #[serde(skip)]
+    pub kind: FailureKind,
+    /// The gRPC code's name, or `LOCAL` for a failure detected on this host.
+    pub code: String,
+    /// The stable reason.
+    pub reason: String,
+    /// The operation and the cause.
+    pub message: String,
+    /// Every dynamic part of the message.
+    pub metadata: BTreeMap<String, String>,
+    /// When the same request is next allowed, RFC 3339.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next_allowed: Option<String>,
+    /// The standard remedy for the reason, shown only in human-readable output.
+    #[serde(skip)]
+    pub remedy: Option<&'static str>,
+    /// The next step, usually a command.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub help: Option<String>,
+}
+
+impl From<Facts> for Failure {
+    fn from(facts: Facts) -> Self {
+        Self(Box::new(facts))
+    }
+}
+
+impl std::ops::Deref for Failure {
+    type Target = Facts;
+
+    fn deref(&self) -> &Facts {
+        &self.0
+    }
+}
+
+impl std::ops::DerefMut for Failure {
+    fn deref_mut(&mut self) -> &mut Facts {
+        &mut self.0
+    }
+}
+
+impl Failure {
+    /// Creates a failure without metadata.
+    pub fn bare(kind: FailureKind, code: &str, reason: &str, message: impl Into<String>) -> Self {
+        Self::from(Facts {
+            kind,
+            code: code.to_owned(),
+            reason: reason.to_owned(),
+            message: message.into(),
+            metadata: BTreeMap::new(),
+            next_allowed: None,
+            remedy: None,
+            help: None,
+        })
+    }
+
+    /// Creates a failure detected on this host.
+    pub fn local(reason: LocalReason, message: impl Into<String>) -> Self {
+        Self::bare(reason.kind(), "LOCAL", reason.word(), message)
+    }
+
+    /// Creates a locally detected failure with a reason that coordinators also use.
+    pub fn known(code: ErrorCode, message: impl Into<String>) -> Self {
+        Self::bare(code.exit().into(), code.grpc().name(), code.reason(), message)
+    }
+
+    /// Changes the reason to one that coordinators also use.
+    #[must_use]
+    pub fn known_as(mut self, code: ErrorCode) -> Self {
+        self.kind = code.exit().into();
+        code.reason().clone_into(&mut self.reason);
+        self
+    }
+
+    /// Creates a usage error.
+    pub fn usage(message: impl Into<String>) -> Self {
+        Self::local(LocalReason::BadArgument, message)
+    }
+
+    /// Creates the failure for a file that could not be read or written.
+    pub fn file(path: &Path, error: impl Display) -> Self {
+        Self::local(LocalReason::FileFailed, format!("{}: {error}", path.display()))
+            .with("path", path.display())
+    }
+
+    /// Creates a verification failure.
+    pub fn unverified(message: impl Into<String>) -> Self {
+        Self::local(LocalReason::VerificationFailed, message)
+    }
+
+    /// Adds one metadata entry.
+    #[must_use]
+    pub fn with(mut self, key: &str, value: impl Display) -> Self {
+        self.metadata.insert(key.to_owned(), value.to_string());
+        self
+    }
+
+    /// Returns the same failure with private keys masked, such as one given in place of a path.
+    pub fn without_keys(&self) -> Self {
+        let mut masked = self.clone();
+        let Facts { message, metadata, help, .. } = &mut *masked;
+        for text in metadata.values_mut().chain(help).chain([message]) {
+            *text = redact::private_keys(text);
+        }
+        masked
+    }
+
+    /// Adds the next step.
+    #[must_use]
+    pub fn help(mut self, help: impl Into<String>) -> Self {
+        self.help = Some(help.into());
+        self
+    }
+}
+
+/// Formats an error and its causes on one line.
+pub fn chain(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut cause = error.source();
+    while let Some(next) = cause {
+        let words = next.to_string();
+        // Some errors already include their cause in their message.
+        if !text.ends_with(&words) {
+            text = format!("{text}: {words}");
+        }
+        cause = next.source();
+    }
+    text
+}
+
+impl Display for Failure {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        out.write_str(&self.without_keys().message)
+    }
+}
+
+impl std::error::Error for Failure {}

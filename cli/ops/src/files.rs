@@ -1,0 +1,179 @@
+//! Files of keys, notes and statements. Reads are bounded, and no file is overwritten.
+
+pub mod playbook;
+
+use std::fs;
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::KeyName;
+use quorate_attest::key::{KeyType, SecretKey, VerifierKey};
+use quorate_attest::signed::Signed;
+use quorate_proto::file::{self, TEXT_BYTES_MAX};
+use quorate_proto::key_file::{self, KeyFileError};
+use zeroize::Zeroizing;
+
+use crate::failure::{Failure, LocalReason, chain};
+
+/// The default path of an agent's configuration, as in the shipped systemd unit.
+pub const AGENT_CONFIG: &str = "/etc/quorate/agent/agent.toml";
+/// The default path of a coordinator's configuration.
+pub const COORDINATOR_CONFIG: &str = "/etc/quorate/coordinator/coordinator.toml";
+
+impl From<KeyFileError> for Failure {
+    fn from(error: KeyFileError) -> Self {
+        let mut message = error.to_string();
+        if let Some(source) = std::error::Error::source(&error) {
+            message += &format!(": {source}");
+        }
+        let reason = match &error {
+            KeyFileError::Exists { .. } => LocalReason::FileExists,
+            KeyFileError::Io { .. }
+            | KeyFileError::SymbolicLink { .. }
+            | KeyFileError::NotRegular { .. }
+            | KeyFileError::OtherOwner { .. }
+            | KeyFileError::OpenToOthers { .. }
+            | KeyFileError::DirectoryOpenToOthers { .. }
+            | KeyFileError::TooLarge { .. }
+            | KeyFileError::NotText { .. }
+            | KeyFileError::Key { .. } => LocalReason::FileFailed,
+        };
+        Failure::local(reason, message)
+    }
+}
+
+/// Generates a secret key.
+///
+/// # Errors
+/// The operating system provides no randomness.
+pub fn new_secret() -> Result<SecretKey, Failure> {
+    let mut seed = Zeroizing::new([0_u8; 32]);
+    random(seed.as_mut())?;
+    Ok(SecretKey::from_seed(seed))
+}
+
+/// Fills `bytes` with random data.
+///
+/// # Errors
+/// The operating system provides no randomness.
+pub fn random(bytes: &mut [u8]) -> Result<(), Failure> {
+    getrandom::fill(bytes).map_err(|error| {
+        Failure::local(LocalReason::FileFailed, format!("cannot get random bytes: {error}"))
+    })
+}
+
+/// Generates a key, and writes the secret to `path` and the public key to `path.vkey`.
+///
+/// # Errors
+/// Either file exists, or a write failed.
+pub fn generate_key(path: &Path, name: KeyName, key_type: KeyType) -> Result<VerifierKey, Failure> {
+    let secret = new_secret()?;
+    let vkey = VerifierKey::new(name, key_type, secret.public());
+    key_file::create(path, &secret, &vkey)?;
+    Ok(vkey)
+}
+
+/// Reads a secret key and the verifier key beside it.
+///
+/// # Errors
+/// A file is missing, not private or not a key, or the two do not match.
+pub fn read_key(path: &Path) -> Result<(SecretKey, VerifierKey), Failure> {
+    let secret = key_file::load(path)?;
+    let vkey = read_vkey(&key_file::vkey_path(path))?;
+    if secret.public() != *vkey.public() {
+        return Err(Failure::local(
+            LocalReason::FileFailed,
+            format!("{}: the .vkey file beside it belongs to a different key", path.display()),
+        ));
+    }
+    Ok((secret, vkey))
+}
+
+/// Reads a verifier key.
+///
+/// # Errors
+/// The file is missing or holds no verifier key.
+pub fn read_vkey(path: &Path) -> Result<VerifierKey, Failure> {
+    String::from_utf8_lossy(&read_note(path)?)
+        .trim_end()
+        .parse()
+        .map_err(|error| Failure::file(path, format!("not a verifier key: {error}")))
+}
+
+/// Reads a charter, a proposal or a signed note in its canonical form. See [`file::tidy_note`].
+///
+/// # Errors
+/// It cannot be read, or is larger than a mebibyte.
+pub fn read_note(path: &Path) -> Result<Vec<u8>, Failure> {
+    read_bytes(path).map(file::tidy_note)
+}
+
+/// Reads a file that people edit, in any encoding that [`file::decode`] accepts.
+///
+/// # Errors
+/// It cannot be read, is larger than a mebibyte, or has another encoding.
+pub fn read_edited(path: &Path) -> Result<String, Failure> {
+    let text = file::decode(read_bytes(path)?).map_err(|error| Failure::file(path, error))?;
+    Ok(file::tidy(&text))
+}
+
+/// Reads a file of bounded size; `-` is standard input.
+///
+/// # Errors
+/// It cannot be read, or is larger than a mebibyte.
+pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
+    let read = if path.as_os_str() == "-" {
+        file::read_from(std::io::stdin().lock(), TEXT_BYTES_MAX)
+    } else {
+        file::read(path, TEXT_BYTES_MAX)
+    };
+    read.map_err(|error| Failure::file(path, error))
+}
+
+/// Durably creates a new world-readable file.
+///
+/// # Errors
+/// It exists, or a write failed.
+pub fn create(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
+    let opened = fs::OpenOptions::new().write(true).create_new(true).mode(0o644).open(path);
+    let mut file = opened.map_err(|error| {
+        if error.kind() != std::io::ErrorKind::AlreadyExists {
+            return Failure::file(path, error);
+        }
+        let message = format!("{}: already exists and is not overwritten", path.display());
+        Failure::local(LocalReason::FileExists, message)
+    })?;
+    file.write_all(bytes).and_then(|()| file.sync_all()).map_err(|error| Failure::file(path, error))
+}
+
+/// Reads a signed charter. Its signatures are not checked, because the caller trusts the file.
+pub fn read_charter(path: &Path) -> Result<Charter, Failure> {
+    let bytes = read_note(path)?;
+    Signed::<Charter>::parse(&bytes).map(|signed| signed.statement).map_err(|error| {
+        Failure::usage(format!("{}: is not a signed charter: {}", path.display(), chain(&error)))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_not_told_is_where_the_shipped_units_have_it() {
+        for (file, config) in [
+            (include_str!("../../../deploy/systemd/quorate-agent.service"), AGENT_CONFIG),
+            (include_str!("../../../deploy/systemd/member-gate.conf"), AGENT_CONFIG),
+            (include_str!("../../../docs/how-to/gate-a-start.md"), AGENT_CONFIG),
+            (include_str!("../../../docs/how-to/stop-a-member.md"), AGENT_CONFIG),
+            (
+                include_str!("../../../deploy/systemd/quorate-coordinator.service"),
+                COORDINATOR_CONFIG,
+            ),
+            (include_str!("../../../deploy/compose/compose.yaml"), COORDINATOR_CONFIG),
+        ] {
+            assert!(file.contains(config), "{config} is not in {file}");
+        }
+    }
+}

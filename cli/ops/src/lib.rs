@@ -1,0 +1,24 @@
+//! The operations behind the `quorate` command line, for any program to call.
+//!
+//! Functions return values or a [`Failure`], which has a stable reason. Nothing here parses a command
+//! line, prompts or prints; an operation that reports progress takes a callback.
+//!
+//! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`],
+//! [`session`], [`signing`], [`audit`], [`evidence`], [`checklist`], [`deployment`], [`proposal`],
+//! [`recovery`]. Start with [`Session::open`].
+
+pub mod audit;
+pub mod checklist;
+pub mod clock;
+pub mod deployment;
+pub mod evidence;
+pub mod failure;
+pub mod files;
+pub mod names;
+pub mod proposal;
+pub mod recovery;
+pub mod session;
+pub mod signing;
+
+pub use failure::Failure;
+pub use session::Session;

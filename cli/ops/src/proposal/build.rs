@@ -1,0 +1,276 @@
+//! Builds a proposal's text locally, from the current charter.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::declaration::Declaration;
+use quorate_attest::id::{ClusterId, Digest, IncidentId, KeyName, Sentence, Word};
+use quorate_attest::proposal::{Param, Proposal, TTL_PARAM};
+use quorate_attest::remediation::Kind;
+use quorate_attest::text::Statement;
+use quorate_node::detect::Agreement;
+use quorate_node::plan::plan;
+use quorate_node::voter::executors::Roster;
+use quorate_proto::error_code::ErrorCode;
+
+use crate::clock::{self, now_ms};
+use crate::failure::Failure;
+use crate::signing::nonce;
+
+/// The action that an operator requests.
+#[derive(Debug, Clone)]
+pub struct Draft {
+    /// The kind of remediation.
+    pub kind: Kind,
+    /// The target.
+    pub target: Word,
+    /// The guarded cluster.
+    pub cluster: ClusterId,
+    /// The proposer's reason.
+    pub reason: Sentence,
+    /// The incident.
+    pub incident: Option<IncidentId>,
+    /// The parameters.
+    pub params: Vec<Param>,
+    /// Agents by key name or id; empty for the default executors.
+    pub executors: Vec<String>,
+    /// Digests of the supporting evidence.
+    pub evidence: Vec<Digest>,
+    /// The voting period, or `None` for ten minutes.
+    pub expires: Option<Duration>,
+}
+
+/// The default voting period.
+const EXPIRES: Duration = Duration::from_secs(600);
+
+/// Completes a draft with the origin, epoch, charter, executors and plan. Every agent computes the
+/// same plan.
+pub fn open_draft(draft: Draft, charter: &Charter, proposer: KeyName) -> Result<Proposal, Failure> {
+    let cluster =
+        charter.cluster(&draft.cluster).ok_or_else(|| unknown(charter, &draft.cluster))?;
+    let plan = plan(&cluster.adapter, draft.kind, &draft.target, &draft.params);
+    let mut params = draft.params.clone();
+    params.extend(plan.rollback_param());
+    let executor = executors(&draft, charter)?;
+    let incident = match draft.incident {
+        Some(incident) => incident,
+        None => format!("{}-{}", draft.kind, now_ms() / 1_000)
+            .parse()
+            .map_err(|error| Failure::usage(format!("--incident: {error}")))?,
+    };
+    let mut proposal = Proposal {
+        origin: charter.origin.clone(),
+        epoch: charter.epoch,
+        charter: charter.id(),
+        cluster: draft.cluster,
+        incident,
+        kind: draft.kind,
+        target: draft.target,
+        proposer,
+        executor,
+        param: params,
+        plan: plan.digest,
+        reason: draft.reason,
+        evidence: draft.evidence,
+        expires: clock::in_span(draft.expires.unwrap_or(EXPIRES))?,
+        nonce: nonce()?,
+    };
+    check_time_to_live(&proposal)?;
+    if !charter.keeps_start_window(&proposal) {
+        // A declaration's wait before its start is added to the voting time.
+        proposal.expires = charter.earliest_start(&proposal, proposal.expires);
+    } else if draft.expires.is_none() {
+        // The default leaves the whole voting time, however long the grace and the veto window are.
+        proposal.expires =
+            proposal.expires.saturating_add(charter.decision_wait(&proposal.cluster));
+    }
+    check_declaration(&proposal, charter)?;
+    // The canonical text sorts repeated lines; what is returned is exactly what will be signed.
+    Proposal::parse(&proposal.text())
+        .map_err(|error| Failure::usage(format!("invalid proposal: {error}")))
+}
+
+/// Refuses a ban without a time to live, an unreadable one, or one on a kind that does not expire.
+/// Coordinators and agents would refuse them too.
+pub fn check_time_to_live(proposal: &Proposal) -> Result<(), Failure> {
+    let kind = proposal.kind;
+    if !proposal.lacks_ttl() {
+        return Ok(());
+    }
+    Err(if kind.may_end_by_itself() {
+        Failure::usage(format!(
+            "the time to live of {kind} is one parameter in milliseconds, for example \
+             --param {TTL_PARAM}=600000"
+        ))
+    } else {
+        Failure::usage(format!("{kind} does not expire; remove --param {TTL_PARAM}"))
+    })
+}
+
+/// Refuses a declaration that coordinators and its executor would refuse.
+fn check_declaration(proposal: &Proposal, charter: &Charter) -> Result<(), Failure> {
+    Declaration::of(charter, proposal)
+        .map(drop)
+        .map_err(|refused| Failure::usage(format!("invalid declaration: {refused}")))
+}
+
+fn unknown(charter: &Charter, cluster: &ClusterId) -> Failure {
+    let known: Vec<&str> = charter.cluster.iter().map(|line| line.name.as_str()).collect();
+    Failure::usage(format!("the charter has no cluster {cluster}; it has {}", known.join(", ")))
+        .known_as(ErrorCode::UnknownTarget)
+        .with("name", cluster)
+}
+
+/// Returns the named agents, or the default executors for the kind.
+fn executors(draft: &Draft, charter: &Charter) -> Result<Vec<KeyName>, Failure> {
+    let agents: Vec<_> = charter.agents(&draft.cluster).collect();
+    if !draft.executors.is_empty() {
+        return draft
+            .executors
+            .iter()
+            .map(|typed| {
+                let ending = format!("/agent/{typed}");
+                agents
+                    .iter()
+                    .map(|line| line.key.name())
+                    .find(|name| name.as_str() == typed || name.as_str().ends_with(&ending))
+                    .cloned()
+                    .ok_or_else(|| Failure::usage(format!("the cluster has no agent {typed}")))
+            })
+            .collect();
+    }
+    if draft.kind == Kind::Abandon {
+        return Ok(Vec::new());
+    }
+    // Without facts every agent counts as running.
+    let (tombstoned, facts) = (&BTreeSet::new(), &Agreement::default());
+    let roster = Roster { charter, cluster: &draft.cluster, tombstoned, facts, now: clock::now()? };
+    let usual = roster.choose(draft.kind, &draft.target, &draft.params).unwrap_or_default();
+    if usual.is_empty() {
+        return Err(Failure::usage(format!(
+            "{} {} has no default executor; name the agents with --executor",
+            draft.kind, draft.target
+        )));
+    }
+    Ok(usual)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::leaf::Leaf;
+
+    use super::*;
+    use crate::failure::FailureKind;
+
+    fn charter() -> Charter {
+        let leaf = include_bytes!("../../../../proto/attest/tests/vectors/examples/charter.leaf");
+        let Ok(Leaf::Charter(signed)) = Leaf::parse(leaf) else { panic!("the example's charter") };
+        signed.statement
+    }
+
+    fn open(kind: Kind, params: &[&str]) -> Result<Proposal, Failure> {
+        let charter = charter();
+        let agent = charter.agent.first().unwrap();
+        let draft = Draft {
+            kind,
+            target: format!("member:{}", agent.member).parse().unwrap(),
+            cluster: agent.cluster.clone(),
+            reason: "a test".parse().unwrap(),
+            incident: None,
+            params: params.iter().map(|param| param.parse().unwrap()).collect(),
+            executors: Vec::new(),
+            evidence: Vec::new(),
+            expires: Some(Duration::from_secs(600)),
+        };
+        open_draft(draft, &charter, agent.key.name().clone())
+    }
+
+    #[test]
+    fn a_ban_without_a_readable_time_to_live_is_refused_with_what_to_type() {
+        for params in [
+            &[][..],
+            &["ttl-ms 0"],
+            &["ttl-ms 10m"],
+            &["ttl-ms -1"],
+            &["ttl-ms 600000 1"],
+            &["ttl-ms 600000", "ttl-ms 600001"],
+        ] {
+            let failure = open(Kind::BanPeer, params).unwrap_err();
+            assert_eq!(
+                (failure.kind, failure.reason.as_str()),
+                (FailureKind::Usage, "BAD_ARGUMENT")
+            );
+            assert_eq!(
+                failure.message,
+                "the time to live of ban-peer is one parameter in milliseconds, for example \
+                 --param ttl-ms=600000",
+                "{params:?}"
+            );
+        }
+        let proposal = open(Kind::BanPeer, &["ttl-ms 600000"]).unwrap();
+        assert_eq!(proposal.ttl().map(|ttl| ttl.get()), Some(600_000));
+    }
+
+    #[test]
+    fn a_declaration_is_carried_out_by_its_survivor_and_outlives_its_wait() {
+        let charter = charter();
+        let cluster = charter.agent.first().unwrap().cluster.clone();
+        let members: Vec<_> =
+            charter.members(&cluster).map(|line| line.member.to_string()).collect();
+        let declare = |executors: &[&str], others: &[String], more: &[String]| {
+            let mut params = vec![format!("survivor {}", members[0])];
+            params.extend_from_slice(more);
+            for member in others {
+                params.push(format!("dead {member} attest:power-off"));
+                params.push(format!("identity {member} -"));
+            }
+            let draft = Draft {
+                kind: Kind::DeclareDead,
+                target: format!("cluster:{cluster}").parse().unwrap(),
+                cluster: cluster.clone(),
+                reason: "a test".parse().unwrap(),
+                incident: None,
+                params: params.iter().map(|param| param.parse().unwrap()).collect(),
+                executors: executors.iter().map(|name| (*name).to_owned()).collect(),
+                evidence: Vec::new(),
+                expires: Some(Duration::from_secs(600)),
+            };
+            open_draft(draft, &charter, charter.agent.first().unwrap().key.name().clone())
+        };
+        let proposal = declare(&[], &members[1..], &[]).unwrap();
+        let own = charter.agents(&cluster).filter(|line| line.member.as_str() == members[0]);
+        let own: Vec<_> = own.map(|line| line.key.name().clone()).collect();
+        assert_eq!(proposal.executor, own);
+        let now = quorate_attest::log_time::LogTime::new(now_ms()).unwrap();
+        assert!(charter.earliest_start(&proposal, now) < proposal.expires);
+        let other = charter.agents(&cluster).find(|line| line.member.as_str() != members[0]);
+        let other = other.unwrap().key.name().to_string();
+        let refused = declare(&[&other], &members[1..], &[]).unwrap_err();
+        assert!(
+            refused.message.contains("executed by the agent of its survivor"),
+            "{}",
+            refused.message
+        );
+        let refused = declare(&[], &members[2..], &[]).unwrap_err();
+        assert!(refused.message.contains("roster"), "{}", refused.message);
+        // A reseat is carried out beside its seat too.
+        let seat = ["method reseat".into(), format!("member {}", members[1])];
+        let seat = [&seat[..], &["host h".into(), "directory /d".into()]].concat();
+        let proposal = declare(&[], &members[1..], &seat).unwrap();
+        let beside = |name: &KeyName| charter.agent(name).unwrap().member.to_string();
+        let executors: Vec<_> = proposal.executor.iter().map(beside).collect();
+        assert_eq!(executors, members[..2]);
+    }
+
+    #[test]
+    fn what_never_ends_by_itself_takes_no_time_to_live() {
+        let failure = open(Kind::Restart, &["ttl-ms 600000"]).unwrap_err();
+        assert_eq!(failure.kind, FailureKind::Usage);
+        assert_eq!(failure.message, "restart does not expire; remove --param ttl-ms");
+        let failure = open(Kind::Quiesce, &["ttl-ms 600000"]).unwrap_err();
+        assert_eq!(failure.message, "quiesce does not expire; remove --param ttl-ms");
+        assert!(open(Kind::Restart, &[]).is_ok());
+        assert!(open(Kind::IsolateMember, &[]).is_ok(), "it may end by itself, it need not");
+    }
+}

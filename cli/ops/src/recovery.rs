@@ -1,0 +1,159 @@
+//! Advice for a cluster that has lost a member or its quorum: the possible survivors and the next
+//! commands.
+
+mod advice;
+
+use quorate_attest::remediation::Kind;
+use quorate_proto::pb::v1::{
+    ClusterStatus, GetStatusResponse, ListDecisionsRequest, ListProposalsRequest, ProposalState,
+};
+use quorate_proto::wkt::Timestamp;
+use serde::Serialize;
+
+use self::advice::Situation;
+use crate::failure::Failure;
+use crate::proposal;
+use crate::session::Session;
+
+/// Advice for one cluster that has lost a member or its quorum.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Recovery {
+    /// The cluster's name.
+    pub cluster: String,
+    /// Whether the cluster cannot take writes for lack of a majority.
+    pub quorum_lost: bool,
+    /// The situation in one sentence.
+    pub summary: String,
+    /// The members that could be the survivor; empty unless one must be chosen.
+    pub survivors: Vec<Survivor>,
+    /// The steps that are due now, in order.
+    pub next: Vec<Step>,
+}
+
+/// A member, compared with the others as the possible survivor.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Survivor {
+    /// Its name.
+    pub member: String,
+    /// `up`, `down`, `unreachable`, `stopped` or `unknown`.
+    pub health: &'static str,
+    /// Whether its agent is connected. Only then can it be the survivor.
+    pub agent_live: bool,
+    /// Its last known revision or height, in decimal like every 64-bit number of the API.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub position: Option<String>,
+    /// The time of that reading.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub position_observed: Option<Timestamp>,
+    /// Whether it is the best choice.
+    pub recommended: bool,
+}
+
+/// The purpose of a step, for scripts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Action {
+    /// Start a member whose host is fine.
+    StartMember,
+    /// Stop a member and have its agent sign that.
+    Hold,
+    /// Propose the declaration.
+    Declare,
+    /// Cast a missing vote.
+    Vote,
+    /// Follow a proposal or decision.
+    Wait,
+    /// Register the agent of a replacement host.
+    Enrol,
+    /// Start an agent.
+    RunAgent,
+    /// Propose that a member joins again.
+    Rejoin,
+    /// Re-issue a stuck action to its executor.
+    Reissue,
+    /// Give up a stuck action whose executor is lost.
+    Abandon,
+}
+
+/// One command, and when to run it.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Step {
+    /// Its purpose.
+    pub action: Action,
+    /// The member that it concerns, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member: Option<String>,
+    /// Its reason and conditions. Consecutive steps may share them.
+    pub why: String,
+    /// The command line, quoted for a POSIX shell.
+    pub command: String,
+    /// The same as separate words.
+    pub arguments: Vec<String>,
+}
+
+/// Returns the advice for `cluster`, or `None` if it needs none, which costs no call.
+///
+/// Suggested commands repeat `context`, and name the cluster if `status` has several.
+pub async fn advise(
+    session: &Session,
+    status: &GetStatusResponse,
+    cluster: &ClusterStatus,
+    context: Option<&str>,
+) -> Result<Option<Recovery>, Failure> {
+    if !advice::is_damaged(cluster) {
+        return Ok(None);
+    }
+    let situation = situation(session, cluster).await?;
+    Ok(advice::advise(&Situation {
+        names_cluster: status.clusters.len() > 1,
+        context,
+        ..situation
+    }))
+}
+
+async fn situation<'a>(
+    session: &'a Session,
+    cluster: &'a ClusterStatus,
+) -> Result<Situation<'a>, Failure> {
+    let (name, consistency) = (&cluster.name, session.consistency);
+    let proposals = ListProposalsRequest {
+        cluster: name.clone(),
+        states: vec![ProposalState::Open.into(), ProposalState::Approved.into()],
+        consistency,
+        ..Default::default()
+    };
+    let mut declarations = ListDecisionsRequest {
+        page_size: 1,
+        cluster: name.clone(),
+        kind: Kind::DeclareDead.to_string(),
+        consistency,
+        ..Default::default()
+    };
+    // Proposals before decisions: one that is decided in between is then seen twice, not missed.
+    let proposals = proposal::list(session, proposals, usize::MAX).await?.proposals;
+    // One page searches a bounded part of the log. A cluster with a survivor has a declaration.
+    let declaration = loop {
+        let mut page = session.client.list_decisions(declarations.clone()).await?;
+        let found = page.decisions.pop();
+        if found.is_some() || page.next_page_token.is_empty() || cluster.survivor.is_empty() {
+            break found;
+        }
+        declarations.page_token = page.next_page_token;
+    };
+    Ok(Situation {
+        cluster,
+        facts: session.newest_facts(name, "").await?,
+        proposals,
+        declaration,
+        contexts: &session.context.contexts,
+        context: None,
+        names_cluster: false,
+    })
+}

@@ -1,0 +1,479 @@
+//! Chooses the next step of a recovery from what the coordinators know.
+//!
+//! The advice binds nothing: every command that it suggests is checked again when it runs.
+
+use quorate_attest::remediation::Kind;
+use quorate_node::observe::STOPPED_FACT;
+use quorate_proto::pb::v1::{
+    AgentState, ClusterStatus, Decision, DecisionState, Fact, MemberState, MemberStatus, Proposal,
+    ProposalState, ValidatorRole,
+};
+use quorate_proto::shell;
+
+use crate::deployment::system::System;
+use crate::files::AGENT_CONFIG;
+use crate::names::{last, short};
+use crate::recovery::{Action, Recovery, Step, Survivor};
+
+/// The inputs of the advice for one cluster.
+pub(super) struct Situation<'a> {
+    pub(super) cluster: &'a ClusterStatus,
+    /// The newest facts of its agents.
+    pub(super) facts: Vec<Fact>,
+    /// Its open and approved proposals.
+    pub(super) proposals: Vec<Proposal>,
+    /// Its newest `declare-dead` decision.
+    pub(super) declaration: Option<Decision>,
+    /// The contexts of the caller's configuration.
+    pub(super) contexts: &'a [String],
+    /// The caller's `--context`, which suggested commands repeat.
+    pub(super) context: Option<&'a str>,
+    /// Whether commands need `--cluster`.
+    pub(super) names_cluster: bool,
+}
+
+/// Returns whether `cluster` is of a known majority-based system and misses a member.
+pub(super) fn is_damaged(cluster: &ClusterStatus) -> bool {
+    System::of(&cluster.adapter).is_some_and(System::has_survivor)
+        && cluster.members.iter().any(is_missing)
+}
+
+/// Returns the advice, unless no member is missing.
+pub(super) fn advise(situation: &Situation<'_>) -> Option<Recovery> {
+    let mut recovery = situation.declaration_under_way().or_else(|| {
+        if situation.has_lost_quorum() {
+            Some(situation.lost_quorum())
+        } else {
+            situation.missing_members()
+        }
+    })?;
+    recovery.next.splice(0..0, situation.free_slot());
+    Some(recovery)
+}
+
+/// A member that `remove-member` took out stays in the charter, but its cluster does not count it.
+fn is_missing(member: &MemberStatus) -> bool {
+    !member.removed && (is_tombstoned(member) || is_failing(member))
+}
+
+fn is_tombstoned(member: &MemberStatus) -> bool {
+    !member.tombstoned_by.is_empty()
+}
+
+fn is_up(member: &MemberStatus) -> bool {
+    member.health() == MemberState::Up
+}
+
+fn is_failing(member: &MemberStatus) -> bool {
+    matches!(member.health(), MemberState::Down | MemberState::Unreachable)
+}
+
+fn has_agent(member: &MemberStatus) -> bool {
+    member.agent_state() == AgentState::Live
+}
+
+fn names<'a>(members: impl IntoIterator<Item = &'a &'a MemberStatus>) -> String {
+    members.into_iter().map(|one| one.member.as_str()).collect::<Vec<_>>().join(", ")
+}
+
+fn step(action: Action, member: Option<&MemberStatus>, why: &str, words: &[&str]) -> Step {
+    let arguments: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
+    Step {
+        action,
+        member: member.map(|member| member.member.clone()),
+        why: why.to_owned(),
+        command: shell::command(&arguments),
+        arguments,
+    }
+}
+
+fn start(member: &MemberStatus, why: &str) -> Step {
+    let words = ["quorate", "agent", "start-member", "--config", AGENT_CONFIG];
+    step(Action::StartMember, Some(member), why, &words)
+}
+
+fn hold(member: &MemberStatus, why: &str) -> Step {
+    let reason = "quorum lost";
+    let words =
+        ["quorate", "agent", "hold", "--config", AGENT_CONFIG, "--reason", reason, "--wait"];
+    step(Action::Hold, Some(member), why, &words)
+}
+
+fn run_agent(member: Option<&MemberStatus>, why: &str) -> Step {
+    step(Action::RunAgent, member, why, &["quorate", "agent", "run", "--config", AGENT_CONFIG])
+}
+
+impl<'a> Situation<'a> {
+    fn recovery(&self, quorum_lost: bool, summary: &str, next: Vec<Step>) -> Recovery {
+        let cluster = self.cluster.name.clone();
+        let summary = format!("Cluster {cluster} {summary}");
+        Recovery { cluster, quorum_lost, summary, survivors: Vec::new(), next }
+    }
+
+    /// Builds a step that talks to the coordinators as the caller.
+    fn as_caller(
+        &self,
+        action: Action,
+        member: Option<&MemberStatus>,
+        why: &str,
+        words: &[&str],
+    ) -> Step {
+        let mut words = words.to_vec();
+        if self.names_cluster && matches!(action, Action::Declare | Action::Rejoin) {
+            words.extend(["--cluster", &self.cluster.name]);
+        }
+        let attached =
+            self.context.filter(|it| it.starts_with('-')).map(|it| format!("--context={it}"));
+        match &attached {
+            Some(flag) => words.push(flag),
+            None => words.extend(self.context.into_iter().flat_map(|it| ["--context", it])),
+        }
+        step(action, member, why, &words)
+    }
+
+    /// Returns whether this is an InferaDB Ledger, whose nodes may lose their data at a restart.
+    fn is_ledger(&self) -> bool {
+        System::of(&self.cluster.adapter) == Some(System::Ledger)
+    }
+
+    fn in_slot(&self) -> Option<&'a Decision> {
+        self.cluster.action.as_ref()?.decision.as_ref()
+    }
+
+    /// Returns the decision that is bringing `member` back right now.
+    fn joining(&self, member: &MemberStatus) -> Option<&'a Decision> {
+        self.in_slot().filter(|one| is_readmission_of(&one.kind, &one.target, member))
+    }
+
+    /// Returns the members that count towards the quorum.
+    fn voters(&self) -> Vec<&'a MemberStatus> {
+        let members = self.cluster.members.iter();
+        members
+            .filter(|one| !one.removed && !is_tombstoned(one) && self.joining(one).is_none())
+            .collect()
+    }
+
+    /// Returns the declaration that left the tombstones if its survivor never started alone.
+    fn failed_declaration(&self) -> Option<&Decision> {
+        let members = &self.cluster.members;
+        self.declaration.as_ref().filter(|decision| {
+            decision.state() != DecisionState::Effective
+                && !self.cluster.survivor.is_empty()
+                && members.iter().filter(|member| !is_tombstoned(member)).count() < members.len()
+        })
+    }
+
+    fn has_lost_quorum(&self) -> bool {
+        let voters = self.voters();
+        let failing = voters.iter().filter(|member| is_failing(member)).count();
+        self.failed_declaration().is_some() || (voters.len() > 1 && 2 * failing >= voters.len())
+    }
+
+    fn has_signed_stop(&self, member: &MemberStatus) -> bool {
+        self.facts.iter().any(|fact| {
+            let is_of_member = matches!(fact.values.as_slice(), [of, _] if *of == member.member);
+            fact.key == STOPPED_FACT && fact.fresh && fact.agent == member.agent && is_of_member
+        })
+    }
+
+    fn declaration_under_way(&self) -> Option<Recovery> {
+        let kind = Kind::DeclareDead.to_string();
+        let newest = self.declaration.as_ref().filter(|decision| {
+            use DecisionState::{Certified, Decided, Executing};
+            matches!(decision.state(), Decided | Certified | Executing)
+        });
+        if let Some(decision) = newest.or(self.in_slot().filter(|one| one.kind == kind)) {
+            let summary = format!("has lost quorum; decision {} is recovering it", decision.number);
+            return Some(self.recovery(true, &summary, vec![self.follow(decision, None)]));
+        }
+        let proposals = self.proposals.iter().filter(|proposal| proposal.kind == kind);
+        let next: Vec<Step> = proposals.flat_map(|proposal| self.votes(proposal, None)).collect();
+        let is_lost = self.has_lost_quorum();
+        let state = if is_lost { "has lost quorum" } else { "has not lost quorum" };
+        let summary = format!("{state}; a declaration is proposed");
+        (!next.is_empty()).then(|| self.recovery(is_lost, &summary, next))
+    }
+
+    /// Returns the steps that free the slot, if a stuck action holds it: nothing is decided before.
+    fn free_slot(&self) -> Vec<Step> {
+        let action = self.cluster.action.as_ref().filter(|action| action.stuck);
+        let Some((action, decision)) = action.zip(self.in_slot()) else { return Vec::new() };
+        let kind = Kind::Abandon.to_string();
+        if let Some(open) = self.proposals.iter().find(|proposal| proposal.kind == kind) {
+            return self.votes(open, None);
+        }
+        let number = format!("{}/{}", decision.cluster, decision.number);
+        let held = format!("Decision {number} ({} {}) is stuck", decision.kind, decision.target);
+        let members = self.cluster.members.iter();
+        let lost: Vec<&MemberStatus> =
+            members.filter(|one| action.awaited.contains(&one.agent) && !has_agent(one)).collect();
+        if lost.is_empty() && !action.command.is_empty() {
+            let why = format!("{held} and blocks the recovery. Have its executor report again:");
+            let words = ["quorate", "action", "reissue", &number, "--wait"];
+            return vec![self.as_caller(Action::Reissue, None, &why, &words)];
+        }
+        let why =
+            format!("{held} and blocks the recovery. Make sure that its executor is off, then:");
+        let words = ["quorate", "action", "abandon", &number, "--stopped", "powered-off"];
+        let words = [&words[..], &["--reason", "executor lost"]].concat();
+        vec![self.as_caller(Action::Abandon, lost.first().copied(), &why, &words)]
+    }
+
+    fn follow(&self, decision: &Decision, member: Option<&MemberStatus>) -> Step {
+        let why = format!("Follow {} {} to its outcome:", decision.kind, decision.target);
+        let number = format!("{}/{}", decision.cluster, decision.number);
+        self.as_caller(
+            Action::Wait,
+            member,
+            &why,
+            &["quorate", "decision", "show", &number, "--wait"],
+        )
+    }
+
+    /// Lists the operators' missing votes, then the command that shows what else is awaited.
+    fn votes(&self, proposal: &Proposal, member: Option<&MemberStatus>) -> Vec<Step> {
+        let (id, act) = (short(&proposal.id), format!("{} {}", proposal.kind, proposal.target));
+        let tally = proposal.tally.clone().unwrap_or_default();
+        let is_approved = proposal.state() == ProposalState::Approved;
+        let why = if is_approved {
+            format!("{act} is approved. Its veto window ends early if these operators approve too:")
+        } else {
+            let needed = tally.operators_need.saturating_sub(tally.operators_have);
+            let needed = needed.max(tally.need.saturating_sub(tally.have));
+            format!("{act} needs {needed} more of these votes:")
+        };
+        let operators = tally.missing.iter().filter(|one| one.role() == ValidatorRole::Operator);
+        let mut steps: Vec<Step> = operators
+            .map(|voter| {
+                let name = last(&voter.name);
+                let key = format!("{name}.pem");
+                let is_context = self.contexts.iter().any(|context| context == name);
+                let [flag, value] = if is_context { ["--context", name] } else { ["--key", &key] };
+                let words = ["quorate", "vote", "approve", id, flag, value, "--wait"];
+                step(Action::Vote, member, &why, &words)
+            })
+            .collect();
+        if is_approved || steps.is_empty() {
+            let why = format!("See what {act} is waiting for:");
+            steps.push(self.as_caller(
+                Action::Wait,
+                member,
+                &why,
+                &["quorate", "proposal", "show", id],
+            ));
+        }
+        steps
+    }
+
+    fn lost_quorum(&self) -> Recovery {
+        let mut voters = self.voters();
+        // If a declaration never started and its survivor is lost too, another member may survive.
+        let never_started =
+            |one: &Decision| matches!(one.state(), DecisionState::Voided | DecisionState::None);
+        if self.failed_declaration().is_some_and(never_started)
+            && !voters.iter().any(|member| has_agent(member))
+        {
+            voters = self.cluster.members.iter().filter(|one| !one.removed).collect();
+        }
+        let is_usable = |one: &&&MemberStatus| has_agent(one) && !self.has_signed_stop(one);
+        let usable: Vec<&MemberStatus> = voters.iter().filter(is_usable).copied().collect();
+        // Of equals, `max_by_key` returns the last: reversed, that is the first of the roster.
+        let best = usable.iter().rev().copied().max_by_key(|one| {
+            // A Ledger's survivor must be running; etcd's is read from its disk.
+            (self.is_ledger() && is_up(one), one.position, is_up(one))
+        });
+        let up = voters.iter().filter(|member| is_up(member)).count();
+        let stopped: Vec<&MemberStatus> =
+            usable.iter().copied().filter(|one| !is_up(one)).collect();
+        let (summary, can_restart) = match self.failed_declaration() {
+            Some(Decision { number, .. }) => (
+                format!(
+                    "has lost quorum: decision {number} did not recover it (`{}` gives the cause)",
+                    shell::quorate("decision show").argument(number)
+                ),
+                false,
+            ),
+            None => (
+                format!("has lost quorum: {up} of {} members answer", voters.len()),
+                !self.is_ledger() && 2 * (up + stopped.len()) > voters.len(),
+            ),
+        };
+        let mut next = Vec::new();
+        if can_restart {
+            next.extend(stopped.iter().map(|one| {
+                start(
+                    one,
+                    &format!("If the data of {} is intact, start it on its host:", one.member),
+                )
+            }));
+        }
+        match best {
+            Some(best) => next.extend(self.towards_declaration(best, &usable, can_restart)),
+            None => next.push(run_agent(
+                None,
+                "No member can be the survivor: each is held or has no agent. On the host with the \
+                 newest data, run `quorate agent release`, or start the agent:",
+            )),
+        }
+        let survivors = voters.iter().map(|member| self.survivor(member, best)).collect();
+        Recovery { survivors, ..self.recovery(true, &summary, next) }
+    }
+
+    fn survivor(&self, member: &MemberStatus, best: Option<&MemberStatus>) -> Survivor {
+        let health = match member.health() {
+            _ if self.has_signed_stop(member) => "stopped",
+            MemberState::Up => "up",
+            MemberState::Down => "down",
+            MemberState::Unreachable => "unreachable",
+            MemberState::Unspecified | MemberState::Dead | MemberState::Fenced => "unknown",
+        };
+        Survivor {
+            member: member.member.clone(),
+            health,
+            agent_live: has_agent(member),
+            position: member.position.map(|position| position.to_string()),
+            position_observed: member.position_observed,
+            recommended: best.is_some_and(|best| best.member == member.member),
+        }
+    }
+
+    /// Asks for a signed stop of every other member whose agent can give one; then declares.
+    fn towards_declaration(
+        &self,
+        best: &MemberStatus,
+        usable: &[&MemberStatus],
+        is_alternative: bool,
+    ) -> Vec<Step> {
+        // A Ledger's new seat has a live agent and no running member, and must not be held.
+        let is_seat = |one: &MemberStatus| self.is_ledger() && !is_up(one);
+        let others = usable.iter().filter(|one| one.member != best.member && !is_seat(one));
+        let holds: Vec<Step> = others
+            .map(|one| {
+                let why = format!(
+                    "{} continue with {} alone, run this on the host of {}, then `quorate status`:",
+                    if is_alternative { "Otherwise, to" } else { "To" },
+                    best.member,
+                    one.member
+                );
+                hold(one, &why)
+            })
+            .collect();
+        if holds.is_empty() { vec![self.declare(best)] } else { holds }
+    }
+
+    fn declare(&self, survivor: &MemberStatus) -> Step {
+        let name = &survivor.member;
+        let others = self.cluster.members.iter().filter(|one| one.member != *name);
+        let mut words = vec!["--survivor".to_owned(), name.clone()];
+        let mut attested = Vec::new();
+        for other in others.clone() {
+            let is_stopped = self.has_signed_stop(other);
+            let flag = if is_up(other) && !is_stopped { "--fenced" } else { "--dead" };
+            let how = if is_stopped { "stop" } else { "attest:powered-off" };
+            words.extend([flag.to_owned(), format!("{}={how}", other.member)]);
+            attested.extend((!is_stopped).then_some(other));
+        }
+        let mut why = Vec::new();
+        if !attested.is_empty() {
+            let until = if self.is_ledger() { "has a quorum again" } else { "has restarted" };
+            why.push(format!(
+                "Make sure that {} stay powered off until {name} {until}. A paused or \
+                 disconnected host is not off.",
+                names(&attested)
+            ));
+        }
+        let newest = others.filter_map(|other| other.position).max();
+        let behind =
+            newest.zip(survivor.position).and_then(|(newest, own)| newest.checked_sub(own));
+        if let Some(behind) = behind.filter(|behind| *behind > 0) {
+            why.push(format!("{name} is at least {behind} revisions behind; they will be lost."));
+        }
+        why.push(if self.is_ledger() {
+            format!(
+                "Do not restart {name}. Run the agent of one lost member on a new host with an \
+                 empty data directory, then declare the others dead:"
+            )
+        } else {
+            format!("Declare the others dead and restart {name} alone:")
+        });
+        let mut command = vec!["quorate", "proposal", "create", "declare-dead"];
+        command.extend(words.iter().map(String::as_str));
+        command.extend(["--reason", "quorum lost", "--approve"]);
+        self.as_caller(Action::Declare, Some(survivor), &why.join("\n"), &command)
+    }
+
+    fn missing_members(&self) -> Option<Recovery> {
+        let is_joining = |one: &MemberStatus| self.joining(one).is_some();
+        let members: Vec<&MemberStatus> =
+            self.cluster.members.iter().filter(|one| !one.removed || is_joining(one)).collect();
+        let missing: Vec<&MemberStatus> =
+            members.iter().copied().filter(|one| is_missing(one) || is_joining(one)).collect();
+        if missing.is_empty() {
+            return None;
+        }
+        if let [only] = self.voters().as_slice()
+            && is_failing(only)
+            && !self.is_ledger()
+        {
+            let why = format!("{} holds the only copy. Start it on its host:", only.member);
+            let first =
+                if has_agent(only) { start(only, &why) } else { run_agent(Some(only), &why) };
+            return Some(self.recovery(
+                true,
+                "has lost quorum: its only member is down",
+                vec![first],
+            ));
+        }
+        let summary = format!(
+            "runs with {} of {} members; missing: {}",
+            members.len() - missing.len(),
+            members.len(),
+            names(&missing)
+        );
+        let next = missing.iter().flat_map(|member| self.bring_back(member)).collect();
+        Some(self.recovery(false, &summary, next))
+    }
+
+    fn bring_back(&self, member: &MemberStatus) -> Vec<Step> {
+        if let Some(decision) = self.joining(member) {
+            return vec![self.follow(decision, Some(member))];
+        }
+        let mut proposals = self.proposals.iter();
+        if let Some(open) = proposals.find(|one| is_readmission_of(&one.kind, &one.target, member))
+        {
+            return self.votes(open, Some(member));
+        }
+        let name = &member.member;
+        let mut steps = Vec::new();
+        if !has_agent(member) {
+            let why = format!(
+                "If the host of {name} is gone, install the folder agent-{name} from `quorate init` \
+                 on a new host, and run there as an operator (on the old host, only the second line):"
+            );
+            let agent = last(&member.agent);
+            let words = ["quorate", "agent", "enrol", agent, "--new-journal", AGENT_CONFIG];
+            let words = [&words[..], &["--reason", "new host"]].concat();
+            steps.push(self.as_caller(Action::Enrol, Some(member), &why, &words));
+            steps.push(run_agent(Some(member), &why));
+        } else if !is_tombstoned(member) && !self.is_ledger() {
+            let why = format!("If the data of {name} is intact, start it on its host:");
+            steps.push(start(member, &why));
+        }
+        let why = format!(
+            "Once the agent of {name} runs and its data directory is empty (move old data aside), \
+             let it join:"
+        );
+        let target = format!("member:{name}");
+        let words = ["quorate", "proposal", "create", "rejoin", &target];
+        let words = [&words[..], &["--reason", "back to full size", "--approve"]].concat();
+        steps.push(self.as_caller(Action::Rejoin, Some(member), &why, &words));
+        steps
+    }
+}
+
+fn is_readmission_of(kind: &str, target: &str, member: &MemberStatus) -> bool {
+    kind == Kind::Readmit.to_string() && target.strip_prefix("member:") == Some(&member.member)
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,360 @@
+//! Connections to the coordinators. The caller's options take precedence over the client's
+//! configuration file.
+
+use std::collections::BTreeMap;
+use std::net::ToSocketAddrs;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::ClusterId;
+use quorate_attest::redact;
+use quorate_attest::signed::Signed;
+use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
+use quorate_proto::identity::Identity;
+use quorate_proto::pb::v1::{
+    Consistency, Fact, GetCharterRequest, ListFactsRequest, ListIncidentsRequest,
+    ListIncidentsResponse, View,
+};
+use quorate_proto::tls::{TlsError, TlsMaterial};
+use serde::Deserialize;
+
+use crate::failure::{Failure, LocalReason, chain};
+use crate::files;
+
+/// The longest single attempt of a call.
+const ATTEMPT_MAX: Duration = Duration::from_secs(5);
+
+/// The caller's connection options.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Options {
+    /// The coordinators, each as `ID=HOST:PORT`; empty for those of the context.
+    pub endpoints: Vec<String>,
+    /// The directory with the caller's identity, instead of the context's.
+    pub identity: Option<PathBuf>,
+    /// The name of the context, instead of the file's default.
+    pub context: Option<String>,
+    /// The configuration file, instead of `$XDG_CONFIG_HOME/quorate/config.toml`.
+    pub client_config: Option<PathBuf>,
+    /// Whether any coordinator may answer a read, without a quorum.
+    pub stale: bool,
+    /// The timeout of one call.
+    pub timeout: Duration,
+}
+
+impl Options {
+    /// Returns the options that select the default context.
+    pub fn new(timeout: Duration) -> Self {
+        Self {
+            endpoints: Vec::new(),
+            identity: None,
+            context: None,
+            client_config: None,
+            stale: false,
+            timeout,
+        }
+    }
+}
+
+/// The client's configuration file.
+#[derive(Debug, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ClientFile {
+    /// The context used unless `--context` names another.
+    default: Option<String>,
+    #[serde(default)]
+    context: BTreeMap<String, ContextEntry>,
+}
+
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ContextEntry {
+    endpoints: Vec<String>,
+    identity: Option<PathBuf>,
+    charter: Option<PathBuf>,
+    cluster: Option<ClusterName>,
+}
+
+/// A cluster name in the configuration file.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(try_from = "String")]
+struct ClusterName(ClusterId);
+
+impl TryFrom<String> for ClusterName {
+    type Error = quorate_attest::id::IdError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        ClusterId::new(text).map(Self)
+    }
+}
+
+/// The resolved connection settings. Nothing is connected yet.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Context {
+    /// The coordinators.
+    pub endpoints: Vec<Endpoint>,
+    /// The directory with the caller's identity.
+    pub identity: Option<PathBuf>,
+    /// The charter pinned on this host.
+    pub charter: Option<PathBuf>,
+    /// The default cluster.
+    pub cluster: Option<ClusterId>,
+    /// The names of all contexts in the file, for suggested commands.
+    pub contexts: Vec<String>,
+}
+
+impl Context {
+    /// Merges the options and the file.
+    ///
+    /// # Errors
+    /// The file is unreadable, the context does not exist, or an endpoint is malformed.
+    pub fn of(options: &Options) -> Result<Self, Failure> {
+        let mut context = match file_of(options) {
+            Some((path, is_asked)) => from_file(&path, is_asked, options.context.as_deref())?,
+            None => Self::default(),
+        };
+        if !options.endpoints.is_empty() {
+            context.endpoints = endpoints(&options.endpoints)?;
+        }
+        if let Some(identity) = &options.identity {
+            context.identity = Some(identity.clone());
+        }
+        Ok(context)
+    }
+
+    /// Loads the caller's TLS identity, if there is one.
+    fn material(&self) -> Result<Option<TlsMaterial>, Failure> {
+        let Some(folder) = &self.identity else { return Ok(None) };
+        let name = |file: &str| folder.join(file);
+        TlsMaterial::load(&name("tls.pem"), &name("tls.key"), &name("ca.pem")).map(Some).map_err(
+            |error| {
+                // Report a TLS key file like any other key file.
+                if let TlsError::KeyFile(error) = error {
+                    return error.into();
+                }
+                Failure::local(LocalReason::ConfigInvalid, chain(&error))
+            },
+        )
+    }
+}
+
+/// Returns the path of the client's file, and whether it was given explicitly.
+fn file_of(options: &Options) -> Option<(PathBuf, bool)> {
+    if let Some(path) = &options.client_config {
+        return Some((path.clone(), true));
+    }
+    let home = std::env::var_os("XDG_CONFIG_HOME")
+        .map(PathBuf::from)
+        .or_else(|| std::env::var_os("HOME").map(|home| PathBuf::from(home).join(".config")))?;
+    Some((home.join("quorate").join("config.toml"), false))
+}
+
+fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context, Failure> {
+    let wrong = |why: String| {
+        Failure::local(LocalReason::ConfigInvalid, format!("{}: {why}", path.display()))
+    };
+    if !is_asked && !path.exists() {
+        return match name {
+            None => Ok(Context::default()),
+            Some(name) => {
+                Err(wrong(format!("the file does not exist, so there is no context {name:?}")))
+            }
+        };
+    }
+    let text = files::read_edited(path)?;
+    let file: ClientFile =
+        toml::from_str(&text).map_err(|error| wrong(redact::parser_message(&error)))?;
+    let Some(name) = name.or(file.default.as_deref()) else { return Ok(Context::default()) };
+    let entry = file.context.get(name).ok_or_else(|| {
+        let known: Vec<&str> = file.context.keys().map(String::as_str).collect();
+        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
+        wrong(format!("no context {name:?}; the contexts are {known}"))
+    })?;
+    let folder = path.parent().unwrap_or(Path::new("."));
+    let beside = |path: &PathBuf| folder.join(path);
+    Ok(Context {
+        endpoints: endpoints(&entry.endpoints)?,
+        identity: entry.identity.as_ref().map(beside),
+        charter: entry.charter.as_ref().map(beside),
+        cluster: entry.cluster.clone().map(|cluster| cluster.0),
+        contexts: file.context.keys().cloned().collect(),
+    })
+}
+
+/// Parses `ID=HOST:PORT`. The id may be left out only where no TLS name is compared.
+fn endpoints(words: &[String]) -> Result<Vec<Endpoint>, Failure> {
+    words
+        .iter()
+        .map(|word| {
+            let (id, address) = word.split_once('=').unwrap_or(("0", word.as_str()));
+            let id = id.parse().map_err(|_| {
+                Failure::usage(format!("endpoint {word:?}: write it as ID=HOST:PORT"))
+            })?;
+            Ok(Endpoint { id, address: address.to_owned() })
+        })
+        .collect()
+}
+
+/// A client with the settings of one command. It connects on first use.
+#[non_exhaustive]
+pub struct Session {
+    /// The client; follows the leader.
+    pub client: Client,
+    /// The caller's identity, or `None` on a demo's plain-text listener.
+    pub identity: Option<Identity>,
+    /// The connection settings.
+    pub context: Context,
+    /// The consistency level of reads.
+    pub consistency: i32,
+}
+
+impl Session {
+    /// Prepares calls to the coordinators.
+    ///
+    /// # Errors
+    /// No coordinators are configured, or the identity is unusable.
+    pub fn open(options: &Options) -> Result<Self, Failure> {
+        let context = Context::of(options)?;
+        if context.endpoints.is_empty() {
+            return Err(Failure::local(
+                LocalReason::ConfigInvalid,
+                "no coordinators are configured",
+            )
+            .help(
+                "use --endpoints 1=HOST:7700,… --identity DIR, or set QUORATE_CONFIG to the \
+                     config.toml from `quorate init`",
+            ));
+        }
+        let material = context.material()?;
+        let transport = match &material {
+            Some(material) => {
+                if let Some(bare) = context.endpoints.iter().find(|endpoint| endpoint.id == 0) {
+                    return Err(Failure::usage(format!(
+                        "endpoint {}: the id is needed to verify its certificate; write ID={}",
+                        bare.address, bare.address
+                    )));
+                }
+                Transport::tls(material)
+                    .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?
+            }
+            None if context.endpoints.iter().all(|endpoint| is_loopback(&endpoint.address)) => {
+                Transport::PlainText
+            }
+            None => {
+                return Err(Failure::local(
+                    LocalReason::ConfigInvalid,
+                    "no identity: only a demo on this host can be read without a certificate",
+                )
+                .help("--identity DIR with tls.pem, tls.key and ca.pem"));
+            }
+        };
+        let deadline = options.timeout;
+        let timeouts = ClientOptions {
+            deadline,
+            attempt_timeout: deadline.min(ATTEMPT_MAX),
+            ..ClientOptions::default()
+        };
+        let client = Client::new(context.endpoints.clone(), &transport, timeouts)
+            .map_err(|error| Failure::usage(error.to_string()))?;
+        let consistency =
+            if options.stale { Consistency::Stale } else { Consistency::Linearizable };
+        Ok(Session {
+            client,
+            identity: material.map(|material| material.identity().clone()),
+            context,
+            consistency: consistency.into(),
+        })
+    }
+
+    /// Fetches the current charter from a coordinator, unverified. Anything built from it is
+    /// checked by its recipients against their own pinned charter.
+    ///
+    /// # Errors
+    /// No coordinator answers, or the response is not a charter.
+    pub async fn charter(&self) -> Result<Charter, Failure> {
+        let response = self
+            .client
+            .get_charter(GetCharterRequest {
+                epoch: 0,
+                consistency: self.consistency,
+                view: View::Full.into(),
+            })
+            .await?;
+        let note = response.charter.unwrap_or_default().note;
+        Signed::parse(&note).map(|signed| signed.statement).map_err(|error| {
+            Failure::unverified(format!("the coordinator sent an invalid charter: {error}"))
+        })
+    }
+
+    /// Returns the newest facts of a cluster's agents, or of one `agent` if it is not empty.
+    ///
+    /// An observation that repeats the previous one is not replicated, so a linearizable read
+    /// reports unchanged facts as outdated. Only a stale read includes the repetitions.
+    ///
+    /// # Errors
+    /// No coordinator answers.
+    pub async fn newest_facts(&self, cluster: &str, agent: &str) -> Result<Vec<Fact>, Failure> {
+        let request = ListFactsRequest {
+            cluster: cluster.to_owned(),
+            agent: agent.to_owned(),
+            consistency: Consistency::Stale.into(),
+            ..ListFactsRequest::default()
+        };
+        Ok(self.client.list_facts(request).await?.facts)
+    }
+
+    /// Returns the named cluster, or else the context's, or else the charter's only one.
+    ///
+    /// # Errors
+    /// The charter has several clusters and none is named.
+    pub fn cluster(
+        &self,
+        named: Option<&ClusterId>,
+        charter: &Charter,
+    ) -> Result<ClusterId, Failure> {
+        if let Some(cluster) = named.or(self.context.cluster.as_ref()) {
+            return Ok(cluster.clone());
+        }
+        match charter.cluster.as_slice() {
+            [only] => Ok(only.name.clone()),
+            several => {
+                let names: Vec<&str> = several.iter().map(|line| line.name.as_str()).collect();
+                Err(Failure::usage(format!(
+                    "name the cluster with --cluster: {}",
+                    names.join(", ")
+                )))
+            }
+        }
+    }
+}
+
+fn is_loopback(address: &str) -> bool {
+    address.to_socket_addrs().is_ok_and(|mut all| all.all(|address| address.ip().is_loopback()))
+}
+
+/// The number of incidents per page.
+const PAGE: i32 = 1_000;
+
+/// Reads every page of incidents.
+pub async fn incidents(
+    session: &Session,
+    cluster: Option<&ClusterId>,
+) -> Result<ListIncidentsResponse, Failure> {
+    let mut request = ListIncidentsRequest {
+        page_size: PAGE,
+        page_token: String::new(),
+        cluster: cluster.map(ToString::to_string).unwrap_or_default(),
+        consistency: session.consistency,
+    };
+    let mut incidents = Vec::new();
+    loop {
+        let page = session.client.list_incidents(request.clone()).await?;
+        incidents.extend(page.incidents);
+        if page.next_page_token.is_empty() {
+            return Ok(ListIncidentsResponse { incidents, ..page });
+        }
+        request.page_token = page.next_page_token;
+    }
+}

@@ -1,0 +1,133 @@
+//! Signing as an operator. A key signs only typed statements, and votes only through its durable
+//! guard.
+
+pub mod guard;
+
+use std::path::{Path, PathBuf};
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{IdError, KeyName, Nonce, Sentence};
+use quorate_attest::key::{KeyType, NoteSigner};
+use quorate_attest::signed::Signed;
+use quorate_attest::text::Statement;
+
+use crate::failure::{Failure, LocalReason, chain};
+use crate::files;
+use crate::session::Context;
+
+/// A note-signing key and its path.
+pub struct Signer {
+    signer: NoteSigner,
+    path: PathBuf,
+}
+
+impl Signer {
+    /// Loads a key, and its name from the `.vkey` file beside it.
+    ///
+    /// # Errors
+    /// The file is not private or not a key, or it is a cosigning key.
+    pub fn open(path: &Path) -> Result<Self, Failure> {
+        let (secret, vkey) = files::read_key(path)?;
+        if vkey.key_type() != KeyType::Note {
+            return Err(Failure::usage(format!(
+                "{}: is a cosigning key, which signs only log heads; use an operator's key",
+                path.display()
+            )));
+        }
+        let signer = NoteSigner::new(vkey.name().clone(), secret);
+        Ok(Self { signer, path: path.to_owned() })
+    }
+
+    /// Loads the given key, or else `key.pem` of the caller's identity.
+    ///
+    /// # Errors
+    /// Neither is available; or as [`Signer::open`].
+    pub fn of(key: Option<&Path>, context: &Context) -> Result<Self, Failure> {
+        match (key, &context.identity) {
+            (Some(path), _) => Self::open(path),
+            (None, Some(folder)) => Self::open(&folder.join("key.pem")),
+            (None, None) => {
+                Err(Failure::local(LocalReason::BadArgument, "no signing key is configured")
+                    .help("--key FILE, or --identity DIR with key.pem"))
+            }
+        }
+    }
+
+    /// Returns the key's name.
+    pub fn name(&self) -> &KeyName {
+        self.signer.vkey().name()
+    }
+
+    /// Returns the key's path. Its guard is stored beside it.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Returns the underlying signer, for a guard.
+    pub fn inner(&self) -> &NoteSigner {
+        &self.signer
+    }
+
+    /// Signs a statement other than a vote.
+    pub fn sign<S: Statement>(&self, statement: S) -> Signed<S> {
+        self.signer.signed(statement)
+    }
+
+    /// Adds this signature to a statement that another operator began and printed.
+    ///
+    /// # Errors
+    /// The file cannot be read, or holds no such statement.
+    pub fn add_to<S: Statement + Clone>(&self, path: &Path) -> Result<Signed<S>, Failure> {
+        let begun = Signed::<S>::parse(&files::read_note(path)?).map_err(|error| {
+            Failure::unverified(format!("{}: {}", path.display(), chain(&error)))
+        })?;
+        let own = self.sign(begun.statement.clone());
+        let mut lines = begun.lines;
+        lines.extend(own.lines);
+        Ok(Signed::new(begun.statement, lines))
+    }
+}
+
+/// Generates a nonce.
+///
+/// # Errors
+/// The operating system provides no randomness.
+pub fn nonce() -> Result<Nonce, Failure> {
+    let mut bytes = [0; 16];
+    files::random(&mut bytes)?;
+    Ok(Nonce::from_bytes(bytes))
+}
+
+/// Encodes a person's reason for signing under `charter`.
+///
+/// # Errors
+/// It is blank, or longer than the charter's version allows.
+pub fn sentence(flag: &str, text: &str, charter: &Charter) -> Result<Sentence, Failure> {
+    let reason = reason(flag, text)?;
+    if charter.check_reason(&reason).is_ok() {
+        return Ok(reason);
+    }
+    let help = "shorten it, or upgrade to version 2 with `quorate charter next --upgrade`";
+    Err(too_long(flag, reason.as_str().len(), charter.reason_bytes_max()).help(help))
+}
+
+/// Encodes a person's reason where no charter is at hand.
+///
+/// # Errors
+/// It is blank, or longer than any version allows.
+pub fn reason(flag: &str, text: &str) -> Result<Sentence, Failure> {
+    Sentence::from_text(text).map_err(|error| {
+        if let IdError::TooLong { len, max, .. } = error {
+            return too_long(flag, len, max).help("shorten it; any 1,000 characters fit");
+        }
+        Failure::usage(format!("{flag}: {error}")).with("field", flag)
+    })
+}
+
+fn too_long(flag: &str, length: usize, max: usize) -> Failure {
+    let message = format!(
+        "{flag}: the text has {length} bytes as it is signed, and the limit is {max}; a line break \
+         or a character outside ASCII takes up to 10 bytes"
+    );
+    Failure::usage(message).with("field", flag)
+}

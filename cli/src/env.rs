@@ -1,0 +1,83 @@
+//! The environment in which a command runs: its options, its printer and its runtime.
+
+use std::io;
+
+use quorate_node::vote::Guard;
+use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::session::{Context, Options, Session};
+use quorate_ops::signing::{Signer, guard};
+
+use crate::args::Global;
+use crate::exit::Done;
+use crate::output::Printer;
+
+/// The printer and the global options, which every command receives.
+#[derive(Debug, Clone)]
+pub(crate) struct Env {
+    /// The global options.
+    pub global: Global,
+    /// The printer.
+    pub printer: Printer,
+}
+
+impl Env {
+    /// Resolves the connection settings without connecting.
+    pub(crate) fn context(&self) -> Result<Context, Failure> {
+        Context::of(&self.options())
+    }
+
+    /// Prepares calls to the coordinators.
+    pub(crate) fn session(&self) -> Result<Session, Failure> {
+        Session::open(&self.options())
+    }
+
+    /// Returns the vote guard of `signer`, and prints its warnings.
+    pub(crate) fn guard(&self, signer: &Signer) -> Result<Guard, Failure> {
+        let (guard, warnings) = guard::of(signer)?;
+        for warning in warnings {
+            self.printer.explain(format!("warning: {warning}"));
+        }
+        Ok(guard)
+    }
+
+    fn options(&self) -> Options {
+        let given = self.global.connection.clone();
+        let mut options = Options::new(given.timeout);
+        options.endpoints = given.endpoints;
+        options.identity = given.identity;
+        options.context = given.context;
+        options.client_config = given.client_config;
+        options.stale = given.stale;
+        options
+    }
+}
+
+/// Runs a command until it completes or Ctrl-C. An interrupt does not cancel requests that were
+/// already sent.
+pub(crate) fn block_on(command: impl Future<Output = Done>) -> Done {
+    let runtime =
+        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
+            Failure::local(LocalReason::FileFailed, format!("cannot start the runtime: {error}"))
+        })?;
+    runtime.block_on(async {
+        tokio::select! {
+            // Poll the command first, because a watch prints its own message on Ctrl-C.
+            biased;
+            done = command => done,
+            signal = tokio::signal::ctrl_c() => Err(interrupted(signal.err())),
+        }
+    })
+}
+
+/// Builds the failure for Ctrl-C, or for a signal handler that cannot be installed.
+pub(crate) fn interrupted(error: Option<io::Error>) -> Failure {
+    match error {
+        None => Failure::local(
+            LocalReason::Interrupted,
+            "interrupted; a request that was already sent continues",
+        ),
+        Some(error) => {
+            Failure::local(LocalReason::FileFailed, format!("cannot handle signals: {error}"))
+        }
+    }
+}

@@ -1,0 +1,281 @@
+//! Runs a coordinator or an agent in this process, and handles its signals.
+
+pub(crate) mod check;
+mod log_format;
+mod log_queue;
+mod logging;
+mod settings;
+
+use std::path::{Path, PathBuf};
+
+use quorate_coordinator::Coordinator;
+use quorate_ops::failure::{Failure, LocalReason, chain};
+use tokio::runtime::Runtime;
+use tokio::signal::unix::{Signal, SignalKind, signal};
+
+use self::logging::Log;
+use self::settings::Settings;
+use crate::exit::{Done, Exit};
+
+pub(crate) use self::logging::{LogFormat, finish};
+
+/// The kind of deployment that a daemon belongs to. Demo keys must never sign for a real one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    /// `coordinator run` or `agent run`.
+    Real,
+    /// A child process of `demo`.
+    Demo,
+}
+
+/// The runtime, the log and the reload signal of a daemon.
+struct Process {
+    runtime: Runtime,
+    log: Log,
+    hangup: Signal,
+}
+
+impl Process {
+    /// Sets them up. It runs before any file is read, so that an early SIGHUP is not fatal.
+    fn start(format: Option<LogFormat>) -> Result<Self, Failure> {
+        let start = || {
+            let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+            let hangup = runtime.block_on(async {
+                // With a handler, a log file at the size limit fails the write and not the process.
+                drop(signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?);
+                signal(SignalKind::hangup())
+            })?;
+            Ok(Self { runtime, log: Log::start(format)?, hangup })
+        };
+        start().map_err(|error: std::io::Error| {
+            Failure::local(LocalReason::FileFailed, format!("cannot start the runtime: {error}"))
+        })
+    }
+}
+
+/// Refuses a demo's charter in a real daemon, and the reverse.
+fn check_purpose(charter: &Path, purpose: Purpose) -> Result<(), Failure> {
+    let text = String::from_utf8_lossy(&quorate_ops::files::read_note(charter)?).into_owned();
+    let origin = text.lines().find_map(|line| line.strip_prefix("origin ")).unwrap_or_default();
+    let is_demo = origin.split('/').any(|part| part == "demo");
+    match (is_demo, purpose) {
+        (true, Purpose::Real) => Err(Failure::local(
+            LocalReason::ConfigInvalid,
+            format!("{}: is a demo's charter, which a real daemon must not use", charter.display()),
+        )
+        .help("quorate init")),
+        (false, Purpose::Demo) => Err(Failure::local(
+            LocalReason::ConfigInvalid,
+            format!("{}: is a real charter, not a demo's", charter.display()),
+        )),
+        (true, Purpose::Demo) | (false, Purpose::Real) => Ok(()),
+    }
+}
+
+/// Properties of a daemon's configuration error.
+pub(crate) trait ConfigRefused: std::error::Error {
+    /// Returns whether the file does not exist.
+    fn is_missing(&self) -> bool;
+    /// Returns whether the message names the file.
+    fn names_file(&self) -> bool;
+}
+
+impl ConfigRefused for quorate_coordinator::config::ConfigError {
+    fn is_missing(&self) -> bool {
+        matches!(self, Self::Missing { .. })
+    }
+
+    fn names_file(&self) -> bool {
+        matches!(self, Self::Missing { .. } | Self::Read { .. })
+    }
+}
+
+impl ConfigRefused for quorate_node::ConfigError {
+    fn is_missing(&self) -> bool {
+        matches!(self, Self::Missing { .. })
+    }
+
+    fn names_file(&self) -> bool {
+        matches!(self, Self::Missing { .. } | Self::Read { .. })
+    }
+}
+
+/// Converts a configuration error to a failure, and suggests `init` if the file is missing.
+pub(crate) fn refused(config: &Path, error: &impl ConfigRefused) -> Failure {
+    let words = chain(error);
+    let message = if error.names_file() { words } else { format!("{}: {words}", config.display()) };
+    let failure = Failure::local(LocalReason::ConfigInvalid, message);
+    if error.is_missing() {
+        return failure
+            .help("create one with `quorate init`, or name another with `--config FILE`");
+    }
+    failure
+}
+
+fn load_coordinator(path: &Path) -> Result<(quorate_coordinator::Config, Settings), Failure> {
+    use quorate_coordinator::Config;
+    let config = Config::load(path).map_err(|error| refused(path, &error))?;
+    let document = Config::document(path).map_err(|error| refused(path, &error))?;
+    Ok((config, Settings::new(path, document)?))
+}
+
+fn load_agent(path: &Path) -> Result<(quorate_node::Config, Settings), Failure> {
+    use quorate_node::Config;
+    let config = Config::load(path).map_err(|error| refused(path, &error))?;
+    let document = Config::document(path).map_err(|error| refused(path, &error))?;
+    Ok((config, Settings::new(path, document)?))
+}
+
+/// A daemon's name and data directory, for error messages.
+struct Server {
+    name: String,
+    data: PathBuf,
+}
+
+impl Server {
+    fn coordinator(config: &quorate_coordinator::Config) -> Self {
+        Self { name: format!("coordinator {}", config.id), data: config.data_dir.clone() }
+    }
+
+    fn agent(config: &quorate_node::Config) -> Self {
+        Self { name: format!("agent {}", config.name), data: config.data_dir.clone() }
+    }
+
+    fn failed(&self, why: &str) -> Failure {
+        let message = format!("{}, data directory {}: {why}", self.name, self.data.display());
+        Failure::local(LocalReason::ServerFailed, message)
+    }
+
+    fn in_use(&self) -> Failure {
+        self.failed("it is in use by another process")
+            .help("the daemon is already running; stop it first, or use another --config")
+    }
+
+    /// Builds the failure for a lost store. An older or empty store could make the coordinator vote
+    /// or sign twice.
+    fn data_lost(&self, id: u64, error: &dyn std::error::Error) -> Failure {
+        let remove = quorate_proto::shell::quorate("quorum remove").argument(id);
+        self.failed(&format!("a store is missing, empty or damaged: {}", chain(error))).help(format!(
+            "if the volume is only unmounted, mount it. Otherwise keep this coordinator stopped, and \
+             never restore or copy a store: it could sign twice. The others continue while they have \
+             a majority. With four or five coordinators, `{remove}` retires it"
+        ))
+    }
+
+    /// Builds the failure for a daemon that cannot start.
+    fn not_started(&self, error: &dyn std::error::Error) -> Failure {
+        if !self.data.exists() {
+            return self.failed("there is no such directory").help(
+                "check data_dir in the configuration; `quorate init` creates it. Never start \
+                     with an empty directory instead: the daemon would forget what it has signed",
+            );
+        }
+        self.failed(&chain(error))
+    }
+}
+
+/// Waits for SIGTERM or Ctrl-C.
+async fn stop_signal() -> std::io::Result<()> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    tokio::select! {
+        _ = terminate.recv() => Ok(()),
+        stopped = tokio::signal::ctrl_c() => stopped,
+    }
+}
+
+/// Calls `reload` at each SIGHUP, and returns at SIGTERM or Ctrl-C.
+///
+/// `reload` may block: this runs on the main thread, which is not one of the runtime's workers.
+async fn reload_until_stopped(hangup: &mut Signal, reload: impl Fn()) -> std::io::Result<()> {
+    let mut stop = std::pin::pin!(stop_signal());
+    loop {
+        tokio::select! {
+            biased;
+            stopped = &mut stop => return stopped,
+            Some(()) = hangup.recv() => reload(),
+        }
+    }
+}
+
+fn not_reloaded(error: &dyn std::error::Error) -> Failure {
+    Failure::local(LocalReason::ConfigInvalid, chain(error))
+}
+
+/// Runs a coordinator until SIGTERM, Ctrl-C or a fault of its disk.
+pub(crate) fn coordinator(config: &Path, format: Option<LogFormat>, purpose: Purpose) -> Done {
+    let Process { runtime, log, mut hangup } = Process::start(format)?;
+    let (loaded, settings) = load_coordinator(config)?;
+    check_purpose(&loaded.charter, purpose)?;
+    let in_use = settings.start(log);
+    let (server, id) = (Server::coordinator(&loaded), loaded.id);
+    quorate_coordinator::telemetry::recorder();
+    quorate_coordinator::telemetry::set_dropped_log_lines(0);
+    runtime.block_on(async {
+        let running = Coordinator::start(loaded).await.map_err(|error| {
+            if error.is_data_lost() {
+                return server.data_lost(id, &error);
+            }
+            if error.is_in_use() { server.in_use() } else { server.not_started(&error) }
+        })?;
+        let reload = || {
+            let result = load_coordinator(config).and_then(|(new, settings)| {
+                Ok((settings, running.renew_certificate(&new.tls).map_err(|e| not_reloaded(&e))?))
+            });
+            in_use.reloaded("tls.certificate, tls.key", result);
+        };
+        tokio::select! {
+            signal = reload_until_stopped(&mut hangup, reload) => {
+                signal.map_err(|error| Failure::file(config, error))?;
+            }
+            fault = running.faulted() => {
+                let message = format!("this replica stopped: {fault}");
+                return Err(Failure::local(LocalReason::ServerFailed, message)
+                    .help("repair the disk, then start it again"));
+            }
+        }
+        tokio::select! {
+            () = running.shutdown() => Ok(Exit::Ok),
+            // A second signal ends the process at once.
+            _ = stop_signal() => Ok(Exit::Terminated),
+        }
+    })
+}
+
+/// Runs an agent until SIGTERM, Ctrl-C or the failure of one of its tasks.
+pub(crate) fn agent(config: &Path, format: Option<LogFormat>, purpose: Purpose) -> Done {
+    let Process { runtime, log, mut hangup } = Process::start(format)?;
+    let (loaded, settings) = load_agent(config)?;
+    check_purpose(&loaded.charter, purpose)?;
+    let in_use = settings.start(log);
+    let server = Server::agent(&loaded);
+    runtime.block_on(async {
+        let running = quorate_node::Agent::start(loaded).map_err(|error| {
+            if error.is_in_use() { server.in_use() } else { server.not_started(&error) }
+        })?;
+        let (stopper, reloader) = (running.stopper(), running.reloader());
+        let reload = || {
+            let result = load_agent(config).and_then(|(new, settings)| {
+                Ok((settings, reloader.reload(&new).map_err(|error| not_reloaded(&error))?))
+            });
+            in_use.reloaded("tls.certificate, tls.key, playbooks", result);
+        };
+        let ended = running.ended();
+        tokio::pin!(ended);
+        let stopped = tokio::select! {
+            // The failure of one task ends the agent, because a partly working agent must not act.
+            ended = &mut ended => ended,
+            signal = reload_until_stopped(&mut hangup, reload) => {
+                signal.map_err(|error| Failure::file(config, error))?;
+                stopper.cancel();
+                tokio::select! {
+                    ended = &mut ended => ended,
+                    // A second signal ends the process at once; the journal makes that safe.
+                    _ = stop_signal() => return Ok(Exit::Terminated),
+                }
+            }
+        };
+        stopped
+            .map(|()| Exit::Ok)
+            .map_err(|error| Failure::local(LocalReason::ServerFailed, chain(&error)))
+    })
+}
