@@ -25,11 +25,11 @@ pub enum Item {
     Failover,
     /// False elections on a busy machine
     Steady,
-    /// What waiting costs
+    /// Idle cost
     Idle,
-    /// What a long log costs
+    /// Cost of a long log
     Growth,
-    /// Instructions of the pure paths
+    /// Instruction counts
     Instructions,
 }
 

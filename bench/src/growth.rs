@@ -1,4 +1,4 @@
-//! What a long log costs: restart, memory, proofs, disk, export, at several lengths.
+//! Cost of a long log: restart, memory, proofs, disk, export, at several lengths.
 //!
 //! For each length a deployment of its own is made and filled, then its three coordinators run as
 //! child processes of the real binary. The lengths are measured one after the other, so that the

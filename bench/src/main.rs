@@ -31,7 +31,7 @@ enum Command {
     All(AllArgs),
     /// The figures of a run: what was asked and whether it holds, tables, plots
     Report(ReportArgs),
-    /// What a long log costs: restart, memory, proofs, disk, export
+    /// Cost of a long log: restart, memory, proofs, disk, export
     Growth(GrowthArgs),
     /// What is left of the work when ten times as much is asked for as can be done
     Overload(OverloadArgs),
@@ -39,7 +39,7 @@ enum Command {
     Recover(RecoverArgs),
     /// Compare `init`, coordinator start, `status` and memory at 20 and at 200 members
     Members(MembersArgs),
-    /// Instructions of the pure paths, compared with the committed baseline
+    /// Instruction counts, compared with the committed baseline
     Instructions(InstructionsArgs),
     /// Does one pure path and says how often: what callgrind looks at
     #[command(hide = true)]

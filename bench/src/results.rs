@@ -37,13 +37,13 @@ pub struct Results {
     /// Whether a living leader stays.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub steady: Option<Steady>,
-    /// What waiting costs.
+    /// Idle cost.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub idle: Option<Idle>,
-    /// What a long log costs.
+    /// Cost of a long log.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub growth: Option<growth::Report>,
-    /// Instructions of the pure paths.
+    /// Instruction counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub instructions: Option<Instructions>,
 }

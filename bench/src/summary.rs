@@ -57,7 +57,7 @@ impl Section {
 #[must_use]
 pub fn sections(results: &Results) -> Vec<Section> {
     let header = ["measure", "asked", "seen", "", "raw numbers"];
-    let mut asked = Section::new("What is asked, and what was seen", &header, "");
+    let mut asked = Section::new("Targets and results", &header, "");
     for bar in bars(results) {
         asked.row(bar.cells());
     }

@@ -172,6 +172,7 @@ fn order(deadline: Duration) -> Order {
     }
 }
 
+/// Regression: on a busy host, `add-member` promoted an etcd member that was not running.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs etcd-server; .ci/run installs it and runs this"]
 async fn members_and_leadership_change_only_where_a_quorum_stays_and_it_is_seen_after() {
@@ -253,7 +254,7 @@ async fn learner_is_listed(url: &str) {
     .await;
 }
 
-/// T13: two survivors, each forced into a cluster of its own, show one cluster id. A check by it would
+/// Two survivors, each forced into a cluster of its own, show one cluster id. A check by it would
 /// find nothing wrong.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs etcd-server; .ci/run installs it and runs this"]
@@ -299,7 +300,7 @@ async fn a_second_survivor_is_found_by_asking_it_and_never_by_the_cluster_id() {
     assert_eq!(ids[0], ids[1], "the trap itself");
 }
 
-/// T4 in etcd: an emptied directory gives a healthy leader with nothing in it.
+/// An emptied directory gives a healthy leader with nothing in it.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs etcd-server; .ci/run installs it and runs this"]
 async fn a_healthy_leader_without_the_keys_is_harmful_and_the_copy_goes_back() {

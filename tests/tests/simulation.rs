@@ -13,14 +13,15 @@ fn trace(seed: &str) -> Vec<u8> {
     run.stdout
 }
 
-/// Seeds that found something, as they were found: before anybody lied. What they found has a test of its own, since each
-/// change of the simulation gives a seed another course. `CONTRIBUTING.md` has the command for fresh ones. The last two once ended without equal states: a coordinator whose disk failed before it was ready hung.
+/// Seeds that found a bug without Byzantine coordinators: a wrong debug assertion in openraft when a
+/// sending leader stepped down (7012), and a hang when a disk failed during startup (the last two).
+/// A seed changes its meaning with the simulator, so most bugs also have a test of their own.
 const HONEST: [u64; 10] =
     [7_000, 7_001, 7_002, 7_003, 7_004, 7_005, 7_006, 7_012, 20_008, 3_951_930_818];
-/// And since: a liar altered what others already had; a coordinator that replaced another one believed no void from
-/// before its time; the judge of single-effect knew only the newest number of what was abandoned; the audit took silence of
-/// two stopped liars for a loss; a leader that was an hour ahead for a moment kept an entry that everybody refused; a
-/// coordinator that a charter had removed answered agents for good.
+/// Seeds that found a bug with Byzantine coordinators. In the product: a replacement coordinator
+/// accepted no earlier void and cosigned nothing (60000); a leader that was briefly an hour ahead kept
+/// an entry that all others refused (1976941947); a removed coordinator kept answering agents
+/// (2164086867). The other three found bugs in the simulator's own checks.
 const KEPT: [u64; 6] = [50_013, 60_000, 1_817_624_466, 1_185_698_328, 1_976_941_947, 2_164_086_867];
 
 #[test]

@@ -20,7 +20,7 @@ pub(super) fn tables(results: &Results) -> Vec<Section> {
     tables.extend(results.failover.as_ref().map(failover));
     tables.extend(results.idle.as_ref().map(idle));
     tables.extend(results.growth.as_ref().map(|report| {
-        let mut section = Section::new("What a long log costs", &["decisions"], "");
+        let mut section = Section::new("Cost of a long log", &["decisions"], "");
         section.header.extend(report.points.iter().map(|point| point.decisions.to_string()));
         section.rows = report.rows();
         section
@@ -80,9 +80,9 @@ fn votes(votes: &Votes) -> Section {
 
 fn limits(limits: &Limits, votes: Option<&Votes>) -> Section {
     let note =
-        "A vote needs one verification at the door, one fsync that it may share, and one call.";
+        "A vote needs one verification on arrival, one fsync that it may share, and one call.";
     let header = ["limit of this machine", "per second", "votes/s as a share of it"];
-    let mut section = Section::new("How near the machine's limits", &header, note);
+    let mut section = Section::new("Hardware limits", &header, note);
     let best = |clients: Option<usize>| {
         let rows =
             votes?.rows.iter().filter(|row| clients.is_none_or(|count| row.clients == count));
@@ -151,7 +151,7 @@ fn failover(failover: &Failover) -> Section {
 fn idle(idle: &Idle) -> Section {
     let header = ["process", "processor time, % of a core", "resident MiB"];
     let note = format!("Over {:.0} seconds in which nothing happens.", idle.seconds);
-    let mut section = Section::new("What waiting costs", &header, note);
+    let mut section = Section::new("Idle cost", &header, note);
     let sides: [(&str, &[Cost]); 3] = [
         ("coordinator", &idle.coordinators),
         ("agent", &idle.agents),
@@ -168,8 +168,7 @@ fn idle(idle: &Idle) -> Section {
 
 fn instructions(instructions: &Instructions) -> Section {
     let header = ["path", "instructions each time"];
-    let mut section =
-        Section::new("Instructions of the pure paths", &header, "Counted by callgrind.");
+    let mut section = Section::new("Instruction counts", &header, "Counted by callgrind.");
     for (name, count) in &instructions.0 {
         section.row([name.clone(), count.to_string()]);
     }

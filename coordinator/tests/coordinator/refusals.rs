@@ -153,6 +153,8 @@ async fn refusals_have_their_reason_and_change_nothing() {
 
 /// It may have been removed by a charter that it never saw: agents that still know its address would take its
 /// word for the last one, and their votes would be lost.
+/// Regression: a removed coordinator told an agent that its decision did not exist, and the slot
+/// stayed taken (simulation seed 2164086867).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn who_hears_of_no_leader_has_others_say_what_it_does_not_know() {
     left_alone(false).await;

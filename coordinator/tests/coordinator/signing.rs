@@ -179,6 +179,8 @@ async fn a_leader_an_hour_ahead_moves_nobody() {
     stop_all(running).await;
 }
 
+/// Regression: with one of three coordinators down, a brief jump of the leader's clock blocked
+/// writes for an hour (simulation seed 1976941947).
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_an_hour_ahead_whose_vote_is_needed_leaves_nothing_in_the_way() {
     let deployment = Deployment::new(3, 0);

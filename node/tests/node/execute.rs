@@ -226,6 +226,7 @@ async fn a_journal_of_yesterday_is_refused_by_its_claim() {
 
 /// It measures before each claim, also after the effect that it has forgotten: "nothing changed since"
 /// would be no word about what was done.
+/// Regression: an agent on a restored disk reported a successful action as ineffective.
 #[tokio::test]
 async fn what_a_restored_disk_forgot_is_unknown_also_when_an_answer_got_lost() {
     for restarted in [false, true] {

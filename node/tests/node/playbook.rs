@@ -206,7 +206,7 @@ fn a_ladder_that_goes_back_or_has_no_step_is_refused() {
     let empty = format!("{head}[severity]{tail}");
     let refused = Playbook::parse(&empty).expect_err("an empty ladder");
     assert_eq!(refused.why, Why::EmptyLadder);
-    // A row that only records says so: S6, S22 and their like need no other schema.
+    // A playbook without steps must say `record-only`.
     let records = empty.replacen("schema = 1", "schema = 1\nrecord-only = true", 1);
     assert!(Playbook::parse(&records).expect("it reads").steps.is_empty());
     let both = GOOD.replacen("schema = 1", "schema = 1\nrecord-only = true", 1);

@@ -1,9 +1,9 @@
-//! `evidence`: writes what checks have measured into the page of the guarantees.
+//! `evidence`: writes the checks' results into the testing page.
 //!
 //!     .ci/run 2>&1 | tee log; cargo run -p quorate-tests --bin evidence < log
 //!
-//! Reads any output on its standard input, keeps its figures in `tests/evidence.txt` with the commit that is checked out
-//! and its date, and makes the tables of `docs/explanation/guarantees.md` of all that is kept.
+//! Stores the results on its standard input in `tests/evidence.txt`, with the current commit and its
+//! date, and regenerates the tables of `docs/explanation/testing.md`.
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -14,7 +14,7 @@ use quorate_tests::evidence::Evidence;
 fn main() -> io::Result<()> {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/../");
     let (kept, page) =
-        (format!("{root}tests/evidence.txt"), format!("{root}docs/explanation/guarantees.md"));
+        (format!("{root}tests/evidence.txt"), format!("{root}docs/explanation/testing.md"));
     let mut evidence = Evidence::default();
     evidence.read(&fs::read_to_string(&kept)?, None);
     let mut output = Vec::new();
@@ -26,7 +26,7 @@ fn main() -> io::Result<()> {
     io::stdout().write_all(evidence.lines().as_bytes())
 }
 
-/// What is measured: the commit, and its day.
+/// Returns the current commit and its date.
 fn checked_out(root: &str) -> io::Result<String> {
     let asked = Command::new("git").args(["-C", root, "log", "-1", "--format=%h, %cs"]).output()?;
     Ok(String::from_utf8_lossy(&asked.stdout).trim().to_owned())

@@ -1,8 +1,7 @@
-//! What the checks have measured, and the tables of `docs/explanation/guarantees.md` made of it.
+//! Collects the checks' results and generates the tables of `docs/explanation/testing.md`.
 //!
-//! A check that measures prints `evidence NAME: FIGURES`, what counts most first. The program `evidence` picks these lines out of
-//! whatever output it is given, keeps the newest of each name in `tests/evidence.txt`, and writes the
-//! tables: nobody types a figure. [`rows`] says what stands for which guarantee.
+//! A check prints `evidence NAME: FIGURES`. The program `evidence` finds these lines in its input,
+//! keeps the newest of each name in `tests/evidence.txt`, and writes the tables.
 
 pub mod rows;
 
@@ -11,9 +10,9 @@ use std::fmt::Write as _;
 
 use rows::{MEASURES, ROWS};
 
-/// Stands before a measured line.
+/// The prefix of a result.
 const MARK: &str = "evidence ";
-/// Between these two lines of the page stands what this module writes.
+/// The markers around the generated part of the page.
 const BEGIN: &str = "<!-- written by `cargo run -p quorate-tests --bin evidence` -->";
 const END: &str = "<!-- end of what is written -->";
 
@@ -22,9 +21,8 @@ const END: &str = "<!-- end of what is written -->";
 pub struct Evidence(BTreeMap<String, String>);
 
 impl Evidence {
-    /// Takes the measured lines out of `output`, and notes of each in brackets what was measured when, if that is
-    /// said: kept lines have it. A later one replaces an earlier one of its name. A test's own name may stand
-    /// before one on its line. What no table asks for is passed over.
+    /// Reads the results in `output` and appends `of`, their commit and date, if given. A later
+    /// result replaces an earlier one of its name, and unknown names are ignored.
     pub fn read(&mut self, output: &str, of: Option<&str>) {
         for line in output.lines() {
             let measured = line.split_once(MARK).and_then(|(_, said)| said.split_once(": "));
@@ -35,52 +33,51 @@ impl Evidence {
         }
     }
 
-    /// As it is kept.
+    /// Returns the content of `tests/evidence.txt`.
     #[must_use]
     pub fn lines(&self) -> String {
         self.0.iter().map(|(name, figures)| format!("{MARK}{name}: {figures}\n")).collect()
     }
 
-    /// `page` with the tables of today's figures.
+    /// Returns `page` with regenerated tables.
     ///
     /// # Errors
-    /// The page has no place for them.
+    /// The page lacks a marker.
     pub fn write_into(&self, page: &str) -> Result<String, &'static str> {
         let (before, rest) = page.split_once(BEGIN).ok_or("the page has no first mark")?;
         let (_, after) = rest.split_once(END).ok_or("the page has no second mark")?;
         Ok(format!("{before}{BEGIN}\n{}\n{END}{after}", self.tables()))
     }
 
-    fn figures(&self, name: &str) -> &str {
-        self.0.get(name).map_or("not measured", String::as_str)
-    }
-
-    /// The first of the figures, and the day.
-    fn in_short(&self, name: &str) -> String {
-        let figures = self.figures(name);
-        let (said, of) = figures.rsplit_once(" (").unwrap_or((figures, ""));
-        let first = said.split([',', ';']).next().unwrap_or_default();
-        let day = of.trim_end_matches(')').rsplit(' ').next().filter(|day| !day.is_empty());
-        day.map_or_else(|| first.to_owned(), |day| format!("{first} ({day})"))
+    /// Returns a check's figures, and the commit and date at which they were measured.
+    fn result(&self, name: &str) -> (&str, Option<&str>) {
+        let line = self.0.get(name).map_or("not measured", String::as_str);
+        let dated = line.strip_suffix(')').and_then(|line| line.rsplit_once(" ("));
+        dated.map_or((line, None), |(figures, commit)| (figures, Some(commit)))
     }
 
     fn tables(&self) -> String {
-        let mut text = String::from(
-            "\n| guarantee | holds under | shown by | last seen |\n|---|---|---|---|\n",
-        );
+        let mut by_commit = BTreeMap::<_, String>::new();
+        for (name, command) in MEASURES {
+            let (figures, commit) = self.result(name);
+            let rows = by_commit.entry(commit).or_default();
+            let _ = writeln!(rows, "| *{name}* | {figures} | `{command}` |");
+        }
+        let mut text = String::new();
+        for (commit, rows) in by_commit.iter().rev() {
+            let commit = commit.unwrap_or("none recorded");
+            let header = "| check | result | command |\n|---|---|---|";
+            let _ = write!(text, "\nMeasured at commit {commit}:\n\n{header}\n{rows}");
+        }
+        text.push_str("\n## Coverage of each guarantee\n\n");
+        text.push_str("| guarantee | faults | tests | checks | mutants |\n|---|---|---|---|---|\n");
         for row in ROWS {
             let tests: Vec<_> = row.tests.iter().map(|test| format!("`{test}`")).collect();
-            let planted = format!("planted-bugs/{}", row.guarantee);
-            let measures = row.measures.iter().copied().chain([planted.as_str()]);
-            let seen: Vec<_> =
-                measures.map(|name| format!("*{name}*: {}", self.in_short(name))).collect();
-            let (tests, seen) = (tests.join(" · "), seen.join(" · "));
+            let (tests, checks) = (tests.join(" · "), row.measures.join(", "));
             let (guarantee, faults) = (row.guarantee, row.faults);
-            let _ = writeln!(text, "| **{guarantee}** | {faults} | {tests} | {seen} |");
-        }
-        text.push_str("\n| measured by | last seen | again with |\n|---|---|---|\n");
-        for (name, command) in MEASURES {
-            let _ = writeln!(text, "| *{name}* | {} | `{command}` |", self.figures(name));
+            let (mutants, _) = self.result(&format!("planted-bugs/{guarantee}"));
+            let _ =
+                writeln!(text, "| **{guarantee}** | {faults} | {tests} | {checks} | {mutants} |");
         }
         text
     }
@@ -109,7 +106,7 @@ mod tests {
 
     #[test]
     fn the_page_says_what_was_measured() {
-        let page = file("docs/explanation/guarantees.md");
+        let page = file("docs/explanation/testing.md");
         let written = kept().write_into(&page).expect("marks");
         assert!(page == written, "run: cargo run -p quorate-tests --bin evidence < /dev/null");
     }
@@ -135,12 +132,13 @@ mod tests {
     }
 
     #[test]
-    fn in_short_it_is_the_first_figure_and_its_day() {
+    fn results_are_grouped_under_the_commit_that_produced_them() {
         let mut evidence = Evidence::default();
-        evidence.read("evidence fuzz: 13 targets, 0 crashes (abc1234, 2026-12-22)", None);
-        evidence.read("evidence robustness: 20 of 20 runs valid; all is well", None);
-        assert_eq!(evidence.in_short("fuzz"), "13 targets (2026-12-22)");
-        assert_eq!(evidence.in_short("robustness"), "20 of 20 runs valid");
-        assert_eq!(evidence.in_short("simulation"), "not measured");
+        evidence.read("evidence fuzz: 13 targets, 0 crashes", Some("abc1234, 2026-12-22"));
+        let tables = evidence.tables();
+        let (dated, undated) = tables.split_once("none recorded").expect("two groups");
+        assert!(dated.contains("commit abc1234, 2026-12-22:"), "{dated}");
+        assert!(dated.contains("| *fuzz* | 13 targets, 0 crashes |"), "{dated}");
+        assert!(undated.contains("| *simulation* | not measured |"), "{undated}");
     }
 }

@@ -1,5 +1,4 @@
-//! What stands for each guarantee: the faults it holds under, the tests that inject them, the checks that
-//! count.
+//! The faults, tests and checks that cover each guarantee.
 
 /// One guarantee.
 #[derive(Debug)]
@@ -59,7 +58,7 @@ pub const ROWS: &[Row] = &[
     },
     Row {
         guarantee: "authority",
-        faults: "a lying leader, forged, moved, repeated and foreign votes, one cosignature too few",
+        faults: "a Byzantine leader, forged, moved, repeated and foreign votes, one cosignature too few",
         tests: &[
             "tests/tests/lying_leader/forged.rs::a_forged_vote_is_applied_by_all_and_cosigned_by_none",
             "tests/tests/lying_leader/forged.rs::a_decision_with_one_vote_too_few_is_the_liars_alone",
@@ -69,7 +68,7 @@ pub const ROWS: &[Row] = &[
     },
     Row {
         guarantee: "token-monotone",
-        faults: "tokens repeated, equal, lower; an agent's disk of yesterday; a lying leader",
+        faults: "tokens repeated, equal, lower; a restored agent disk; a Byzantine leader",
         tests: &[
             "tests/tests/lying_leader/forks.rs::a_number_is_never_used_twice",
             "tests/tests/restored_disks.rs::a_claim_below_the_recorded_sequence_or_of_another_journal_is_refused",
@@ -134,7 +133,7 @@ pub const ROWS: &[Row] = &[
     },
     Row {
         guarantee: "floor",
-        faults: "isolations and restarts towards quorum, harm that nobody has seen yet, a partition taken for a death, overrides for something else",
+        faults: "isolations and restarts towards quorum, harm not yet observed, a partition taken for a death, overrides for something else",
         tests: &[
             "tests/tests/etcd_dead_cluster/negative.rs::who_is_only_unreachable_is_not_declared_dead_and_nobody_where_gates_fail_open",
             "coordinator/core/tests/golden.rs::every_script_answers_as_it_says",
@@ -143,7 +142,7 @@ pub const ROWS: &[Row] = &[
     },
     Row {
         guarantee: "replay-equal",
-        faults: "snapshots between any two leaves, a ledger that its leaves do not make, older files",
+        faults: "snapshots between any two leaves, a ledger that does not match its leaves, older files",
         tests: &[
             "tests/tests/lying_leader/snapshot.rs::whoever_got_a_ledger_that_its_leaves_do_not_make_cosigns_no_more",
             "coordinator/store/tests/store/snapshot.rs::after_a_restart_snapshot_and_log_give_the_same_state",
@@ -152,7 +151,7 @@ pub const ROWS: &[Row] = &[
     },
     Row {
         guarantee: "sign-once",
-        faults: "power loss between signing and release, restored stores, a validator that says two things",
+        faults: "power loss between signing and release, restored stores, an equivocating validator",
         tests: &[
             "coordinator/store/tests/store/sign_once.rs::a_released_signature_survives_power_loss_and_no_second_root_follows",
             "tests/tests/end_to_end.rs::two_verdicts_of_one_validator_become_evidence_and_neither_counts",
@@ -161,7 +160,7 @@ pub const ROWS: &[Row] = &[
     },
     Row {
         guarantee: "veto-final",
-        faults: "a veto at the last moment, withheld by a lying leader, votes that come after the end",
+        faults: "a veto at the last moment, withheld by a Byzantine leader, votes that come after the end",
         tests: &[
             "tests/tests/lying_leader/withheld.rs::whoever_holds_a_veto_does_not_cosign",
             "tests/tests/redis_sentinel.rs::what_sentinel_has_healed_is_superseded_with_no_effect",

@@ -43,6 +43,7 @@ async fn stops(mut stream: impl AsyncRead + AsyncWrite + Unpin, said: &[u8]) -> 
     drips(stream, b"").await
 }
 
+/// Regression: a partial HTTP/2 preface held a connection for ten minutes.
 #[tokio::test(flavor = "multi_thread")]
 async fn who_says_nothing_or_says_it_slowly_is_let_go() {
     let mut site = Site::begin().await;
@@ -96,6 +97,7 @@ async fn crowds(to: SocketAddr) {
     while places.join_next().await.is_some() {}
 }
 
+/// Regression: unauthenticated connections to the peer port kept a restarted coordinator out.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_address_that_takes_every_place_keeps_nobody_out() {
     let mut site = Site::begin().await;

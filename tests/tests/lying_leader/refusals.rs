@@ -73,6 +73,7 @@ async fn a_decision_before_a_void_on_forged_refusals_is_cosigned_by_nobody() {
 }
 
 /// Whoever holds a veto says so.
+/// Regression: a void on forged refusals in the same batch got a vetoed decision certified.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_void_on_forged_refusals_hides_no_veto() {
     let mut stage = Stage::begin().await;

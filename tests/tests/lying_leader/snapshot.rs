@@ -50,6 +50,7 @@ async fn a_snapshot_that_fits_its_leaves_is_taken_and_cosigned() {
 }
 
 /// What a decision rested on is in no leaf, and a snapshot may leave it out, or say something else.
+/// Regression: a snapshot without the decision's inputs got a contradicted decision certified.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_hides_no_fact_that_contradicts_a_decision() {
     let mut stage = Stage::begin().await;

@@ -1,4 +1,4 @@
-//! E5, *budget*: a service that crashes after each start, seen by five coordinators and five agents,
+//! *budget*: a service that crashes after each start, seen by five coordinators and five agents,
 //! is started three times with the pause between, and then people are asked once; through the loss of
 //! the leader and of an agent, and through clocks that jump by an hour.
 

@@ -44,6 +44,8 @@ async fn one_read_for_replication_stays_within_its_byte_budget() {
     close(store).await;
 }
 
+/// Regression: a deposed leader that received a snapshot while sending its old log stopped with a
+/// disk fault (robustness seed 678964103).
 #[tokio::test]
 async fn a_deposed_leader_may_ask_for_what_a_snapshot_took_away() {
     let directory = tempfile::tempdir().unwrap();

@@ -104,6 +104,8 @@ async fn after_a_restart_snapshot_and_log_give_the_same_state() {
     close(store).await;
 }
 
+/// Regression: a crash between storing a snapshot and purging the log looked like a rolled-back
+/// disk (robustness seed 678964103).
 #[tokio::test]
 async fn a_receiver_gets_only_the_leaves_it_misses() {
     let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());

@@ -1,5 +1,5 @@
 //! STAND-IN ledger: nodes that answer as InferaDB Ledger was measured to answer, versions A and B,
-//! with what its answers hide (T3 to T7).
+//! with what its answers hide.
 //!
 //! Version A also empties its state at every start, reports a stale root after catching up, and
 //! crashes when it catches up on 30 blocks. At version B only the leader answers `GetTip`.
@@ -256,7 +256,7 @@ impl AdminService for Node {
         Ok(Response::new(JoinClusterResponse { success: true, leader_id, ..Default::default() }))
     }
 
-    /// T6: an unknown id is a success; a follower says no with a good gRPC status.
+    /// An unknown id is a success; a follower says no with a good gRPC status.
     async fn leave_cluster(
         &self,
         request: Request<LeaveClusterRequest>,
@@ -276,7 +276,7 @@ impl AdminService for Node {
         Ok(Response::new(LeaveClusterResponse { success: true, message: String::new() }))
     }
 
-    /// T5: success, and healthy for the whole cluster, though only this node was rebuilt, if at all.
+    /// Success, and healthy for the whole cluster, though only this node was rebuilt, if at all.
     async fn recover_vault(
         &self,
         request: Request<RecoverVaultRequest>,
@@ -303,7 +303,7 @@ impl AdminService for Node {
         Ok(Response::new(ListOrganizationsResponse { organizations, next_page_token: None }))
     }
 
-    /// T5: a full check reports `chain_break` of every block after the first; a quick one of nothing
+    /// A full check reports `chain_break` of every block after the first; a quick one of nothing
     /// is healthy.
     async fn check_integrity(
         &self,
@@ -425,7 +425,7 @@ impl ReadService for Node {
         Ok(Response::new(ListRelationshipsResponse { block_height, ..Default::default() }))
     }
 
-    /// T5: the block hash differs between healthy replicas.
+    /// The block hash differs between healthy replicas.
     async fn get_tip(&self, request: Request<GetTipRequest>) -> Answer<GetTipResponse> {
         let asked = request.into_inner();
         let key = key(asked.organization, asked.vault);
@@ -449,7 +449,7 @@ impl ReadService for Node {
 
 #[tonic::async_trait]
 impl HealthService for Node {
-    /// T4: HEALTHY with nothing in it.
+    /// HEALTHY with nothing in it.
     async fn check(&self, request: Request<HealthCheckRequest>) -> Answer<HealthCheckResponse> {
         let asked = request.into_inner();
         let key = key(asked.organization, asked.vault);

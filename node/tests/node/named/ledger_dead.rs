@@ -60,7 +60,7 @@ async fn a_reseat_gives_the_survivor_its_majority_with_everything_it_had() {
     assert_eq!((ruin.survivor.starts(), ruin.seat.starts()), (1, 1));
 }
 
-/// S15: the seat's gate knows the directory that was filled under its re-admission, and no other.
+/// The seat's gate knows the directory that was filled under its re-admission, and no other.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_gate_lets_the_seat_in_and_keeps_the_old_disk_out() {
     let ruin = Ruin::new(RESTS).await;
@@ -91,7 +91,7 @@ async fn the_gate_lets_the_seat_in_and_keeps_the_old_disk_out() {
     assert!(matches!(refused, Refusal::NotReadmittedHere { .. }), "{refused}");
 }
 
-/// T4, and T5's health page.
+/// The ledger reports HEALTHY even when it is empty, so its health page proves nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn fewer_vaults_are_harm_whatever_health_says_and_the_copy_goes_back() {
     let ruin = Ruin::new(RESTS).await;
@@ -112,7 +112,7 @@ async fn fewer_vaults_are_harm_whatever_health_says_and_the_copy_goes_back() {
     assert!(ruin.survivor.supervisor.find().is_none(), "it is left stopped");
 }
 
-/// T3: a procedure that only adds `--single`, and says that it worked.
+/// A procedure that only adds `--single`, and says that it worked.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_procedure_is_judged_by_the_same_witness_whatever_it_says() {
     for (leads, wanted) in [(false, Effect::Ineffective), (true, Effect::Effective)] {
@@ -120,7 +120,7 @@ async fn a_procedure_is_judged_by_the_same_witness_whatever_it_says() {
         let home = ruin.base.path().join("n1");
         // A version that keeps its data at a start; version A is harmed by any procedure.
         ruin.world.lock().await.started.clear();
-        // What it does right: the members' file says one member. T3: the flag alone is ignored.
+        // What it does right: the members' file says one member. The flag alone is ignored.
         let extra = ruin.procedure(if leads { "printf '1\\n' > data/raft.db" } else { "true" });
         let (adapter, before, order, effect) = kept(&ruin, &extra, &ruin.exec()).await;
         assert_eq!(effect, wanted);
@@ -160,7 +160,7 @@ async fn single_is_no_method_and_the_refusal_says_why() {
     }
 }
 
-/// T6 among them: `LeaveCluster` would say success for 99.
+/// `LeaveCluster` would say success for 99.
 #[tokio::test(flavor = "multi_thread")]
 async fn what_does_not_hold_is_refused_and_nothing_is_stopped() {
     let mut ruin = Ruin::new(RESTS).await;

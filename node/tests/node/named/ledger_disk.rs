@@ -1,5 +1,5 @@
 //! STAND-IN ledger of version A on a disk: what a node is comes from its data directory, and whether it
-//! answers from whether its process runs, as it was measured at b3a0d71 (T3, T4, reseat).
+//! answers from whether its process runs, as it was measured at b3a0d71.
 //!
 //! `raft.db` has the members, `state.db` the vaults, `node_id` the id. With a `raft.db` every start
 //! resumes it, whatever the flags say; `--single` without one is a new and empty ledger. A second
@@ -165,7 +165,7 @@ fn boot(data: &Path, flags: &str, world: &mut World) -> u64 {
     fs::write(data.join("node_id"), id.to_string()).expect("node_id");
     let numbers = |line: &str| line.split(' ').filter_map(|n| n.parse().ok()).collect::<Vec<u64>>();
     let (members, tips) = match text("raft.db") {
-        // T3: the flag is ignored.
+        // The ledger ignores `--single` on existing data.
         Some(raft) => {
             let members = raft.lines().filter_map(|id| Some((id.parse().ok()?, true))).collect();
             let state = text("state.db").unwrap_or_default();
@@ -175,7 +175,7 @@ fn boot(data: &Path, flags: &str, world: &mut World) -> u64 {
             };
             (members, state.lines().map(tip).collect())
         }
-        // T4: a leader, HEALTHY, of nothing.
+        // A leader, HEALTHY, of nothing.
         None if flags.contains("--single") => {
             let members = BTreeMap::from([(id, true)]);
             keep(data, &members, &BTreeMap::new());

@@ -106,7 +106,7 @@ async fn a_dead_member_is_removed_at_the_leader_and_gone_on_every_node() {
     assert_eq!(site.world.lock().await.calls, 1);
 }
 
-/// T6, first half.
+/// `LeaveCluster` reports success for an unknown id.
 #[tokio::test]
 async fn an_id_that_was_never_a_member_is_refused_although_the_call_says_success() {
     let site = site(|_| {}).await;
@@ -121,7 +121,7 @@ async fn an_id_that_was_never_a_member_is_refused_although_the_call_says_success
     assert_eq!(site.world.lock().await.calls, 1, "the naive one only");
 }
 
-/// T6, second half; and T3: whatever was said, three members and no leader are no effect.
+/// A follower refuses with an OK gRPC status. Three members without a leader are no effect.
 #[tokio::test]
 async fn success_that_removes_nobody_is_ineffective() {
     let mut site = site(|world| world.only_says = true).await;
@@ -137,7 +137,7 @@ async fn success_that_removes_nobody_is_ineffective() {
     assert_eq!(again.answer, Answer::RefusedPrecondition, "no leader: {again:?}");
 }
 
-/// T6: the ledger itself would let three become one.
+/// The ledger itself would let three become one.
 #[tokio::test]
 async fn a_removal_that_leaves_no_live_majority_is_refused() {
     let mut site = site(|_| {}).await;
@@ -150,7 +150,7 @@ async fn a_removal_that_leaves_no_live_majority_is_refused() {
     assert_eq!(site.world.lock().await.calls, 0);
 }
 
-/// T4: the health page says HEALTHY with nothing left.
+/// The health page says HEALTHY with nothing left.
 #[tokio::test]
 async fn a_vault_that_is_gone_is_harm_whatever_health_says() {
     let mut site = site(|_| {}).await;
@@ -265,7 +265,7 @@ async fn without_a_copy_that_is_there_nothing_is_cleared() {
     assert_eq!(site.world.lock().await.calls, 0);
 }
 
-/// T5: `RecoverVault` says success and health is healthy for all; the root decides.
+/// `RecoverVault` says success and health is healthy for all; the root decides.
 #[tokio::test]
 async fn a_recovery_is_judged_by_the_root_of_every_node() {
     for (only_says, wanted) in [(true, Effect::Ineffective), (false, Effect::Effective)] {
@@ -332,7 +332,7 @@ async fn a_new_node_with_a_stale_root_is_judged_by_its_data() {
     assert_eq!(verdict.effect, Effect::Harmful, "the second page differs: {verdict:?}");
 }
 
-/// T7: ids are read back from the nodes; one that the waiting node does not say is not joined.
+/// Ids are read back from the nodes; one that the waiting node does not say is not joined.
 #[tokio::test]
 async fn a_node_that_answers_with_another_id_is_not_joined() {
     let site = site(|_| {}).await;

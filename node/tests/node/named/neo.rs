@@ -318,7 +318,7 @@ async fn another_height_another_node_or_no_height_is_refused() {
     assert_eq!(executed.answer, Answer::RefusedPrecondition, "{executed:?}");
 }
 
-/// T10: a naive probe of `/readyz` says ready, with no peers at all.
+/// A naive probe of `/readyz` says ready, with no peers at all.
 #[tokio::test]
 async fn a_node_without_peers_is_seen_although_its_page_is_green() {
     let site = told(r#"{"committed":false}"#).await;
@@ -371,7 +371,7 @@ async fn a_node_without_peers_is_judged_by_the_others_too() {
     assert_eq!(judged("n1").await, None);
 }
 
-/// T9: a naive check of the process passes; a node that stays behind is not healed.
+/// A naive check of the process passes; a node that stays behind is not healed.
 #[tokio::test]
 async fn a_restarted_node_that_stays_behind_is_not_healed() {
     let site = told(r#"{"committed":false}"#).await;

@@ -186,7 +186,7 @@ async fn of_two_writers_none_loses() {
     assert_eq!(site.adapter.verify(&prepared, SOON).await.effect, Effect::Effective);
 }
 
-/// T12. A naive probe of `/healthz` would say that all is well.
+/// A naive probe of `/healthz` would say that all is well.
 #[tokio::test]
 async fn without_redis_the_page_is_green_and_the_list_unreachable() {
     let site = site().await;
@@ -220,7 +220,7 @@ async fn a_relay_that_takes_no_session_is_not_logged_in_to_again_and_again() {
     assert_eq!(site.nostream.lock().await.logins, 1, "ten in a quarter of an hour are all");
 }
 
-/// T12: the status is read, and a database that is down is told from a number that is zero.
+/// The status is read, and a database that is down is told from a number that is zero.
 #[tokio::test]
 async fn the_probe_says_that_the_database_is_down() {
     let site = site().await;

@@ -1,5 +1,5 @@
 //! `qfs` against a STAND-IN engine: a program with one state before its effect and one after it, which
-//! are those that were measured on the real engine (T1, T2).
+//! are those that were measured on the real engine.
 
 use std::fs;
 use std::path::Path;
@@ -82,7 +82,7 @@ async fn verdict(kind: Kind, params: &[&str], before: &Value, after: &Value) -> 
     (site, verdict.effect)
 }
 
-/// T1: the engine says applied, every proof holds, and nothing has moved. That is the third step's.
+/// The engine says applied, every proof holds, and nothing has moved. That is the third step's.
 #[tokio::test]
 async fn a_node_is_isolated_by_status_and_eligibility_and_taken_back() {
     let (site, effect) = verdict(Kind::IsolateMember, &[], &state(), &isolated(state())).await;
@@ -156,7 +156,7 @@ async fn an_isolation_is_judged_by_map_eligible_set_and_content() {
     for at in ["n1", "n2", "n4", "n5"] {
         nobody["nodes"][at]["eligible"] = json!(false);
     }
-    // T1: with too few nodes the engine names one of them three times.
+    // With too few nodes the engine names one of them three times.
     let mut thrice = moved.clone();
     thrice["shards"]["s1"] = json!(["n1", "n1", "n1"]);
     for harmful in [damaged, another, nobody, thrice] {
@@ -165,7 +165,7 @@ async fn an_isolation_is_judged_by_map_eligible_set_and_content() {
     }
 }
 
-/// T1: `advance_epoch(.., {}, {})` would make every node ineligible.
+/// `advance_epoch(.., {}, {})` would make every node ineligible.
 #[tokio::test]
 async fn empty_stale_and_malformed_snapshots_and_other_epochs_are_refused() {
     let mut empty = state();
@@ -217,7 +217,7 @@ async fn no_live_engine_too_few_nodes_and_unknown_states_do_nothing() {
     assert!(matches!(refused, Err(PrepareRefused::NoWitness { .. })), "{refused:?}");
 }
 
-/// T2: evidence with PASSED as a constant; here the hash is compared with the one that was voted on.
+/// Evidence with PASSED as a constant; here the hash is compared with the one that was voted on.
 #[tokio::test]
 async fn a_replay_is_compared_and_never_asserted() {
     let replay = |replayed: u64, hash: &str| {
