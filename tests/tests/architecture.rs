@@ -1,6 +1,8 @@
 //! The folders are the architecture: dependencies point down only, and each crate knows only what
 //! ARCHITECTURE.md allows it to know.
 
+mod documents;
+
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -314,65 +316,4 @@ fn one_agent_or_core_never_reads_another_crates_private_folder() {
         let around = text.lines().any(|line| line.trim_start().starts_with("#[path"));
         assert!(!around, "{short} uses #[path]");
     }
-}
-
-/// Folders of the tree by which a word in backticks is known for a path.
-const TOP: &[&str] =
-    &["cli", "coordinator", "node", "proto", "bench", "tests", "deploy", "docs", ".ci"];
-
-/// Words in backticks outside fences that are paths of the tree.
-fn paths_named(text: &str) -> Vec<String> {
-    let fences = text.split("```").step_by(2);
-    fences
-        .flat_map(|prose| prose.split('`').skip(1).step_by(2))
-        .filter(|word| word.split_once('/').is_some_and(|(top, _)| TOP.contains(&top)))
-        .filter(|word| {
-            !word.contains(|letter: char| letter.is_whitespace() || "<>*".contains(letter))
-        })
-        .map(str::to_owned)
-        .collect()
-}
-
-/// Whether `text` has a test of this name: a function under an attribute that says so.
-fn is_test(text: &str, name: &str) -> bool {
-    let lines: Vec<&str> = text.lines().map(str::trim).collect();
-    let function = format!("fn {name}(");
-    let at = lines.iter().position(|line| line.trim_start_matches("async ").starts_with(&function));
-    let above = at.map_or(&[][..], |at| &lines[..at]).iter().rev();
-    let mut attributes = above.take_while(|line| line.starts_with("#[") || line.starts_with("//"));
-    attributes.any(|line| line.starts_with("#[test]") || line.starts_with("#[tokio::test"))
-}
-
-fn documents(folder: &Path, found: &mut Vec<PathBuf>) {
-    for entry in std::fs::read_dir(folder).expect("folder") {
-        let path = entry.expect("entry").path();
-        if path.is_dir() {
-            documents(&path, found);
-        } else if path.extension().is_some_and(|ending| ending == "md") {
-            found.push(path);
-        }
-    }
-}
-
-#[test]
-fn every_path_and_every_test_that_a_document_names_exists() {
-    let root = root();
-    let mut found = vec![root.join("ARCHITECTURE.md"), root.join("CONTRIBUTING.md")];
-    documents(&root.join("docs"), &mut found);
-    let (mut named, mut tests) = (0, 0);
-    for document in found {
-        let text = std::fs::read_to_string(&document).expect("document");
-        for path in paths_named(&text) {
-            named += 1;
-            let (file, test) = path.split_once("::").map_or((&*path, None), |(f, t)| (f, Some(t)));
-            assert!(root.join(file).exists(), "{} names {path}", document.display());
-            if let Some(test) = test {
-                tests += 1;
-                let text = std::fs::read_to_string(root.join(file)).expect("source");
-                assert!(is_test(&text, test), "{} names the test {path}", document.display());
-            }
-        }
-    }
-    assert!(named > 30, "only {named} paths were found");
-    assert!(tests > 60, "only {tests} tests were found");
 }
