@@ -128,6 +128,28 @@ async fn evidence_bans_once_with_an_agent_lost_and_is_served_by_a_coordinator_th
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn neither_the_target_nor_invalid_evidence_holds_up_an_agents_submission() {
+    let deployment = start(Options::of(3)).await;
+    let submit = async |agent: &str, evidence: &str| {
+        let request = SubmitEvidenceRequest {
+            cluster: deployment.cluster.to_string(),
+            target: "member:n4".to_owned(),
+            evidence: evidence.into(),
+            ..SubmitEvidenceRequest::default()
+        };
+        deployment.agent_party(agent).client.submit_evidence(request).await
+    };
+    let own = submit("n4", "forged").await.expect_err("the target's agent");
+    assert_eq!(reason(&own), Some(ErrorCode::RoleNotAllowed), "{own}");
+    assert!(!submit("n1", "forged").await.expect("a proposal").existed);
+    assert!(submit("n2", "forged").await.expect("the same proposal").existed);
+    assert!(!submit("n2", "signed: a, b").await.expect("another proposal").existed);
+    let operator = deployment.operator("o1");
+    operator.ends(&deployment.cluster, 1, DecisionState::Effective, WITHIN).await;
+    assert_eq!(deployment.stdout("o1", &["evidence", "get", "1"]), b"signed: a, b");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn evidence_is_bounded_and_stored_only_with_a_proposal() {
     let deployment = start(Options::of(3)).await;
     let operator = deployment.operator("o1");

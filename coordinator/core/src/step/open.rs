@@ -6,6 +6,7 @@ use quorate_attest::charter::{WORK_MAX, WORK_PARAM};
 use quorate_attest::declaration::{Declaration, DeclarationRefused, Readmission};
 use quorate_attest::history::{LeafRefused, RungNotDue, judge_proposal};
 use quorate_attest::id::{KeyName, MemberId, ProposalId};
+use quorate_attest::ladder::Rung;
 use quorate_attest::leaf::{Leaf, VoidCause};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
@@ -109,19 +110,35 @@ impl Step<'_> {
         if !proposal.kind.may_be_automatic() {
             return Err(not_admitted(name, "operators: automation never opens this kind"));
         }
+        // By withdrawing its own ban, a Byzantine member would bar every automatic one.
+        let target = charter.member_named(&proposal.cluster, &proposal.target);
+        if charter.is_v2()
+            && proposal.kind == Kind::BanPeer
+            && target.as_ref() == Some(&agent.member)
+        {
+            return Err(not_admitted(name, "the agents of other members, and operators"));
+        }
         Ok(Opener::Automation)
     }
 
     /// Returns the automatic proposal of this cluster, kind and target that is open already.
+    ///
+    /// Under version 2 it must also name the evidence of a ban outside a playbook, so that invalid
+    /// evidence does not keep valid evidence from the observers.
     fn same_question(&self, proposal: &Proposal) -> Option<ProposalId> {
         let asked = question(proposal);
         let charter = self.charter().ok()?;
+        let is_submitted = charter.is_v2()
+            && proposal.kind == Kind::BanPeer
+            && matches!(Rung::of(proposal), Ok(None));
+        let evidence = if is_submitted { proposal.evidence.as_slice() } else { &[] };
         self.state
             .open
             .iter()
             .find(|(_, open)| {
                 charter.agent(&open.proposal().proposer).is_some()
                     && question(open.proposal()) == asked
+                    && evidence.iter().all(|digest| open.proposal().evidence.contains(digest))
             })
             .map(|(id, _)| *id)
     }

@@ -69,8 +69,8 @@ impl Evidence for Context {
         let executors = self.ban_executors(&in_force.charter, &ban).await?;
         let proposal = ban.proposal(&in_force.charter, proposer, executors, self.now())?;
         let open = self.open_ban(&ban)?;
-        // Only evidence that a proposal names is stored. An agent's proposal may be merged into an
-        // open one with other evidence.
+        // Only evidence that a proposal names is stored. Under rules version 1, an agent's proposal
+        // may be merged into an open one with other evidence.
         let is_named = open.is_some()
             || matches!(
                 self.consider(Body::Open(proposal.clone())).await?,
