@@ -134,7 +134,7 @@ async fn a_missed_ban_is_applied_once_restored_when_lost_and_ends_at_its_origina
 #[tokio::test]
 async fn a_ban_that_is_not_in_force_is_not_applied() {
     type Course = fn(&mut Site);
-    let courses: [(&str, Course); 6] = [
+    let courses: [(&str, Course); 7] = [
         ("lifted", |site| {
             site.execute(1, Kind::BanPeer, "peer:x");
             site.execute(2, Kind::UnbanPeer, "peer:x");
@@ -156,6 +156,15 @@ async fn a_ban_that_is_not_in_force_is_not_applied() {
         ("expired", |site| {
             site.execute(1, Kind::BanPeer, "peer:x");
             site.world.advance(Span::from_secs(100));
+        }),
+        ("replaced by a shorter one", |site| {
+            site.execute(1, Kind::BanPeer, "peer:x");
+            let short =
+                site.world.proposal(Kind::BanPeer, "peer:x", &["n2", "n3"], &["ttl-ms 10000"]);
+            let index = site.world.decide(&short, None);
+            site.report((2, index), [Effect::Effective; 2]);
+            site.world.advance(Span::from_secs(20));
+            site.execute(3, Kind::Quiesce, "member:n4");
         }),
         ("of the own member", |site| site.execute(1, Kind::BanPeer, "member:n1")),
         ("behind a held slot", |site| {

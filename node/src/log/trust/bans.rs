@@ -3,6 +3,7 @@
 //! The history keeps only the newest decision of a target, not its kind or outcome, so the agent
 //! tracks them here. They are stored after the pinned history, and only if there are any.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use borsh::{BorshDeserialize, BorshSerialize};
@@ -74,7 +75,15 @@ impl Bans {
     fn decided(&mut self, decision: &Decision) {
         let proposal = &decision.proposal;
         if self.0.iter().any(|known| known.expires <= decision.time) {
-            Arc::make_mut(&mut self.0).retain(|known| known.expires > decision.time);
+            // An expired ban is kept for as long as a longer one that it has replaced.
+            let mut unexpired = BTreeSet::new();
+            Arc::make_mut(&mut self.0).retain(|known| {
+                let place = (known.cluster.clone(), known.action.target.clone());
+                if known.expires > decision.time {
+                    unexpired.insert(place.clone());
+                }
+                unexpired.contains(&place)
+            });
         }
         if decision.continues.is_some() || !matches!(proposal.kind, Kind::BanPeer | Kind::UnbanPeer)
         {
@@ -121,7 +130,7 @@ impl Bans {
 
     /// Returns the bans in force at `now`. The answer is final only while the cluster's slot is free.
     pub(crate) fn in_force(&self, cluster: &ClusterId, now: LogTime) -> Vec<&BanDecision> {
-        let mut seen = std::collections::BTreeSet::new();
+        let mut seen = BTreeSet::new();
         let counted = self
             .0
             .iter()
