@@ -99,11 +99,18 @@ impl<B: Blocker> AddressBan<B> {
         let resolved = peer.resolve(each).await;
         if action.kind == Kind::UnbanPeer {
             // A host name may have had other addresses when it was banned.
-            let mut addresses = blocked_as(&blocked, target);
-            match resolved {
-                Ok(resolved) => addresses.extend(resolved),
-                Err(why) if addresses.is_empty() => return Err(unmeasured(why)),
-                Err(_) => {}
+            let own = blocked_as(&blocked, target);
+            if !own.is_empty() {
+                return Ok((own, blocked));
+            }
+            // A ban under another name would stay in force, and the agent would apply it again.
+            let addresses = resolved.map_err(unmeasured)?;
+            if let Some(other) = addresses.iter().find_map(|ip| blocked.get(ip)?.as_ref()) {
+                return Err(refuse(target, format!("it is banned as {other}; unban that target")));
+            }
+            if peer.member.is_none() {
+                let exclusive = self.members.check_exclusive(&peer, &addresses, each).await;
+                exclusive.map_err(|why| refuse(target, why))?;
             }
             return Ok((addresses, blocked));
         }

@@ -69,7 +69,7 @@ impl Endpoint {
 /// A parsed target of a ban.
 #[derive(Debug)]
 pub(super) struct Peer {
-    member: Option<MemberId>,
+    pub(super) member: Option<MemberId>,
     pub(super) endpoints: Vec<Endpoint>,
 }
 

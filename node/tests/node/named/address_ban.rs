@@ -1,6 +1,7 @@
 //! The targets and settings that `nftables` and `setban` refuse. A FAKE `nft` lists no tables.
 
 use quorate_attest::remediation::Kind;
+use serde_json::json;
 
 use crate::common::adapter::{action_with, configured, try_prepare};
 
@@ -52,6 +53,34 @@ async fn a_target_that_cannot_be_banned_safely_is_refused_with_the_next_step() {
         let refused = prepare(&nftables(NO_TABLES), target).await.expect_err(target);
         assert!(refused.contains(advice), "{refused}");
     }
+}
+
+/// Returns the command of a FAKE `nft` whose table blocks 192.0.2.9 as `peer:192.0.2.9:20333`.
+fn with_one_ban() -> String {
+    let entry = json!({ "elem": { "val": "192.0.2.9", "comment": "peer:192.0.2.9:20333" } });
+    let mut objects = vec![json!({ "rule": { "comment": "demo/n1" } }); 8];
+    objects.extend([
+        json!({ "table": { "name": "quorate" } }),
+        json!({ "set": { "name": "ports", "elem": [20333, 20334] } }),
+        json!({ "set": { "name": "banned4", "elem": [entry] } }),
+    ]);
+    format!(r#"["sh", "-c", 'echo "$0"', '{}']"#, json!({ "nftables": objects }))
+}
+
+#[tokio::test]
+async fn an_unban_must_name_the_target_as_the_ban_did() {
+    let adapter = configured(Kind::UnbanPeer, &nftables(&with_one_ban()));
+    for (target, advice) in [
+        ("peer:192.0.2.9", "it is banned as peer:192.0.2.9:20333"),
+        ("peer:192.0.2.2", "target member:n2 instead"),
+    ] {
+        let unban = action_with(Kind::UnbanPeer, target, &[]);
+        let refused = try_prepare(&*adapter, &unban).await.expect_err(target).to_string();
+        assert!(refused.contains(advice), "{refused}");
+    }
+    let unban = action_with(Kind::UnbanPeer, "peer:192.0.2.9:20333", &[]);
+    let prepared = try_prepare(&*adapter, &unban).await.expect("the same target");
+    assert_eq!(prepared.witness.get("blocked").value(), Some("192.0.2.9"));
 }
 
 #[tokio::test]
