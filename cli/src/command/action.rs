@@ -169,17 +169,11 @@ async fn abandon(args: AbandonArgs, env: &Env) -> Done {
     let stopped = "stopped".parse().map_err(|_| Failure::usage("invalid parameter key"))?;
     let cluster =
         ClusterId::new(of.cluster.as_str()).map_err(|error| Failure::usage(error.to_string()))?;
-    let draft = Draft {
-        kind: Kind::Abandon,
-        target: word("decision", &format!("decision:{}", of.number))?,
-        cluster: cluster.clone(),
-        reason: sentence("--reason", &args.reason, &charter)?,
-        incident: None,
-        params: vec![Param::new(stopped, word("--stopped", &args.stopped)?)],
-        executors: Vec::new(),
-        evidence: Vec::new(),
-        expires: Some(Duration::from_secs(3_600)),
-    };
+    let target = word("decision", &format!("decision:{}", of.number))?;
+    let reason = sentence("--reason", &args.reason, &charter)?;
+    let mut draft = Draft::new(Kind::Abandon, target, cluster.clone(), reason);
+    draft.params = vec![Param::new(stopped, word("--stopped", &args.stopped)?)];
+    draft.expires = Some(Duration::from_secs(3_600));
     let statement = open_draft(draft, &charter, proposer)?;
     if !args.mutation.dry_run {
         let question = Question {

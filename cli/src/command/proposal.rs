@@ -15,7 +15,6 @@ use quorate_attest::id::{ClusterId, IncidentId, MemberId, Sentence};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::text::Statement;
 use quorate_attest::vote::Veto;
 use quorate_ops::failure::Failure;
 use quorate_ops::proposal::declare::DeclareOptions;

@@ -13,8 +13,6 @@
 mod address;
 mod charter;
 mod config;
-mod peer_statements;
-mod recovery_time;
 pub mod system;
 mod verify;
 mod warnings;
@@ -30,8 +28,7 @@ use quorate_node::playbook::Playbook;
 
 use address::is_same_host;
 pub use address::{HostPort, is_loopback, parse_host};
-pub use charter::{Budget, Policy, coordinator_threshold, faults_default};
-pub use recovery_time::RecoveryTime;
+pub use charter::{Budget, Policy, RecoveryTime, coordinator_threshold, faults_default};
 pub use warnings::warning_lines;
 pub use write::{Written, enrol, write};
 

@@ -23,7 +23,8 @@ use crate::failure::Failure;
 use crate::files::{self, read_charter};
 use crate::session::Session;
 
-/// The request.
+/// The incident to collect, and the substitutes for records that no coordinator holds.
+#[non_exhaustive]
 pub struct Wanted {
     /// The guarded cluster.
     pub cluster: ClusterId,
@@ -35,6 +36,13 @@ pub struct Wanted {
     pub without: Vec<String>,
     /// The operator who signs these off.
     pub signed_off: Option<KeyName>,
+}
+
+impl Wanted {
+    /// Asks for an incident whose records the coordinators all hold.
+    pub fn new(cluster: ClusterId, incident: IncidentId) -> Self {
+        Self { cluster, incident, records: Vec::new(), without: Vec::new(), signed_off: None }
+    }
 }
 
 /// Collects the evidence. This process verifies every leaf in it.

@@ -7,12 +7,12 @@
 //! detected.
 //!
 //! * [`file`](mod@file): the document. `source`: its verified signed content. `tell`:
-//!   derivation of the document. [`check`]: verification.
-//! * [`known`]: the incident in a verified log. [`gather`](mod@gather): collection from the coordinators.
+//!   derivation of the document. [`check`](mod@check): verification.
+//! * [`known`]: the incident in a verified log.
+//! * [`gather`](mod@gather): collection from the coordinators.
 //! * [`write`](mod@write): writing and reading the file.
 
 pub mod check;
-mod difference;
 pub mod file;
 pub mod gather;
 pub mod known;

@@ -20,6 +20,7 @@ use crate::signing::nonce;
 
 /// The action that an operator requests.
 #[derive(Debug, Clone)]
+#[non_exhaustive]
 pub struct Draft {
     /// The kind of remediation.
     pub kind: Kind,
@@ -39,6 +40,24 @@ pub struct Draft {
     pub evidence: Vec<Digest>,
     /// The voting period, or `None` for ten minutes.
     pub expires: Option<Duration>,
+}
+
+impl Draft {
+    /// Creates a draft with a new incident, no parameters, and the default executors and period.
+    pub fn new(kind: Kind, target: Word, cluster: ClusterId, reason: Sentence) -> Self {
+        let (params, executors, evidence) = Default::default();
+        Self {
+            kind,
+            target,
+            cluster,
+            reason,
+            incident: None,
+            params,
+            executors,
+            evidence,
+            expires: None,
+        }
+    }
 }
 
 /// The default voting period.

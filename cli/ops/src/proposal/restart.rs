@@ -73,15 +73,10 @@ pub fn draft(
     expires: Duration,
 ) -> Result<Draft, Failure> {
     let invalid = |_| Failure::usage(format!("{member} cannot be a target"));
+    let target = format!("member:{member}").parse().map_err(invalid)?;
     Ok(Draft {
-        kind: Kind::Restart,
-        target: format!("member:{member}").parse().map_err(invalid)?,
-        cluster: cluster.clone(),
-        reason: reason.clone(),
-        incident: None,
         params: format!("{PLANNED_PARAM} yes").parse().into_iter().collect(),
-        executors: Vec::new(),
-        evidence: Vec::new(),
         expires: Some(expires),
+        ..Draft::new(Kind::Restart, target, cluster.clone(), reason.clone())
     })
 }

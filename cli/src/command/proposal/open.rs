@@ -304,19 +304,16 @@ fn draft(
             digest.parse().map_err(|error| Failure::usage(format!("--evidence {digest}: {error}")))
         })
         .collect::<Result<_, Failure>>()?;
-    Ok(Draft {
-        kind: args.kind,
-        target: target
-            .parse()
-            .map_err(|error| Failure::usage(format!("target {target}: {error}")))?,
-        cluster,
-        reason: sentence("--reason", &args.reason, charter)?,
-        incident: args.incident.clone(),
-        params,
-        executors: args.executors.clone(),
-        evidence,
-        expires: args.expires,
-    })
+    let target =
+        target.parse().map_err(|error| Failure::usage(format!("target {target}: {error}")))?;
+    let reason = sentence("--reason", &args.reason, charter)?;
+    let mut draft = Draft::new(args.kind, target, cluster, reason);
+    draft.incident = args.incident.clone();
+    draft.params = params;
+    draft.executors = args.executors.clone();
+    draft.evidence = evidence;
+    draft.expires = args.expires;
+    Ok(draft)
 }
 
 /// Prints the new proposal, and the vote commands for the remaining operators.
