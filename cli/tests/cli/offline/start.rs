@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
+use super::{proposal, sign};
 use crate::support::{Ran, command, quorate, text};
-use crate::{proposal, sign};
 
 /// The user and group that programs run as if the test runs as root, which ignores permissions.
 const NOBODY: u32 = 65_534;

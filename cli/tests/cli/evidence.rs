@@ -1,14 +1,13 @@
 //! A recovery is complete with its evidence on a disk: a killed member is restarted by its agent, and
 //! what closes the incident, what refuses to, and a file of which no word can be changed.
 
-mod support;
-
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
-use support::site::Site;
-use support::{quorate, text};
+
+use crate::support::site::Site;
+use crate::support::{quorate, text};
 
 /// Kills a member, and waits until its agent has restarted it and every coordinator has the record.
 /// The agents end with it: on a busy machine they would find more to restart.

@@ -1,7 +1,5 @@
 //! `quorate demo`: its events, its checks and its cleanup.
 
-mod support;
-
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::path::Path;
@@ -9,7 +7,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
-use support::{command, quorate, text};
+
+use crate::support::{command, quorate, text};
 
 /// Runs one demo at a time, because each is more than a dozen processes.
 #[expect(clippy::disallowed_types, reason = "tests are threads, and no task owns them")]
@@ -41,7 +40,11 @@ fn wait_until(what: &str, holds: impl Fn() -> bool) {
 }
 
 /// Runs the demo with `--assert` in `kept`, and calls `on_event` while it runs.
-fn run(kept: &Path, more: &[&str], on_event: impl FnMut(&Value)) -> (Vec<Value>, support::Ran) {
+fn run(
+    kept: &Path,
+    more: &[&str],
+    on_event: impl FnMut(&Value),
+) -> (Vec<Value>, crate::support::Ran) {
     let _alone = exclusive();
     let mut demo = command()
         .args(["demo", "--assert", "--json", "--port", "0", "--keep", text(kept)])

@@ -1,14 +1,11 @@
 //! Commands that ask nobody: keys, charters, votes, verification. Exit codes and reasons are exact.
 
-mod init;
-mod saved;
 mod start;
-mod support;
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use support::{command, example, quorate, text};
+use crate::support::{command, example, quorate, text};
 
 fn init(directory: &Path) -> PathBuf {
     let prod = directory.join("prod");
@@ -101,7 +98,7 @@ fn init_refuses_what_could_not_work_and_leaves_nothing() {
 }
 
 /// A vote on the example's proposal, signed offline.
-fn sign(key: &Path, proposal: &Path, more: &[&str]) -> support::Ran {
+fn sign(key: &Path, proposal: &Path, more: &[&str]) -> crate::support::Ran {
     let arguments = ["vote", "sign", "--key", text(key), text(proposal), "-o", "json"];
     quorate(&[&arguments[..], more].concat())
 }
@@ -242,7 +239,7 @@ fn errors_obey_the_format_whatever_is_wrong() {
             );
         }
     }
-    let by_environment: support::Ran =
+    let by_environment: crate::support::Ran =
         command().args(["status"]).env("QUORATE_OUTPUT", "json").output().expect("runs").into();
     by_environment.refused(2, "CONFIG_INVALID");
 }

@@ -1,8 +1,6 @@
 //! Every answer parses in every format, and says the same in all of them.
 
-mod support;
-
-use support::{example, quorate, text};
+use crate::support::{example, quorate, text};
 
 fn answers() -> Vec<Vec<String>> {
     let charter = text(&example("charter.leaf")).to_owned();

@@ -1,6 +1,6 @@
 //! Snapshots of the help and of usage errors, and the CLI reference that is generated from the help.
 //!
-//! `TRYCMD=overwrite UPDATE_REFERENCE=1 cargo test -p quorate --test help` rewrites both.
+//! `TRYCMD=overwrite UPDATE_REFERENCE=1 cargo test -p quorate --test cli help::` rewrites them.
 
 use std::process::Command;
 
@@ -45,7 +45,7 @@ fn add_help(path: &[&str], page: &mut String) {
 
 #[test]
 fn the_cli_reference_is_the_help_of_every_command() {
-    const UPDATE: &str = "UPDATE_REFERENCE=1 cargo test -p quorate --test help";
+    const UPDATE: &str = "UPDATE_REFERENCE=1 cargo test -p quorate --test cli help::";
     let mut page = format!(
         "# Command line\n\n<!-- Generated from the help: {UPDATE} -->\n\n\
          The options under `Output` and `Connection` apply to every command. Exit codes and error \

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use quorate_node::probe::{Probe, Reading};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::Deployment;
+use super::Deployment;
 use crate::support::command;
 
 /// A command whose standard output is a pipe. Dropping it kills the command.

@@ -1,5 +1,4 @@
 //! Running the binary in a clean environment.
-#![allow(dead_code, reason = "each test file uses its part")]
 
 pub(crate) mod site;
 

@@ -2,10 +2,7 @@
 //! sign offline, its certificate, the export. Every command's `-o json` parses, and every exit code
 //! is exact.
 
-mod daemons;
 mod hosts;
-mod support;
-mod user_text;
 
 use std::fs;
 use std::net::TcpListener;
@@ -14,7 +11,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::{Duration, Instant};
 
-use support::{Ran, command, quorate, text};
+use crate::support::{Ran, command, quorate, text};
 
 /// Three coordinators in real processes, killed when the test ends.
 struct Deployment {

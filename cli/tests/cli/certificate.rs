@@ -1,10 +1,8 @@
 //! Certificates, checked without a network: the good one is told from every other file.
 
-mod support;
-
 use std::fs;
 
-use support::{example, quorate, text};
+use crate::support::{example, quorate, text};
 
 #[test]
 fn a_certificate_verifies_and_names_the_step_that_fails() {

@@ -1,0 +1,15 @@
+//! Tests of the `quorate` program, run as a user runs it.
+
+mod by_hand;
+mod certificate;
+mod daemons;
+mod demo;
+mod evidence;
+mod formats;
+mod help;
+mod init;
+mod live;
+mod offline;
+mod saved;
+mod support;
+mod user_text;
