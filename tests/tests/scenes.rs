@@ -132,30 +132,26 @@ fn the_page_of_planted_bugs_is_made_from_them() {
 }
 
 const BUGS: &str = "\
-# Planted bugs
+# Mutants
 
-A check that never fails proves nothing. So each guarantee is shown bugs that a person could write: one
-guard of the product is taken away, and the guarantee it serves has to notice. The tables are made from
-`tests/src/mutants.rs` and `tests/src/scenes/mod.rs`. No release (`cargo build --release --package quorate`)
-holds any of these bugs, and a test looks for their names in its bytes.
+A mutant, or planted bug, removes one safety check from the product, and a guarantee's checker must notice. The tables
+are generated from `tests/src/mutants.rs` and `tests/src/scenes/mod.rs`. A test confirms that the release binary has no mutant.
 
 ```console
 $ cargo run -p quorate-tests --bin sim -- --mutants
 ```
 
-It says of each bug which guarantee caught it, and after how many seeds. One that is not caught ends the run
-with an error: then a check is missing.
+This prints which guarantee caught each mutant, and after how many seeds. It fails if one survives.
 
-| guarantee | bug | what the product does then | hunted in |
+| guarantee | mutant | behaviour | caught in |
 |---|---|---|---|
 ";
 
 const SCENES: &str = "
 ## Scenes
 
-The simulation finds what nobody has thought of, at the price of minutes. A scene is a short course of events that
-leads straight to a few guards; its seed decides the rest. What runs is the product, and what judges it are
-the guarantees. Without a planted bug they have nothing to object, which a test asks of each scene with fresh seeds.
+A scene is a short scripted simulation that reaches a few safety checks directly; its seed decides the rest. A test
+runs each scene with fresh seeds and without mutants, and requires that no guarantee is violated.
 
 ```console
 $ cargo run --release -p quorate-tests --bin sim -- --scene gates --reproduce 1

@@ -69,6 +69,7 @@ async fn content(disk: &TornDisk, past: &Past, told: &Told) -> Result<(), Loss> 
     Ok(())
 }
 
+/// Regression: a flipped bit in `raft.redb` could go unnoticed and change the log.
 #[test]
 fn a_flipped_bit_is_refused_or_changes_nothing() {
     let mut chance = Chance::new(3);
