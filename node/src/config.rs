@@ -27,13 +27,13 @@ pub use self::peer_statements::{PeerAgent, PeerStatementsConfig};
 use self::probe::{FenceTable, PeerTable, ProbeTable};
 pub use crate::probe::ProbeConfig;
 
-/// Why a configuration is refused.
+/// An invalid configuration.
 #[derive(Debug, Error)]
 pub enum ConfigError {
     /// There is no such file.
     #[error("configuration {path}: there is no such file")]
     Missing {
-        /// Where it should be.
+        /// The expected path.
         path: PathBuf,
     },
     /// The file is unreadable, not TOML, or has an unknown key or a value of another type.
@@ -41,17 +41,17 @@ pub enum ConfigError {
     Read {
         /// The file.
         path: PathBuf,
-        /// What `config` says: key, value and origin.
+        /// The parser's error, with key, value and origin.
         source: Box<config::ConfigError>,
     },
-    /// A name is none.
+    /// A name or other value is malformed.
     #[error("configuration key {key} = {value:?}: {why}")]
     Name {
         /// The key.
         key: &'static str,
         /// Its value.
         value: String,
-        /// Why not.
+        /// The cause.
         why: String,
     },
     /// A probe cannot be read.
@@ -59,17 +59,17 @@ pub enum ConfigError {
     Probe {
         /// The key.
         key: String,
-        /// Why not.
+        /// The cause.
         source: ProbeAddressInvalid,
     },
     /// An adapter's table is refused.
     #[error(transparent)]
     Adapter(#[from] AdapterConfigError),
-    /// No coordinator to talk to.
-    #[error("configuration key endpoints is empty; it lists every coordinator")]
+    /// No coordinator is listed.
+    #[error("configuration key endpoints is empty; list every coordinator")]
     NoEndpoints,
     /// A number lies outside its range.
-    #[error("configuration key {key} = {value} must lie between {min} and {max}")]
+    #[error("configuration key {key} = {value} must be between {min} and {max}")]
     OutOfRange {
         /// The key.
         key: &'static str,
@@ -222,7 +222,7 @@ pub struct Config {
     pub adapter: BTreeMap<String, config::Value>,
     /// The file it was read from: relative paths start beside it.
     pub file: PathBuf,
-    /// What the gate looks at: directory and host.
+    /// The table `[gate]`: data directory and host.
     pub gate: GateConfig,
     /// The addresses for peer statements. Without them it neither gives nor collects any.
     pub peer_statements: Option<PeerStatementsConfig>,
@@ -256,12 +256,12 @@ impl Config {
             .map_err(|source| include::unreadable(path, source))
     }
 
-    /// The adapters of this agent: one for each table, and the gate's and the process's own for what
-    /// is left. Those that start a member alone keep a clone of `permits`.
+    /// Builds this agent's adapters: one for each table, and the built-in readmit and process
+    /// adapters for the remaining kinds. Those that start a member alone keep a handle to
+    /// `permits`.
     ///
     /// # Errors
-    /// [`AdapterConfigError`], for the first table that is refused; a configuration that was loaded
-    /// has none.
+    /// [`AdapterConfigError`] for the first invalid table; never for a loaded configuration.
     pub fn adapters(&self, permits: &Permits) -> Result<Adapters, AdapterConfigError> {
         let Self { cluster, member, probe, file, gate, .. } = self;
         let process = self.member_process.as_ref();
@@ -286,7 +286,7 @@ impl Config {
         Ok(adapters.judging_restarts().with_evidence(self.evidence.clone()))
     }
 
-    /// What restarts the member's process, if this agent runs it.
+    /// Returns the adapter that restarts the member's process, if this agent runs it.
     #[must_use]
     pub fn process_adapter(&self) -> Option<ProcessAdapter> {
         let (cluster, member) = (self.cluster.as_str(), self.member.as_str());
@@ -294,7 +294,7 @@ impl Config {
         Some(ProcessAdapter::new(cluster, member, process, self.probe.own.clone()))
     }
 
-    /// The journal's file.
+    /// Returns the journal's file.
     #[must_use]
     pub fn journal(&self) -> PathBuf {
         journal_path(&self.data_dir)
@@ -352,7 +352,7 @@ impl Config {
     }
 }
 
-/// Where the journal lies in a data directory.
+/// Returns the journal's path in a data directory.
 #[must_use]
 pub fn journal_path(data_dir: &Path) -> PathBuf {
     data_dir.join("journal.redb")

@@ -1,14 +1,14 @@
-//! Adapters: how a remediation is carried out on a real system, and how its effect is checked.
+//! The [`Adapter`] trait, which executes a remediation and verifies its effect, and its types.
 //!
-//! An adapter never trusts an answer or a health page. It measures a [`Witness`] before the
-//! action, and its verdict is the difference of a new measurement against that witness. An adapter
-//! decides nothing: whether to act, and that it acts once, is `execute`.
+//! An adapter trusts neither a reply nor a health page. It measures a [`Witness`] before the action
+//! and derives its verdict by comparing a new measurement with it. The executor, not the adapter,
+//! decides whether to act, and acts at most once.
 //!
-//! * A deadline is passed to every outside call. A hang, a reset or an exit code without an answer
-//!   that can be read is *unknown* for `execute` and *unreachable* for `probe`.
-//! * The idempotency key is the proposal id, equal across re-issues. `AlreadyApplied` needs proof
-//!   by probe, never by memory.
-//! * Preconditions are evaluated again inside `execute`.
+//! * Every external call has a deadline. A hang, a reset, or an exit without a readable answer is
+//!   *unknown* for `execute` and *unreachable* for `probe`.
+//! * The idempotency key is the proposal id, which re-issues share. `AlreadyApplied` must be proven
+//!   by a probe, never from memory.
+//! * `execute` evaluates the preconditions again.
 
 mod parameters;
 pub(crate) mod permit;
@@ -40,12 +40,12 @@ pub use self::preflight::Preflight;
 pub use self::witness::{Measure, Witness};
 use crate::host::GateConfig;
 
-/// What is asked of an adapter: a kind, a target and parameters, exactly as they were voted on.
+/// A request to an adapter: a kind, a target and parameters, exactly as voted on.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Action {
     /// The kind of remediation.
     pub kind: Kind,
-    /// What it acts on, for example `member:n4`.
+    /// The target, for example `member:n4`.
     pub target: Word,
     /// The `param` lines of the proposal, without `rollback`.
     #[borsh(serialize_with = "params::write", deserialize_with = "params::read")]
@@ -53,7 +53,7 @@ pub struct Action {
 }
 
 impl Action {
-    /// What `proposal` asks for.
+    /// Returns the action that `proposal` asks for.
     #[must_use]
     pub fn of(proposal: &Proposal) -> Self {
         let params = proposal.param.iter().filter(|param| param.key.as_str() != ROLLBACK_PARAM);
@@ -70,7 +70,7 @@ impl Action {
         self.kind == Kind::Restart && self.param(PLANNED_PARAM) == Some("yes")
     }
 
-    /// The first word of the parameter `key`, if the action has it.
+    /// Returns the first word of the parameter `key`, if present.
     #[must_use]
     pub fn param(&self, key: &str) -> Option<&str> {
         self.params.iter().find(|param| param.key.as_str() == key).map(|param| param.value.as_str())
@@ -102,7 +102,7 @@ pub struct Precondition {
     pub name: String,
     /// Whether it held.
     pub held: Held,
-    /// What was measured, for people.
+    /// The measurement, for display.
     pub fact: String,
 }
 
@@ -114,7 +114,7 @@ impl Precondition {
     }
 }
 
-/// Whether a condition held. *Unreachable is not dead*, so there is a third answer.
+/// The result of checking a condition. *Unreachable is not dead*, so it can be unknown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Held {
     /// It held.
@@ -125,24 +125,23 @@ pub enum Held {
     Unknown,
 }
 
-/// An action made ready: plan, witness and preconditions. It has had no effect on the target.
+/// A prepared action: plan, witness and preconditions. Preparing has no effect on the target.
 ///
-/// The journal keeps it, so that after a crash the effect is verified against the witness that
-/// was measured before the action, not against a later one.
+/// It is journalled, so that after a crash the effect is verified against the original witness.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Prepared {
-    /// What was prepared.
+    /// The action.
     pub action: Action,
     /// The plan whose digest was voted on.
     pub plan: Plan,
-    /// What was measured before.
+    /// The measurement before the action.
     pub witness: Witness,
     /// The conditions as they were when it was prepared.
     pub preconditions: Vec<Precondition>,
 }
 
 impl Prepared {
-    /// Why it must not be carried out, if so: a precondition does not hold, or none was measured.
+    /// Returns why it must not be executed: a precondition is unmet, or none was measured.
     #[must_use]
     pub fn why_not(&self) -> Option<String> {
         if self.preconditions.is_empty() {
@@ -151,57 +150,57 @@ impl Prepared {
         self.unmet().map(|unmet| format!("{}: {}", unmet.name, unmet.fact))
     }
 
-    /// The first precondition that does not hold, or could not be measured.
+    /// Returns the first precondition that failed or could not be measured.
     #[must_use]
     pub fn unmet(&self) -> Option<&Precondition> {
         self.preconditions.iter().find(|condition| condition.held != Held::Yes)
     }
 }
 
-/// Under which authority an action is carried out, and until when.
+/// The authority and the deadlines under which an action is executed.
 #[derive(Debug, Clone)]
 pub struct Order {
     /// The idempotency key: equal for every re-issue of one action.
     pub proposal: ProposalId,
     /// The fencing token of the decision.
     pub token: FencingToken,
-    /// How long the effect may take. The child process is killed when it is over.
+    /// The time limit of the effect, after which the child process is killed.
     pub deadline: Duration,
-    /// How long a forensic copy may take besides, for an adapter that [copies](Adapter::copies).
+    /// The additional time for a forensic copy, for an adapter that [copies](Adapter::copies).
     pub copy: Duration,
     /// Cancelled by an `abandon`: the process group of the action is killed at once.
     pub stop: CancellationToken,
 }
 
-/// What `execute` answers.
+/// The result of [`Adapter::execute`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Execution {
     /// The answer, as it is reported.
     pub answer: Answer,
-    /// What happened, for people and for the log of this agent.
+    /// An explanation, for operators and the agent's log.
     pub detail: String,
 }
 
 impl Execution {
-    /// An answer with its explanation.
+    /// Creates a result with its explanation.
     #[must_use]
     pub fn new(answer: Answer, detail: impl Into<String>) -> Self {
         Self { answer, detail: detail.into() }
     }
 }
 
-/// What `verify` found: the effect, with the measurement it rests on.
+/// The result of [`Adapter::verify`]: the effect and its measurement.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Verdict {
     /// The effect, as it is reported.
     pub effect: Effect,
-    /// What was measured after the action.
+    /// The measurement after the action.
     pub after: Witness,
-    /// The difference against the witness, for people.
+    /// The difference from the witness, for display.
     pub difference: String,
 }
 
-/// What an adapter sees of a target now. Measuring needs no token and has no effect.
+/// A measurement of a target. Taking it needs no token and has no effect.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Observation {
     /// The signals by name.
@@ -216,61 +215,60 @@ impl Observation {
     }
 }
 
-/// Trouble that an adapter finds by itself: which, of whom, and what only the adapter knows of it. It
-/// proves nothing: whoever votes measures anew.
+/// A problem that an adapter has detected. It proves nothing: each voter measures again.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Finding {
     /// The signal of a playbook's `detect` that is present.
     pub signal: String,
-    /// What to act on.
+    /// The target to act on.
     pub target: Word,
-    /// What an action must be told of it: what the playbook's step `needs`.
+    /// The parameters that the playbook's step `needs`.
     pub params: Vec<Param>,
-    /// What proves it, if anything does.
+    /// Digests of the evidence, if any.
     pub evidence: Vec<Digest>,
 }
 
-/// What an adapter says of itself.
+/// An adapter's capabilities and limitations.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Description {
     /// The system it drives.
     pub system: String,
-    /// The kinds it can carry out.
+    /// The kinds it can execute.
     pub kinds: Vec<Kind>,
     /// Of them, those whose preconditions are evidence enough for this agent's vote.
     pub judges: Vec<Kind>,
-    /// What the real system cannot do or show.
+    /// Limitations of the real system.
     pub gaps: Vec<String>,
 }
 
-/// Why an action could not be made ready. Nothing was touched.
+/// The reason why an action could not be prepared. Nothing was touched.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum PrepareRefused {
-    /// No adapter of this agent carries out that kind.
-    #[error("no adapter of this agent carries out {kind}")]
+    /// No adapter of this agent executes that kind.
+    #[error("no adapter of this agent executes {kind}")]
     KindUnknown {
         /// The kind that was asked for.
         kind: Kind,
     },
     /// Another adapter than the one that was voted on would act.
     #[error(
-        "[adapter.{table}] of this agent would carry out {kind}, and the charter names {charter}: \
-         configure [adapter.{charter}] for it"
+        "[adapter.{table}] of this agent would execute {kind}, but the charter names \
+             {charter}: configure [adapter.{charter}] for it"
     )]
     OtherAdapter {
         /// The kind that was asked for.
         kind: Kind,
         /// The adapter of the charter, which every plan names.
         charter: AdapterName,
-        /// The table that carries it out here.
+        /// The table that executes it here.
         table: String,
     },
     /// The target is not one this adapter can act on.
-    #[error("target {target} is not one this adapter can act on: {why}")]
+    #[error("this adapter cannot act on target {target}: {why}")]
     TargetRefused {
         /// The target that was asked for.
         target: String,
-        /// Why it is refused.
+        /// The cause.
         why: String,
     },
     /// A parameter is missing or cannot be read.
@@ -280,24 +278,24 @@ pub enum PrepareRefused {
         kind: Kind,
         /// The parameter.
         key: String,
-        /// Why it is refused.
+        /// The cause.
         why: String,
     },
     /// The target could not be measured, so there is no witness.
-    #[error("no witness can be taken: {why}")]
+    #[error("cannot take a witness: {why}")]
     NoWitness {
-        /// Why.
+        /// The cause.
         why: String,
     },
 }
 
-/// How one system is probed, changed and checked.
+/// A driver that probes, changes and verifies one system.
 #[async_trait]
 pub trait Adapter: Send + Sync + fmt::Debug {
-    /// What it can do, and what it cannot.
+    /// Returns its capabilities and limitations.
     fn describe(&self) -> Description;
 
-    /// What it must be told besides the target. A playbook is held against it.
+    /// Returns the parameters that it reads. Playbooks are checked against them.
     fn parameters(&self) -> Parameters {
         Parameters::UNTOLD
     }
@@ -308,7 +306,7 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// Takes the witness and the preconditions. No effect on the target.
     ///
     /// # Errors
-    /// [`PrepareRefused`] if the action is not one this adapter can carry out.
+    /// [`PrepareRefused`] if the action is not one this adapter can execute.
     async fn prepare(
         &self,
         action: &Action,
@@ -341,9 +339,8 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         None
     }
 
-    /// Whether one of the digests that a proposal names is evidence against its target, verified here
-    /// anew and bound to whoever made it. No effect. An observer bans nobody by an adapter that
-    /// cannot tell: then only operators do.
+    /// Verifies that one of the digests in a proposal is evidence against its target, bound to its
+    /// author. No effect. If the adapter cannot tell, observers abstain and only operators can ban.
     async fn evidence(
         &self,
         _action: &Action,
@@ -354,10 +351,10 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         Precondition { name: "evidence".into(), held: Held::Unknown, fact }
     }
 
-    /// The trouble that `kind` is the remedy for, as it is now. No effect.
+    /// Returns the current problems that `kind` remedies. No effect.
     ///
-    /// For `force-view-change` it returns one finding for each candidate, best first. It is called once
-    /// a second for that kind, and every five seconds for others.
+    /// For `force-view-change` it returns one finding for each candidate, best first. It is called
+    /// once a second for that kind, and every five seconds for others.
     async fn find(&self, _kind: Kind, _deadline: Duration) -> Vec<Finding> {
         Vec::new()
     }
@@ -368,7 +365,7 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         false
     }
 
-    /// Carries the action out, within the deadline of the order.
+    /// Executes the action within the order's deadline.
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution;
 
     /// Returns those of `targets` that one reading of a list shows as banned. The agent checks each
@@ -410,19 +407,19 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         None
     }
 
-    /// Whether what it has begun of this kind may go on where this agent cannot kill it, as on a server.
-    /// Then nothing but its effect, or people, end one that has not answered.
+    /// Returns whether an action of this kind can continue where this agent cannot kill it, as on a
+    /// server. If such an action does not answer, only its effect or an operator ends it.
     fn goes_on(&self, _kind: Kind) -> bool {
         false
     }
 
-    /// Whether its `declare-dead` starts the survivor by the permission that a gate takes. Then an effect
-    /// without that permission is somebody else's, and never called effective.
+    /// Returns whether its `declare-dead` starts the survivor with the gate's permission. An effect
+    /// without that permission is then never reported as effective.
     fn starts_alone(&self) -> bool {
         false
     }
 
-    /// Whether it copies a data directory for this kind. That takes as long as the data is large.
+    /// Returns whether it copies a data directory for this kind, in time proportional to the data.
     fn copies(&self, _kind: Kind) -> bool {
         false
     }
@@ -443,14 +440,14 @@ pub trait Adapter: Send + Sync + fmt::Debug {
 
     /// Stops the member beside this agent, where this adapter runs it.
     async fn stop_member(&self, _deadline: Duration) -> Halted {
-        Halted::Unknown("what restarts it cannot stop it".to_owned())
+        Halted::Unknown("the adapter that restarts the member cannot stop it".to_owned())
     }
 
-    /// Carries out the planned way back. The witness is the one of the action that did harm.
+    /// Executes the planned rollback. The witness is that of the harmful action.
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution;
 
-    /// Measures the way back of `proposal`. The action carries the kind that takes its own back, so
-    /// that most adapters verify it like any action of that kind.
+    /// Verifies the rollback of `proposal`. The action has the inverse kind, so most adapters
+    /// verify it like any action of that kind.
     async fn verify_rollback(
         &self,
         prepared: &Prepared,
@@ -473,15 +470,16 @@ pub trait RestartJudge: Send + Sync + fmt::Debug {
     async fn after(&self, before: &Witness, deadline: Duration) -> Verdict;
 }
 
-/// What came of stopping the member.
+/// The result of stopping the member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Halted {
-    /// It was seen to run, and to end.
+    /// This agent saw it run and end.
     Stopped,
-    /// What names it says that it has ended; it was not seen to. Another one of it may run.
+    /// Its pid file or unit shows it as ended, but this agent did not see it end. Another instance
+    /// may be running.
     Ended(String),
-    /// It runs, and why.
+    /// It is still running, for this reason.
     Runs(String),
-    /// It cannot be told: nobody may say that it stopped.
+    /// Its state is unknown, so it must not be reported as stopped.
     Unknown(String),
 }

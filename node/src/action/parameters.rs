@@ -1,8 +1,7 @@
-//! What a kind must be told besides its target: the parameters that an adapter reads.
+//! The parameters that an adapter reads.
 //!
-//! They are said once, beside the code that reads them, and known without a configuration: so that a
-//! playbook is held against them where it is written, and again where an agent loads it, and not only
-//! when its step is due and nothing can be prepared.
+//! They are declared beside the code that reads them and need no configuration, so a playbook is
+//! checked against them when it is written and loaded, long before a step is due.
 
 use quorate_attest::proposal::{PLANNED_PARAM, Param, TTL_PARAM};
 use quorate_attest::remediation::Kind;
@@ -14,28 +13,28 @@ pub struct Parameter {
     pub kind: Kind,
     /// Its key in a proposal.
     pub name: &'static str,
-    /// Whether nothing can be prepared without it.
+    /// Whether preparing needs it.
     pub required: bool,
-    /// What it says, for people.
+    /// Its meaning, for display.
     pub meaning: &'static str,
     /// The parameter and the value beside which alone it is read; none: always.
     only_with: Option<(&'static str, &'static str)>,
 }
 
 impl Parameter {
-    /// One without which nothing can be prepared.
+    /// Declares a required parameter.
     #[must_use]
     pub const fn required(kind: Kind, name: &'static str, meaning: &'static str) -> Self {
         Self { kind, name, required: true, meaning, only_with: None }
     }
 
-    /// One that may be left out.
+    /// Declares an optional parameter.
     #[must_use]
     pub const fn optional(kind: Kind, name: &'static str, meaning: &'static str) -> Self {
         Self { kind, name, required: false, meaning, only_with: None }
     }
 
-    /// The same, but read only beside the parameter `name` with this `value`.
+    /// Restricts it to actions whose parameter `name` has this `value`.
     #[must_use]
     pub const fn only_with(mut self, name: &'static str, value: &'static str) -> Self {
         self.only_with = Some((name, value));
@@ -53,20 +52,20 @@ impl Parameter {
 /// The parameters of one adapter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Parameters {
-    /// The kinds it can carry out; which of them it does is its configuration's to say.
+    /// The kinds it supports; its configuration selects among them.
     pub kinds: &'static [Kind],
-    /// What it reads.
+    /// The parameters it reads.
     pub known: &'static [Parameter],
-    /// Whether it hands on what it does not know, to a program that is not ours.
+    /// Whether it passes unknown parameters on to an external program.
     pub hands_on: bool,
 }
 
-/// What carries a kind out, by its name for people, and what it reads.
+/// The adapter that executes a kind, and its parameters.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Carrier {
     /// The adapter.
     pub name: String,
-    /// What it must be told.
+    /// Its parameters.
     pub parameters: Parameters,
 }
 
@@ -75,10 +74,14 @@ const COMMON: &[Parameter] = &[
     Parameter::optional(Kind::Restart, PLANNED_PARAM, "`yes` restarts a member that works"),
     Parameter::required(Kind::BanPeer, TTL_PARAM, "milliseconds until the ban ends by itself"),
     Parameter::optional(Kind::IsolateMember, TTL_PARAM, "milliseconds until it ends by itself"),
-    Parameter::required(Kind::DeclareDead, "survivor", "the one member that may start alone"),
+    Parameter::required(
+        Kind::DeclareDead,
+        "survivor",
+        "the only member that may start as a single-node cluster",
+    ),
     Parameter::required(Kind::DeclareDead, "dead", "each dead member, and how that is known"),
     Parameter::optional(Kind::DeclareDead, "fenced", "each live member that is not chosen"),
-    Parameter::required(Kind::DeclareDead, "identity", "what the disk of each of them says it is"),
+    Parameter::required(Kind::DeclareDead, "identity", "the disk identity of each listed member"),
     Parameter::optional(Kind::DeclareDead, "method", "how the survivor starts"),
     Parameter::optional(Kind::DeclareDead, "height", "the newest height each member witnessed"),
     // A `reseat` contains a re-admission.
@@ -90,15 +93,15 @@ const COMMON: &[Parameter] = &[
     Parameter::required(Kind::Readmit, "directory", DIRECTORY),
 ];
 
-const MEMBER: &str = "the id that comes back";
-const HOST: &str = "where it comes back";
-const DIRECTORY: &str = "the empty directory it comes back on";
+const MEMBER: &str = "the id of the returning member";
+const HOST: &str = "the host that it returns on";
+const DIRECTORY: &str = "the empty directory that it returns on";
 
 impl Parameters {
-    /// Nothing is known: whatever is said is handed on.
+    /// No declared parameters: all are passed on.
     pub const UNTOLD: Self = Self { kinds: &[], known: &[], hands_on: true };
 
-    /// Its kinds need nothing but the target.
+    /// Declares kinds that take no parameters.
     #[must_use]
     pub const fn none(kinds: &'static [Kind]) -> Self {
         Self { kinds, known: &[], hands_on: false }
@@ -109,7 +112,7 @@ impl Parameters {
         COMMON.iter().filter(move |one| one.kind == kind && one.is_read(said))
     }
 
-    /// What this adapter reads of a kind, beside what is said.
+    /// Returns the parameters of `kind` that this adapter reads, given those already set.
     pub fn of<'s>(
         &self,
         kind: Kind,
@@ -118,7 +121,7 @@ impl Parameters {
         self.known.iter().filter(move |one| one.kind == kind && one.is_read(said))
     }
 
-    /// Whether a parameter of that name could mean nothing to it.
+    /// Returns whether the adapter reads only the declared parameters of `kind`.
     #[must_use]
     pub fn is_closed(&self, kind: Kind) -> bool {
         !self.hands_on && self.kinds.contains(&kind)

@@ -1,5 +1,5 @@
-//! The permission to start alone, between the agent that carries out a declaration and the gate in
-//! front of its member's start command (*one-survivor*).
+//! The permission to start as a single-node cluster ("alone"), which the agent that executes a
+//! declaration passes to its member's gate (*one-survivor*).
 //!
 //! ```text
 //! idle ── the executor has fsynced `started` ──► armed ── an adapter offers ──► offered
@@ -7,10 +7,11 @@
 //!   │                                              └─ dropped, or its time is over ┤ journalled, then
 //!   └──────────── the execution is over ◄── taken ◄────────────────────────────────┘ answered
 //! ```
-//! What is armed may also be forgone: nobody starts alone under it any more, and the member starts as ever.
 //!
-//! It lives in memory only: a crash of the agent loses it, and the journal's `started` is why it is
-//! never given again. Nothing but the executor arms it, so no adapter can permit a start by itself.
+//! An armed permission can also be forgone; the member then starts normally.
+//!
+//! The permission is in memory only. A crash loses it, and the journal's `started` prevents a
+//! second one. Only the executor arms it, so an adapter cannot permit a start by itself.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +22,7 @@ use thiserror::Error;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-/// The declaration that an agent carries out, after its confirmed claim and its durable `started`.
+/// The declaration that an agent is executing, after its confirmed claim and durable `started`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Carried {
     /// The guarded cluster.
@@ -32,17 +33,17 @@ pub struct Carried {
     pub certificate: Vec<u8>,
 }
 
-/// Why no permission can be offered. Nothing may be started alone.
+/// The reason why no permission can be offered. The member must not start alone.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum NotOffered {
-    /// The executor carries out no declaration, or another one.
-    #[error("decision {token} is not a declaration that this agent carries out for its own member")]
+    /// The executor is not executing this declaration.
+    #[error("decision {token} is not a declaration that this agent executes for its own member")]
     NotCarried {
         /// The token that was named.
         token: FencingToken,
     },
     /// One permission is offered or was taken under this decision.
-    #[error("the permission of decision {token} to start alone was given already")]
+    #[error("the permission of decision {token} to start alone was already given")]
     Given {
         /// The token.
         token: FencingToken,
@@ -106,16 +107,15 @@ impl Permits {
     /// It is taken once; dropping the [`Permission`] withdraws it.
     ///
     /// # Errors
-    /// [`NotOffered`] unless the executor carries out this very decision, or if it was given
-    /// before.
+    /// [`NotOffered`] unless the executor is executing this decision, or if it was given before.
     pub fn offer(&self, token: FencingToken, within: Duration) -> Result<Permission, NotOffered> {
         let until = Instant::now() + within;
         self.leave_armed(token, |carried| State::Offered(carried, until))?;
         Ok(Permission { permits: self.clone(), token })
     }
 
-    /// Gives the permission up before it was offered: nobody starts alone under this decision any
-    /// more, and the member may start as ever while its execution goes on.
+    /// Gives up the permission before it is offered. The member can no longer start alone under
+    /// this decision, and may start normally while the execution continues.
     ///
     /// # Errors
     /// [`NotOffered`] as for [`Self::offer`].
@@ -199,9 +199,9 @@ impl PermitOffers {
     }
 }
 
-/// While it lives, its decision is carried out. Dropped when the execution is over.
+/// A guard that keeps the permission armed until the execution ends.
 #[derive(Debug)]
-#[must_use = "dropped, nothing can be offered any more"]
+#[must_use = "dropping it disarms the permission"]
 pub struct Armed(Permits);
 
 impl Drop for Armed {
@@ -210,17 +210,17 @@ impl Drop for Armed {
     }
 }
 
-/// A permission that is offered. Dropped, it is withdrawn if nobody has taken it.
+/// An offered permission. Dropping it withdraws it, unless a gate has taken it.
 #[derive(Debug)]
-#[must_use = "dropped, the permission is withdrawn"]
+#[must_use = "dropping it withdraws the permission"]
 pub struct Permission {
     permits: Permits,
     token: FencingToken,
 }
 
 impl Permission {
-    /// Whether a gate has taken it. True from before the gate is answered: the member may have
-    /// started alone. False is final once the permission is dropped or its time is over.
+    /// Returns whether a gate has taken it, in which case the member may have started alone. True
+    /// from before the gate is answered. False is final once the permission is dropped or expired.
     #[must_use]
     pub fn was_taken(&self) -> bool {
         match &*self.permits.0.borrow() {
@@ -229,7 +229,7 @@ impl Permission {
         }
     }
 
-    /// Withdraws it, and says whether it had been taken: the last word on it.
+    /// Withdraws it, and returns whether it had been taken. The result is final.
     #[must_use]
     pub fn withdraw(self) -> bool {
         self.retract();

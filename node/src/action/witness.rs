@@ -1,4 +1,4 @@
-//! The witness: what is measured before an action, so that its effect can be told afterwards.
+//! Witnesses: measurements taken before an action, against which its effect is verified.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -18,7 +18,7 @@ pub enum Measure {
 }
 
 impl Measure {
-    /// The measured value, if there is one.
+    /// Returns the measured value, if there is one.
     #[must_use]
     pub fn value(&self) -> Option<&str> {
         match self {
@@ -52,13 +52,13 @@ impl Witness {
         self
     }
 
-    /// The measurement called `name`; one that was never taken is unreachable.
+    /// Returns the measurement called `name`; one that was never taken is unreachable.
     #[must_use]
     pub fn get(&self, name: &str) -> &Measure {
         self.measures.get(name).unwrap_or(&Measure::Unreachable)
     }
 
-    /// All measurements.
+    /// Returns all measurements.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Measure)> {
         self.measures.iter().map(|(name, measure)| (name.as_str(), measure))
     }

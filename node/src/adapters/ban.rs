@@ -1,13 +1,11 @@
-//! `ban-peer` and `unban-peer` on any list that a server keeps; each [`BanList`] says how it is read
-//! and written.
+//! `ban-peer` and `unban-peer` on a server's ban list, which a [`BanList`] reads and writes.
 //!
-//! The witness is the whole list, because another person may change it at the same moment: a ban that
-//! loses somebody else's entry is harmful, not effective. A write is believed when the list is read
-//! back with it; where the server replaces the whole list, a write that another writer undid is made
-//! again from the new list, under the same order.
+//! The witness is the whole list, because others may change it concurrently: a ban that loses
+//! another entry is harmful. A write counts once it is read back. If the server replaces the whole
+//! list and another writer undoes the write, it is repeated from the new list under the same order.
 //!
-//! A ban is never for good, and its end is never a ban: who is listed already is not banned again,
-//! whoever listed them, and the way back only takes off what this ban put on.
+//! Bans are temporary. A peer that is already listed is not banned again, and a rollback removes
+//! only the entry that this ban added.
 
 mod lists;
 mod shown;

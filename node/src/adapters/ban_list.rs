@@ -1,7 +1,7 @@
 //! `ban-list`: `ban-peer` and `unban-peer` through an HTTP endpoint of the member itself.
 //!
 //! The endpoint is a list: `GET url` answers `{"banned": ["peer", ..]}`, `PUT url/peer` adds one,
-//! `DELETE url/peer` takes one off. An entry is the target of the proposal, letter for letter.
+//! `DELETE url/peer` removes one. An entry is the proposal's target, verbatim.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -49,7 +49,7 @@ struct Answer {
 #[async_trait]
 impl BanList for HttpBanList {
     fn about(&self) -> (String, Vec<String>) {
-        let gap = "whether a listed peer is really refused is the member's word";
+        let gap = "the agent cannot check that the member really refuses a listed peer";
         ("http ban list".into(), vec![gap.into()])
     }
 

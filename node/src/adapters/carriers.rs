@@ -1,4 +1,4 @@
-//! Which adapter of an agent carries a kind out: the one that the charter, and so every plan, names.
+//! Selects the adapter for a kind: the one that the charter, and so every plan, names.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::action::{Adapter, Carrier, Description, PrepareRefused};
 use crate::host::GateConfig;
 use crate::probe::Probe;
 
-/// The adapters of one agent, by the kinds they carry out.
+/// An agent's adapters, by the kinds they execute.
 #[derive(Debug, Clone, Default)]
 pub struct Adapters {
     by_kind: BTreeMap<Kind, Listed>,
@@ -36,13 +36,13 @@ struct Listed {
 }
 
 impl Adapters {
-    /// No adapter: an agent that only watches and votes.
+    /// Returns an empty set, for an agent that only monitors and votes.
     #[must_use]
     pub fn none() -> Self {
         Self::default()
     }
 
-    /// Adds `adapter`, which is built in, for every kind it describes and nobody carries out yet.
+    /// Adds the built-in `adapter` for each of its kinds that has no adapter yet.
     #[must_use]
     pub fn with(self, adapter: Arc<dyn Adapter>) -> Self {
         self.add(None, &adapter)
@@ -123,7 +123,8 @@ impl Adapters {
         self
     }
 
-    /// The adapter for `kind`, whatever the charter says: for what it has begun already.
+    /// Returns the adapter for `kind` regardless of the charter, for actions that have already
+    /// started.
     ///
     /// # Errors
     /// [`PrepareRefused::KindUnknown`] if there is none.
@@ -131,11 +132,11 @@ impl Adapters {
         self.listed(kind).map(|listed| Arc::clone(&listed.adapter))
     }
 
-    /// The adapter for `kind` in a cluster whose charter, and so every plan, names the adapter `charter`:
-    /// what was voted on is what acts (*authority*).
+    /// Returns the adapter for `kind` in a cluster whose charter, and so every plan, names the
+    /// adapter `charter` (*authority*).
     ///
-    /// Kinds of the class local are this machine's to carry out, and so is what is built in. Beside the
-    /// charter's adapter another one may carry out what that cannot, but nothing irreversible.
+    /// Local kinds and built-in adapters are exempt. Another adapter may execute kinds that the
+    /// charter's cannot, unless they are irreversible.
     ///
     /// # Errors
     /// [`PrepareRefused::OtherAdapter`] if another one would act; [`PrepareRefused::KindUnknown`].
@@ -160,14 +161,14 @@ impl Adapters {
         Err(PrepareRefused::OtherAdapter { kind, charter, table })
     }
 
-    /// What carries `kind` out here, and what it reads.
+    /// Returns the adapter that executes `kind` here, and its parameters.
     #[must_use]
     pub fn carrier(&self, kind: Kind) -> Option<Carrier> {
         let adapter = &self.by_kind.get(&kind)?.adapter;
         Some(Carrier { name: adapter.describe().system, parameters: adapter.parameters() })
     }
 
-    /// What each of them says of itself, by system.
+    /// Returns each adapter's description, by system.
     #[must_use]
     pub fn described(&self) -> BTreeMap<String, Description> {
         let described = self.by_kind.values().map(|listed| listed.adapter.describe());

@@ -1,9 +1,9 @@
-//! One call of an operator's program: input in, output out, a deadline, and nothing left running.
+//! Calls an operator's program with a deadline, and leaves nothing running.
 //!
-//! The program runs in a process group of its own. An answer counts only with exit code 0. The group
-//! is killed at the deadline, when operators abandon the action, and after an orderly end too. After
-//! any other end, whatever carries the action's proposal in its environment is killed as well: a
-//! child that left the group must not have its effect after the outcome was reported.
+//! The program runs in its own process group, and its answer counts only with exit code 0. The
+//! group is killed at the deadline, on an abandon, and after a normal exit. After an abnormal end,
+//! every process with the action's proposal in its environment is killed too, so that a child that
+//! left the group cannot take effect after the outcome is reported.
 
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
@@ -32,7 +32,7 @@ pub(super) struct Program {
 /// Why a call has no answer.
 #[derive(Debug, Error)]
 pub(super) enum CallFailed {
-    #[error("its command is empty")]
+    #[error("the command is empty")]
     NoCommand,
     #[error("cannot start {program}: {source}")]
     Start { program: String, source: io::Error },
@@ -40,19 +40,19 @@ pub(super) enum CallFailed {
     Deadline { ms: u128 },
     #[error("abandoned; its process group was killed")]
     Stopped,
-    #[error("its pipes broke: {0}")]
+    #[error("cannot communicate with the program: {0}")]
     Pipe(io::Error),
-    #[error("it ended with {status}")]
+    #[error("the program ended with {status}")]
     Exit { status: ExitStatus },
     #[error("its answer has more than {ANSWER_BYTES_MAX} bytes")]
     TooLong,
-    #[error("the server is not reached: {source}")]
+    #[error("cannot reach the server: {source}")]
     NotReached { source: io::Error },
     #[error("the server: {why}")]
     Server { why: String },
-    #[error("no answer within {ms} ms; what the server began may go on")]
+    #[error("no answer within {ms} ms; the server may still be executing the request")]
     Silent { ms: u128 },
-    #[error("abandoned; what the server began may go on")]
+    #[error("abandoned; the server may still be executing the request")]
     LeftAlone,
     #[error("its answer cannot be read: {0}")]
     Unreadable(#[from] serde_json::Error),

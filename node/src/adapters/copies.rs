@@ -1,8 +1,7 @@
-//! The forensic copies of one member: made before an irreversible action, put back after a harmful one.
+//! A member's forensic copies: made before an irreversible action, restored after a harmful one.
 //!
-//! A copy takes as long as the data is large, so it has a time of its own. Whoever gives up waiting
-//! for it ends it too: what is put into place later could be what the member runs on by then
-//! (*single-effect*).
+//! Copy time grows with the data, so a copy has its own deadline. A caller that stops waiting also
+//! cancels it, because a late restore could replace the data of a running member (*single-effect*).
 
 use std::io;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! The `exec` adapter: one JSON document in, one JSON document out, one program of the operator's.
+//! The `exec` adapter: one JSON document in, one JSON document out, through an operator's program.
 //!
 //! The program gets `{"call", "kind", "target", "params", ...}` on standard input and answers one
 //! document on standard output:
@@ -12,22 +12,24 @@
 //! | `execute`, `rollback` | `"order": {"proposal", "token", "deadline_ms"}`, `witness` | `{"answer": .., "detail": ..}` |
 //! | `verify` | `witness` | `{"effect": .., "witness": {..}, "difference": ..}` |
 //!
-//! `find` has no target, and is called only for the kinds that `finds` lists. In a witness `null` is *absent* and a missing name is *unreachable*. The exit code is honoured:
-//! an answer counts only with exit code 0. A hang, a signal, another code or an answer that cannot
-//! be read is *unknown* for `execute`, *inconclusive* for `verify`, and no witness for `prepare`.
-//! At the deadline, and when operators abandon the action, the whole process group is killed.
+//! `find` has no target, and is called only for the kinds that `finds` lists. In a witness `null`
+//! is *absent* and a missing name is *unreachable*. An answer counts only with exit code 0. A hang,
+//! a signal, another code or an answer that cannot be read is *unknown* for `execute`,
+//! *inconclusive* for `verify`, and no witness for `prepare`. At the deadline, and when operators
+//! abandon the action, the whole process group is killed.
 //!
-//! For the preflight, the answer to `prepare` may also have `position`, `free_bytes`, `needed_bytes`,
-//! `estimate_ms` and `warnings`. `position` has no target, and is called only with `position = true`.
+//! For the preflight, the answer to `prepare` may also have `position`, `free_bytes`,
+//! `needed_bytes`, `estimate_ms` and `warnings`. `position` has no target, and is called only with
+//! `position = true`.
 //!
-//! The adapters `http` and `jsonrpc` hand the same documents to a server ([`http`](super::http)).
+//! The adapters `http` and `jsonrpc` send the same documents to a server ([`http`](super::http)).
 //!
-//! *Effective* must show in the witness. `changes` names, before the effect, the signals of the witness
-//! that it must change, each with a value or `null`; one that stays as it was is *ineffective*, one
-//! that cannot be measured any more *inconclusive*, whatever the program says. So a clock or a counter
-//! beside them proves nothing. After a rollback they must be as they were. One that finds its work done
-//! already says so by a precondition that does not hold; and that it refused to act is believed only
-//! if `verify` finds nothing of them changed.
+//! *Effective* must show in the witness. `changes` names, before the effect, the signals of the
+//! witness that it must change, each with a value or `null`; one that stays as it was is
+//! *ineffective*, one that cannot be measured any more *inconclusive*, whatever the program says.
+//! Other signals, such as a clock or a counter, prove nothing. After a rollback they must be as
+//! they were. A program whose work is already done reports a failed precondition. A refusal is
+//! accepted only if `verify` finds these signals unchanged.
 
 mod caller;
 mod changes;
@@ -62,15 +64,15 @@ use crate::action::{
     Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
 };
 
-/// The program that carries kinds out: the table `[adapter.exec]`.
+/// The table `[adapter.exec]`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ExecConfig {
     /// Program and arguments. No shell is involved.
     pub command: Vec<String>,
-    /// The kinds it carries out, for example `ban-peer`.
+    /// The kinds it executes, for example `ban-peer`.
     pub kinds: Vec<String>,
-    /// Those of them for which it is asked what trouble there is (`find`).
+    /// The kinds for which it is asked to detect problems (`find`).
     #[serde(default)]
     pub finds: Vec<String>,
     /// Working directory of the program.
@@ -114,7 +116,7 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
     }
 }
 
-/// Carries kinds out by a program, or a server, that speaks JSON.
+/// An adapter that delegates to a program or server that speaks JSON.
 #[derive(Debug, Clone)]
 pub struct ExecAdapter {
     caller: Caller,
@@ -124,10 +126,10 @@ pub struct ExecAdapter {
 }
 
 impl ExecAdapter {
-    /// An adapter from its configuration.
+    /// Creates the adapter.
     ///
     /// # Errors
-    /// The word of the first kind that does not exist.
+    /// [`UnknownKind`] for the first kind that does not exist.
     pub fn new(config: ExecConfig) -> Result<Self, UnknownKind> {
         let program = Program { command: config.command, directory: config.directory };
         Self::by(Caller::Program(program), &config.kinds, &config.finds)
@@ -279,7 +281,7 @@ impl ExecAdapter {
 
 /// A kind that does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{word:?} is no kind of remediation")]
+#[error("{word:?} is not a kind of remediation")]
 pub struct UnknownKind {
     /// The word of the configuration.
     pub word: String,
@@ -289,7 +291,7 @@ pub struct UnknownKind {
 impl Adapter for ExecAdapter {
     fn describe(&self) -> Description {
         let system = self.caller.name();
-        let mut gaps = vec!["what it does not measure is not verified".into()];
+        let mut gaps = vec!["effects that the program does not measure are not verified".into()];
         gaps.extend(self.caller.gap());
         // A program's word about a peer is an accusation, not evidence.
         let judges = self.kinds.iter().copied().filter(|kind| *kind != Kind::BanPeer).collect();

@@ -1,10 +1,10 @@
-//! Forensic copies: what lay on disk before an irreversible action, and the way back to it.
+//! Forensic copies of a data directory, and their restoration.
 //!
-//! A copy is a directory `<name>/` with `data/` and a `manifest`: one line per file, digest, length
-//! and path, in the order of the paths. It is built beside its place and renamed when all of it is
-//! fsynced, so a copy that is there is whole. The digest of a copy is that of its manifest.
+//! A copy is a directory `<name>/` with `data/` and a `manifest` that lists each file's digest,
+//! length and path, sorted by path. It is built under a temporary name and renamed once fsynced, so
+//! an existing copy is complete. A copy's digest is that of its manifest.
 //!
-//! An empty or unreadable `lost+found` belongs to the volume, not to the data, and is left alone.
+//! An empty or unreadable `lost+found` belongs to the volume and is left alone.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
@@ -55,7 +55,7 @@ pub(super) enum ForensicError {
         free: u64,
     },
     /// A link or a device: a copy would not hold what it stands for.
-    #[error("{path} is neither a file nor a directory, so a copy would not be whole")]
+    #[error("{path} is neither a file nor a directory, so a copy would be incomplete")]
     NotPlain {
         /// What it is.
         path: PathBuf,
@@ -72,7 +72,7 @@ pub(super) enum ForensicError {
     },
     /// It takes longer than there is.
     #[error(
-        "a copy is not made within {} s, which is what the decision's window leaves for it",
+        "the copy did not finish within {} s, the time that the decision's window leaves for it",
         within.as_secs()
     )]
     TooSlow {

@@ -1,12 +1,10 @@
-//! What a nostr event proves against the key that signed it: the evidence for a ban.
+//! Verifies a nostr event as evidence for banning the key that signed it.
 //!
-//! An accusation is nothing, and an event that only *claims* a key is nothing: anybody can write one.
-//! So an event counts against a key only if that key's own signature over it holds, and the event
-//! itself forges: it claims to speak for another key by a delegation (NIP-26) which that key never
-//! signed. Nobody but the accused can have made it, and nobody needs to be believed.
+//! An event counts against a key only if that key validly signed it and it claims a delegation
+//! (NIP-26) that the delegator never signed. Only the accused can have made such an event.
 //!
-//! A proposal names the event by its id, which is the SHA-256 of its text (NIP-01), so the body can
-//! come from anywhere: a directory that people fill, or the observer's own relay.
+//! A proposal names the event by its id, the SHA-256 of its text (NIP-01), so the body can come
+//! from anywhere: a directory that operators fill, or the observer's own relay.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -1,10 +1,10 @@
 //! `http` and `jsonrpc`: the documents of [`exec`](super::exec), answered by a server.
 //!
 //! `http` posts the document to `url`; an answer counts only with a 2xx. `jsonrpc` calls the method
-//! `quorate.<call>` of JSON-RPC 2.0 with the document as its parameters; the result is the answer. A
-//! connection that is refused is *failed*, because nothing can have happened; everything else that
-//! goes wrong is *unknown*, and measured. The same proposal comes again only with another token: a
-//! server that keeps `order.proposal` acts once.
+//! `quorate.<call>` of JSON-RPC 2.0 with the document as its parameters; the result is the answer.
+//! A refused connection is *failed*, because nothing can have happened; any other error is
+//! *unknown* and is resolved by measuring. A proposal is repeated only under another token, so a
+//! server that deduplicates by `order.proposal` acts once.
 
 use std::sync::Arc;
 

@@ -1,8 +1,9 @@
-//! `nip86`: `ban-peer` and `unban-peer` through a relay's management API (NIP-86), with NIP-98 headers.
+//! `nip86`: `ban-peer` and `unban-peer` through a relay's management API (NIP-86), with NIP-98
+//! headers.
 //!
-//! `banpubkey` also takes the key off the relay's allow list and `unbanpubkey` does not put it back;
-//! so the witness holds both lists, and a way back restores both. Relays that predate `unbanpubkey`
-//! lift a ban with `allowpubkey`, which may grant more than the key had.
+//! `banpubkey` also takes the key off the relay's allow list and `unbanpubkey` does not put it
+//! back; so the witness holds both lists, and a rollback restores both. Relays that predate
+//! `unbanpubkey` lift a ban with `allowpubkey`, which may grant more than the key had.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -152,11 +153,12 @@ impl BanList for Nip86 {
     fn about(&self) -> (String, Vec<String>) {
         let mut gaps = vec![
             "it bans publisher keys, not nodes".to_owned(),
-            "that the banned key is refused is the list's word: nobody here can sign for it"
+            "the agent cannot sign with the banned key, so it cannot check that the relay \
+                 refuses it"
                 .to_owned(),
         ];
         if self.control.is_none() {
-            gaps.push("no control publication is configured: others may be shut out unseen".into());
+            gaps.push("no control publication is configured: a ban that blocks other keys is not detected".into());
         }
         if self.evidence.is_none() {
             gaps.push("no evidence is configured: observers abstain, operators ban".into());

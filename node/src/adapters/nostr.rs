@@ -1,8 +1,8 @@
-//! What nostr relays understand: keys, signed events, NIP-98 headers, a publication and its way back.
+//! The nostr protocol: keys, signed events, NIP-98 headers, publishing and reading back.
 //!
-//! A control publication shows that a ban works *and shuts nobody else out*: an event by the
-//! operator's own key must be stored and come back on another connection. That the banned key's
-//! events are refused is shown by nobody here, because nobody here has its key.
+//! A control publication shows that a ban *blocks no other key*: an event signed with the
+//! operator's key must be stored and returned on another connection. The agent lacks the banned
+//! key, so it cannot check that its events are refused.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -66,7 +66,9 @@ impl NostrKey {
     pub(super) fn load(path: &Path) -> Result<Self, String> {
         let secret = secret::read(path)?;
         let bytes = zeroize::Zeroizing::new(unhex(&secret).unwrap_or_default());
-        SigningKey::from_slice(&bytes).map(Self).map_err(|_| "it is no key of 64 hex digits".into())
+        SigningKey::from_slice(&bytes)
+            .map(Self)
+            .map_err(|_| "it is not a key of 64 hex digits".into())
     }
 
     /// Reads the key for one use, so that a rotated file takes effect. The error names the file.

@@ -1,8 +1,9 @@
 //! `nostream`: `ban-peer` and `unban-peer` through the settings API of a nostream v3 relay.
 //!
-//! The list is `limits.event.pubkey.blacklist`. The API replaces it whole and has no compare-and-set:
-//! it is read, changed, written and read again. Without Redis every call of `/admin` hangs, while
-//! `/healthz` stays green; so nothing here asks `/healthz`, and the caller's deadlines cut every call.
+//! The list is `limits.event.pubkey.blacklist`. The API replaces it whole and has no
+//! compare-and-set: it is read, changed, written and read again. Without Redis every call of
+//! `/admin` hangs, while `/healthz` stays green; so the adapter ignores `/healthz`, and every call
+//! has a deadline.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -149,13 +150,13 @@ fn blacklist(answer: &Value) -> Result<BTreeSet<String>, String> {
     let settings = answer.get("settings").ok_or("the answer has no settings")?;
     let found = BLACKLIST.split('.').try_fold(settings, |value, name| value.get(name));
     let Some(list) = found.filter(|list| !list.is_null()) else { return Ok(BTreeSet::new()) };
-    let entries = list.as_array().ok_or_else(|| format!("{BLACKLIST} is no list"))?;
+    let entries = list.as_array().ok_or_else(|| format!("{BLACKLIST} is not a list"))?;
     let entry = |entry: &Value| entry.as_str().map(str::to_owned);
     entries
         .iter()
         .map(entry)
         .collect::<Option<_>>()
-        .ok_or_else(|| format!("{BLACKLIST} holds something that is no key"))
+        .ok_or_else(|| format!("{BLACKLIST} has an entry that is not a key"))
 }
 
 #[async_trait]
@@ -163,14 +164,15 @@ impl BanList for Nostream {
     fn about(&self) -> (String, Vec<String>) {
         let mut gaps = vec![
             "it bans publisher keys, not nodes".to_owned(),
-            "an entry that another writer adds between a read and a write is lost unseen: the \
-             settings API has no compare-and-set"
+            "an entry that another writer adds between a read and a write is silently lost: \
+                 the settings API has no compare-and-set"
                 .to_owned(),
-            "that the banned key is refused is the list's word: nobody here can sign for it"
+            "the agent cannot sign with the banned key, so it cannot check that the relay \
+                 refuses it"
                 .to_owned(),
         ];
         if self.control.is_none() {
-            gaps.push("no control publication is configured: others may be shut out unseen".into());
+            gaps.push("no control publication is configured: a ban that blocks other keys is not detected".into());
         }
         if self.evidence.is_none() {
             gaps.push("no evidence is configured: observers abstain, operators ban".into());

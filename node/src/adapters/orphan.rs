@@ -1,8 +1,8 @@
-//! Orphans: what an action left running when its agent was killed.
+//! Kills the processes that an action left running.
 //!
-//! A program started for an action carries the proposal in its environment. After a crash, and when
-//! operators abandon the action, everything that carries it is killed with its group *before* the
-//! target is probed: otherwise an effect could still come after the outcome was reported.
+//! An action's programs carry the proposal in their environment. After a crash or an abandon, each
+//! such process is killed with its group *before* the target is probed; otherwise an effect could
+//! follow the reported outcome.
 
 use quorate_attest::id::ProposalId;
 use rustix::process::{Pid, Signal};

@@ -43,7 +43,7 @@ pub struct ProcessAdapter {
 }
 
 impl ProcessAdapter {
-    /// An adapter for `member` of `cluster`; `health` is how the member shows that it works.
+    /// Creates the adapter for `member` of `cluster`, whose probe is `health`.
     #[must_use]
     pub fn new(cluster: &str, member: &str, config: ProcessConfig, health: Option<Probe>) -> Self {
         let addresses = health.iter().flat_map(Probe::authorities).map(str::to_owned).collect();
@@ -55,7 +55,7 @@ impl ProcessAdapter {
         }
     }
 
-    /// The supervisor below it.
+    /// Returns the supervisor below it.
     #[must_use]
     pub fn supervisor(&self) -> &Supervisor {
         &self.supervisor

@@ -1,7 +1,7 @@
-//! The adapters there are. A new one is one file and one line of [`REGISTRY`].
+//! The registry of adapters. A new adapter is one file and one line of [`REGISTRY`].
 //!
-//! The tables `[adapter.NAME]` of an agent's configuration say which of them this agent has. Each
-//! reads its own table; what it refuses names the key, the value and where it stands.
+//! An agent has those for which its configuration has a table `[adapter.NAME]`. Each adapter reads
+//! its own table; errors name the key, the value and the file.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -43,7 +43,7 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("systemd", systemd::build, systemd::PARAMETERS),
 ];
 
-/// What the adapter of that name must be told of `kind`; none if it does not carry it out.
+/// Returns the parameters of `kind` for the named adapter; `None` if it does not execute that kind.
 #[must_use]
 pub fn carrier_of(name: &str, kind: Kind) -> Option<Carrier> {
     let (.., parameters) = REGISTRY.iter().find(|(known, ..)| *known == name)?;
@@ -51,15 +51,15 @@ pub fn carrier_of(name: &str, kind: Kind) -> Option<Carrier> {
     parameters.kinds.contains(&kind).then_some(carrier)
 }
 
-/// The adapters that can carry `kind` out, by the names of their tables; `exec`, and whatever else is
-/// untold, does what it is configured for.
+/// Returns the table names of the adapters that can execute `kind`. Those without declared
+/// parameters, such as `exec`, execute whatever they are configured for.
 pub fn carriers_of(kind: Kind) -> impl Iterator<Item = &'static str> {
     let can = move |one: &Parameters| *one == Parameters::UNTOLD || one.kinds.contains(&kind);
     REGISTRY.iter().filter(move |(.., one)| can(one)).map(|(name, ..)| *name)
 }
 
-/// Whether nobody carries `kind` out in a cluster whose charter names the adapter `name`: what cannot
-/// be taken back is that adapter's alone, and the gate's own is `readmit`
+/// Returns whether `kind` cannot be executed in a cluster whose charter names the adapter `name`.
+/// Only that adapter may execute irreversible kinds, except for the built-in `readmit`
 /// ([`Adapters::named_by`](super::Adapters::named_by)).
 #[must_use]
 pub fn is_out_of_reach(name: &str, kind: Kind) -> bool {
@@ -68,7 +68,7 @@ pub fn is_out_of_reach(name: &str, kind: Kind) -> bool {
         && !carriers_of(kind).any(|known| known == name)
 }
 
-/// Where an adapter acts: what it may know besides its own table.
+/// The settings that an adapter may use besides its own table.
 #[derive(Debug, Clone, Copy)]
 pub struct Site<'a> {
     /// The guarded cluster.
@@ -85,7 +85,7 @@ pub struct Site<'a> {
     pub verify: Duration,
     /// Where the member starts, as its gate sees it.
     pub gate: &'a GateConfig,
-    /// The permission to start the member alone, for an adapter that carries out declarations.
+    /// The permission to start the member alone, for an adapter that executes declarations.
     pub permits: &'a Permits,
 }
 
@@ -100,14 +100,13 @@ impl Site<'_> {
         self.verify.as_millis()
     }
 
-    /// Whether a start and the stability window after it fit into the time to verify: a window that is
-    /// cut short is none.
+    /// Returns whether a start and the whole stability window fit into the time to verify.
     #[must_use]
     pub fn covers(&self, start_ms: u64, stable_ms: u64) -> bool {
         u128::from(start_ms) + u128::from(stable_ms) <= self.verify_ms()
     }
 
-    /// `path`, relative to the configuration file.
+    /// Resolves `path` relative to the configuration file.
     #[must_use]
     pub fn path(&self, path: &Path) -> PathBuf {
         self.file.parent().unwrap_or(Path::new(".")).join(path)
@@ -176,7 +175,7 @@ impl Table {
         Ok(address.with(access))
     }
 
-    /// What is wrong with the value of one key, for [`AdapterConfigError::Refused`].
+    /// Returns an [`AdapterConfigError::Refused`] for the value of one key.
     pub fn refuse(
         &self,
         key: &'static str,
@@ -190,11 +189,11 @@ impl Table {
     }
 }
 
-/// Why the adapters of a configuration are refused. Nothing was started.
+/// An invalid adapter configuration. Nothing was started.
 #[derive(Debug, Error)]
 pub enum AdapterConfigError {
     /// There is no such adapter.
-    #[error("[adapter.{name}] of {file}: there is no such adapter; there are {known}")]
+    #[error("[adapter.{name}] of {file}: there is no such adapter; the adapters are {known}")]
     Unknown {
         /// The name of the table.
         name: String,
@@ -210,10 +209,10 @@ pub enum AdapterConfigError {
         adapter: String,
         /// The configuration file.
         file: PathBuf,
-        /// What `config` says: key and value.
+        /// The parser's error, with key and value.
         source: Box<config::ConfigError>,
     },
-    /// A value is none.
+    /// A value is invalid.
     #[error("[adapter.{adapter}] of {file}: {key} = {value:?}: {why}")]
     Refused {
         /// The name of the table.
@@ -224,7 +223,7 @@ pub enum AdapterConfigError {
         value: String,
         /// The configuration file.
         file: PathBuf,
-        /// Why not.
+        /// The cause.
         why: String,
     },
     /// The stability window of a restart does not fit into the time to verify.
@@ -242,8 +241,8 @@ pub enum AdapterConfigError {
         /// The time to verify.
         verify_ms: u128,
     },
-    /// Two adapters carry out one kind: which of them would act is not for chance to say.
-    #[error("[adapter.{first}] and [adapter.{second}] both carry out {kind}; keep one of them")]
+    /// Two adapters execute the same kind.
+    #[error("[adapter.{first}] and [adapter.{second}] both execute {kind}; keep one of them")]
     Twice {
         /// The kind.
         kind: Kind,
@@ -254,7 +253,7 @@ pub enum AdapterConfigError {
     },
 }
 
-/// Makes the adapters of all tables.
+/// Builds the adapters of all tables.
 ///
 /// # Errors
 /// [`AdapterConfigError`], for the first table that is refused.

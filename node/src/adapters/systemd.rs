@@ -1,8 +1,8 @@
 //! `systemd`: `restart` of the member's unit and `restart-dependency` of what it needs, over D-Bus.
 //!
 //! Witness: `ActiveState`, `MainPID`, `ExecMainStartTimestamp`, `NRestarts`, and whether a probe is
-//! answered. A queued job proves nothing: effective is another start, and the same process through
-//! the stability window, no restart in it, and an answer. `active` may be a crash loop.
+//! answered. A queued job proves nothing: a restart is effective if a new process lasts through the
+//! stability window and answers. `active` may be a crash loop.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -116,7 +116,11 @@ pub(super) fn build(
     }
     access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
     if let Some(unit) = units.values().find(|unit| !unit.name.ends_with(".service")) {
-        return Err(table.refuse("unit", &unit.name, "only a .service has a process to look at"));
+        return Err(table.refuse(
+            "unit",
+            &unit.name,
+            "only a .service unit has a process to monitor",
+        ));
     }
     let (start, stable) = (config.start_ms, config.stable_ms);
     if !site.covers(start, stable) {
@@ -324,7 +328,9 @@ impl Adapter for SystemdAdapter {
             vec!["a queued job cannot be fenced; systemd may also act by itself".to_owned()];
         let blind = self.units.iter().filter(|(_, unit)| unit.probe.is_none());
         gaps.extend(
-            blind.map(|(target, _)| format!("{target} has no probe: active is all it shows")),
+            blind.map(|(target, _)| {
+                format!("{target} has no probe: only its active state is checked")
+            }),
         );
         Description { system: "systemd".into(), judges: kinds.clone(), kinds, gaps }
     }

@@ -1,5 +1,4 @@
-//! Calls to systemd's manager over D-Bus: what it said is told from that nobody answered, and what it
-//! says of a unit.
+//! Calls to systemd's manager over D-Bus. Errors distinguish a refusal from a missing reply.
 
 use std::time::Duration;
 

@@ -1,9 +1,10 @@
-//! The agent: what it is made of, in which order it starts, and how it stops.
+//! Starts and stops the agent.
 //!
-//! Start: configuration → pinned charter → identity and key → journal (or exit) → trust → checks →
-//! tails → probes → watchman, executor, reporter. Nothing is started on a journal that cannot be read.
-//! Stop: everything is told at once; the journal's thread ends last, so no write is lost. A halt of
-//! one task stops the agent: its supervisor starts it again, and the journal says what had begun.
+//! Start order: configuration, pinned charter, identity and key, journal, trust, checks, log tails,
+//! probes, then monitor, executor and reporter. Nothing starts if the journal cannot be read. On
+//! shutdown all tasks are cancelled at once and the journal's thread ends last, so no write is
+//! lost. If one task fails the agent exits; its supervisor restarts it, and it resumes from the
+//! journal.
 
 mod checks;
 mod offline;
@@ -54,7 +55,7 @@ use crate::playbook::PlaybookRefused;
 use crate::probe::{Examination, Probe};
 use crate::voter::monitor::Seen;
 
-/// Why an agent does not start, or stopped.
+/// The reason why an agent did not start, or stopped.
 #[derive(Debug, Error)]
 pub enum AgentError {
     /// A file cannot be read.
@@ -62,15 +63,15 @@ pub enum AgentError {
     Read {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// The pinned charter is none.
-    #[error("{path} is no signed charter: {source}")]
+    /// The pinned charter is invalid.
+    #[error("{path} is not a signed charter: {source}")]
     Charter {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: Box<SignedError>,
     },
     /// The key of this agent cannot be used.
@@ -80,11 +81,11 @@ pub enum AgentError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// The TLS certificate is another identity's.
-    #[error("the TLS certificate is {found}'s, the configuration says {name}")]
+    #[error("the TLS certificate belongs to {found}, but the configuration names {name}")]
     OtherIdentity {
-        /// Of the certificate.
+        /// The name in the certificate.
         found: KeyName,
-        /// Of the configuration.
+        /// The name in the configuration.
         name: KeyName,
     },
     /// The pinned charter has no such agent with this key. It may have one in a later epoch.
@@ -99,13 +100,13 @@ pub enum AgentError {
         /// Its member.
         member: MemberId,
     },
-    /// A coordinator's address is none.
+    /// A coordinator's address is invalid.
     #[error(transparent)]
     Address(#[from] BadAddress),
     /// An adapter's table is refused.
     #[error(transparent)]
     Adapter(#[from] AdapterConfigError),
-    /// A playbook is refused: nothing is started, or automation would silently lack it.
+    /// A playbook is invalid. The agent does not start, because automation would silently lack it.
     #[error("{path}: {why}")]
     Playbook {
         /// The file.
@@ -116,35 +117,35 @@ pub enum AgentError {
     /// The journal cannot be used: nothing is started.
     #[error(transparent)]
     Journal(#[from] JournalFault),
-    /// The trust that was pinned does not hold any more: nothing is started.
-    #[error("the pinned trust does not hold: {0}")]
+    /// The pinned log state failed verification.
+    #[error("the pinned log state failed verification: {0}")]
     Trust(#[from] Box<crate::log::trust::TrustRefused>),
     /// The system has no randomness.
-    #[error("cannot draw a nonce: {0}")]
+    #[error("cannot generate a nonce: {0}")]
     Random(getrandom::Error),
-    /// The socket at which the member's gate asks cannot be made.
-    #[error("cannot make the gate's socket in {path}: {source}")]
+    /// The gate's socket cannot be created.
+    #[error("cannot create the gate's socket in {path}: {source}")]
     Gate {
         /// The data directory.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
     /// The system refuses a thread.
     #[error("cannot start the journal's thread: {0}")]
     Thread(std::io::Error),
-    /// A part of the agent stopped; what is durable is decided at the next start.
+    /// A task of the agent failed. The next start recovers from the journal.
     #[error("{part} stopped: {why}")]
     Halted {
         /// Which part.
         part: &'static str,
-        /// Why.
+        /// The cause.
         why: String,
     },
 }
 
 impl AgentError {
-    /// Another process runs this agent: it holds the journal.
+    /// Returns whether another process of this agent holds the journal.
     #[must_use]
     pub fn is_in_use(&self) -> bool {
         matches!(self, Self::Journal(JournalFault::InUse { .. }))
@@ -155,7 +156,7 @@ impl AgentError {
 #[derive(Debug)]
 pub struct Agent;
 
-/// An agent that runs.
+/// A running agent.
 pub struct Running {
     stop: CancellationToken,
     tasks: JoinSet<Result<(), AgentError>>,
@@ -257,22 +258,22 @@ impl Agent {
 }
 
 impl Running {
-    /// What the verified log says now.
+    /// Returns the current view of the verified log.
     #[must_use]
     pub fn view(&self) -> watch::Receiver<View> {
         self.view.clone()
     }
 
-    /// Tells everything to stop; [`Running::ended`] returns when it has.
+    /// Returns the token that stops the agent; [`Running::ended`] waits for the stop.
     #[must_use]
     pub fn stopper(&self) -> CancellationToken {
         self.stop.clone()
     }
 
-    /// Waits until the agent has stopped: because it was told to, or because a part halted.
+    /// Waits until the agent is stopped or a task fails.
     ///
     /// # Errors
-    /// The first part that halted.
+    /// The first task that failed.
     pub async fn ended(mut self) -> Result<(), AgentError> {
         let mut first = Ok(());
         while let Some(ended) = self.tasks.join_next().await {

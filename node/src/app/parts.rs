@@ -1,4 +1,4 @@
-//! The parts of an agent, made from its files and its configuration.
+//! Builds the agent's components from its configuration and files.
 
 use std::path::Path;
 
@@ -152,7 +152,7 @@ pub(super) fn stopper(
         Brake::new(config.member.clone(), means(config, adapters), config.probe.own.clone());
     if !brake.is_there() {
         let keys = "[member_process] or [adapter.systemd] unit";
-        tracing::warn!(member = %config.member, keys, "nothing here could stop a dead member");
+        tracing::warn!(member = %config.member, keys, "this agent cannot stop a member that is declared dead");
     }
     Stopper {
         cluster: config.cluster.clone(),
@@ -184,7 +184,7 @@ fn means(config: &Config, adapters: &Adapters) -> Means {
 pub(super) fn tell_gaps(adapters: &Adapters) {
     for (system, description) in adapters.described() {
         for gap in description.gaps {
-            tracing::info!(%system, %gap, "what this adapter cannot do or show");
+            tracing::info!(%system, %gap, "adapter limitation");
         }
     }
 }

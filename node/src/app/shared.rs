@@ -1,4 +1,4 @@
-//! What the tasks of one agent share: one key, one journal, one link, one view of the log, one clock.
+//! State that the agent's tasks share: key, journal, coordinator link, log view and clock.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! How members are probed: the tables `[probe]` and `[[peer]]`.
+//! The tables `[probe]`, `[[peer]]` and `[[fence]]`.
 
 use std::path::Path;
 
@@ -88,7 +88,7 @@ impl FenceTable {
             Some(_) | None => Err(ConfigError::Name {
                 key: "fence.command",
                 value: self.command.join(" "),
-                why: "it begins with a program's absolute path".to_owned(),
+                why: "it must begin with a program's absolute path".to_owned(),
             }),
         }
     }

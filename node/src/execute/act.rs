@@ -55,7 +55,7 @@ impl Executor {
         let waits = |why: &str| Unprepared::Waits(why.to_owned());
         let view = self.view.borrow().clone();
         let line = view.history().and_then(|history| history.charter().cluster(&self.cluster));
-        let Some(line) = line else { return Err(waits("the charter lost its cluster")) };
+        let Some(line) = line else { return Err(waits("the charter no longer has this cluster")) };
         let plan = plan_of(&line.adapter, &order.action);
         let adapter = self.adapters.named_by(&line.adapter, order.action.kind)?;
         let preparing = adapter.prepare(&order.action, &plan, self.deadlines.measure);
@@ -68,7 +68,7 @@ impl Executor {
                 self.check_loss(order, &*adapter, &plan).await?;
                 Ok(prepared)
             }
-            Err(_) => Err(waits("the adapter does not come to an end of measuring")),
+            Err(_) => Err(waits("the adapter's measurement timed out")),
         }
     }
 
@@ -280,9 +280,9 @@ impl Executor {
                 Some(digest)
             }
             Err(why) => {
-                tracing::warn!(%token, path = %path.display(), %why, "the record is not written: the \
-                    report names none, and an effective one leaves its incident unverified until an \
-                    operator closes it with `quorate incident close`");
+                tracing::warn!(%token, path = %path.display(), %why, "cannot write the execution record: the report names none, and an effective \
+                     outcome leaves its incident unverified until an operator closes it with \
+                     `quorate incident close`");
                 None
             }
         }

@@ -1,5 +1,5 @@
-//! The claim: nothing starts before the quorum has confirmed that no other process of this agent may
-//! have started it (*no-double-execution*).
+//! Claims a decision. Nothing starts until the coordinators confirm that no other process of this
+//! agent may have started it (*no-double-execution*).
 
 use std::collections::BTreeSet;
 
@@ -68,7 +68,7 @@ impl Executor {
                     "stop this agent, run `quorate agent enrol --new-journal agent.toml --replace` \
                      and the command that it prints, and start the agent again: {message}"
                 );
-                tracing::error!(token = %order.token(), %message, "this journal may not start anything");
+                tracing::error!(token = %order.token(), %message, "claim refused: this journal may not start anything");
                 Granted::No(Settled::RolledBack(message))
             }
             Err(ClaimRefused::Asked(Asked::Declined(declined))) => Granted::Declined(declined),
@@ -122,7 +122,7 @@ fn agreed(said: &[Said], faults: u32, threshold: u32) -> Said {
     };
     let surest = said.iter().filter(is_sure).min_by_key(|answer| need(answer));
     surest.cloned().unwrap_or_else(|| {
-        let why = format!("too few coordinators say the same of this claim: {said:?}");
+        let why = format!("too few coordinators agree on this claim: {said:?}");
         Err(Asked::from(Unanswered { why }).into())
     })
 }

@@ -37,7 +37,7 @@ impl Executor {
             kill_orphans(&entry.proposal);
             let (cluster, token) = (entry.cluster, entry.token);
             self.journal.with(move |journal| journal.abandon(&cluster, token)).await??;
-            tracing::warn!(%token, "its decision ended without this agent; it is never resumed");
+            tracing::warn!(%token, "the decision ended without this agent and will not be resumed");
             closed += 1;
         }
         Ok(closed)

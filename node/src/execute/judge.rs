@@ -61,7 +61,7 @@ impl Executor {
         let view = self.view.borrow().clone();
         let decision = order.decision();
         let Some(history) = view.history() else {
-            return May::NotNow(Settled::Waits("nothing is believed yet".into()));
+            return May::NotNow(Settled::Waits("no log head is verified yet".into()));
         };
         // 8: the stored head.
         if let Some(stored) = view.head() {
@@ -79,7 +79,7 @@ impl Executor {
         }
         // A rollback is not taken for its action: what is ordered is read from the same log.
         if orders_of(history, decision) != order.orders {
-            return May::NotNow(Settled::Waits("the log has gone on meanwhile".into()));
+            return May::NotNow(Settled::Waits("the log has advanced meanwhile".into()));
         }
         // 10: what the leaves after it say, and how fresh they are.
         let standing = view.standing(decision, order.certificate.leaf, &self.name, now);
@@ -164,7 +164,7 @@ impl Executor {
         let never = |why: String| May::Never(Answer::RefusedPrecondition, why);
         let proposal = &order.decision().proposal;
         let Some(line) = charter.cluster(&proposal.cluster) else {
-            return never("the charter lost its cluster".into());
+            return never("the charter no longer has this cluster".into());
         };
         // Only an operator's signature justifies stopping a member that works (*authority*).
         let votes = &order.decision().votes.lines;

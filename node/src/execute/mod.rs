@@ -1,17 +1,16 @@
-//! Execution: one certified decision, carried out at most once, its effect verified, its outcome
-//! reported. The steps are those of `docs/reference/formats.md` section 9, in their order, and
-//! the first that fails is the answer.
+//! Executes a certified decision at most once, verifies its effect and reports the outcome. The
+//! steps are those of `docs/reference/formats.md` section 9; the first that fails decides.
 //!
-//! The crash story, between the writes (*no-double-execution*):
-//! * before `accepted` nothing is known here: the order comes again;
-//! * after `accepted` nothing was touched: it goes on from the journal;
-//! * after the claim this process has touched nothing, but another one under a copy of this disk may
-//!   have: a claim that this very process does not hold is `unknown`, and never executed;
-//! * after `started` the effect may have happened: `unknown`, orphans are killed, the target is
-//!   probed against the witness taken before, and the action is **never repeated**;
-//! * after the record is written nothing was signed: the outcome is probed, the new record says what
-//!   was found and the former one stays beside it, named by nobody;
-//! * after `done` the signed report is in the journal and is sent again, byte for byte.
+//! Recovery after a crash (*no-double-execution*):
+//! * before `accepted`: the journal has no entry, and the order is delivered again;
+//! * after `accepted`: nothing was touched, and execution continues from the journal;
+//! * after the claim: a process on a copy of this disk may have acted, so a claim that this process
+//!   does not hold is `unknown` and is never executed;
+//! * after `started`: the outcome is `unknown`, orphans are killed, the target is probed against
+//!   the journalled witness, and the action is **never repeated**;
+//! * after the record is written: nothing was signed, so the outcome is probed and a new record is
+//!   written beside the old one, which no report names;
+//! * after `done`: the signed report in the journal is sent again, byte for byte.
 
 mod act;
 mod claim;
@@ -57,7 +56,7 @@ use crate::log::trust::View;
 /// a claim of this agent on the action, so none of its processes can have started it.
 const UNCLAIMED: [&str; 4] = ["DECLARED_DEAD", "EPOCH_MISMATCH", "OUTSIDE_WINDOW", "RULE_REFUSED"];
 
-/// How long each outside call may take.
+/// Time limits of external calls.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Deadlines {
     /// Measuring: witness, preconditions, probes.
@@ -78,23 +77,23 @@ impl Default for Deadlines {
     }
 }
 
-/// How an order was settled for now.
+/// The result of handling an order once.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Settled {
     /// A report is in the journal.
     Reported(Outcome),
-    /// Nothing was done yet; ask again later.
+    /// Nothing was done yet; retry later.
     Waits(String),
-    /// The certificate does not hold here. Another coordinator may have one that does: each signs by
-    /// its own clock, and one that is ahead offers what nobody else believes. The journal is untouched.
+    /// The certificate failed verification. Another coordinator may have a valid one: each signs by
+    /// its own clock, which may be ahead. The journal is untouched.
     Disbelieved(String),
     /// It is not for this agent, or not in force any more. The journal is untouched.
     NotTaken(String),
     /// The fence refused it. The journal is untouched.
     Fenced(FenceRefused),
-    /// Operators gave it up; what it had started is dead, and it is never resumed.
+    /// Operators abandoned it. Its processes are dead, and it is never resumed.
     Abandoned,
-    /// The journal answers: it was settled before.
+    /// The journal shows that it was settled before.
     Known(Phase),
     /// The claim was refused for this journal: nothing starts until an operator re-enrols it.
     RolledBack(String),
@@ -111,32 +110,33 @@ pub enum Halt {
     Closed(#[from] JournalClosed),
 }
 
-/// Carries out decisions, one at a time. One task owns it.
+/// The executor of decisions, one at a time. One task owns it.
 pub struct Executor {
     /// Key name of this agent.
     pub name: KeyName,
     /// Its cluster.
     pub cluster: ClusterId,
-    /// Signs claims and reports.
+    /// A random value for each process, never restored from disk, so that two processes with the
+    /// same journal or a copy of it do not hold each other's claims.
     pub signer: Arc<NoteSigner>,
     /// Drawn once for each process and never read back as its own: two processes that share a journal,
     /// one after the other or on a copied disk, do not hold each other's claims.
     pub nonce: Nonce,
     /// The journal.
     pub journal: JournalHandle,
-    /// What this agent can do.
+    /// This agent's adapters.
     pub adapters: Adapters,
     /// The coordinators.
     pub quorum: Arc<dyn Quorum>,
-    /// What the verified log says.
+    /// The view of the verified log.
     pub view: watch::Receiver<View>,
-    /// Now.
+    /// The clock.
     pub clock: Clock,
     /// How long outside calls may take.
     pub deadlines: Deadlines,
-    /// The permission to start alone, armed while a declaration of the own member is carried out.
+    /// The permission to start alone, armed while a declaration of this agent's member is executed.
     pub permits: Permits,
-    /// What is kept of each decision that was carried out.
+    /// The execution records.
     pub records: Records,
 }
 
@@ -161,7 +161,7 @@ impl Order {
 }
 
 impl Executor {
-    /// Carries out the decision that `bytes` certify: the whole order of steps on one screen.
+    /// Executes the decision that `bytes` certify.
     ///
     /// # Errors
     /// [`Halt`] if the journal fails. Everything else is a [`Settled`].
@@ -243,7 +243,9 @@ impl Executor {
     /// started is probed, and what has not says so.
     fn verify(&self, bytes: &[u8]) -> Result<Order, String> {
         let view = self.view.borrow().clone();
-        let Some(history) = view.history() else { return Err("nothing is believed yet".into()) };
+        let Some(history) = view.history() else {
+            return Err("no log head is verified yet".into());
+        };
         let trusted = Trusted::by_history(history, &self.cluster);
         let certificate =
             verify_certificate(bytes, &trusted, self.clock.now()).map_err(|refused| {

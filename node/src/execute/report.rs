@@ -1,7 +1,7 @@
-//! Reports: what this agent says it did, signed once, sent until it is acknowledged.
+//! Reports: the agent's signed outcomes, resent until they are acknowledged.
 //!
-//! The signed bytes are in the journal, fsynced, before they leave. A terminal or harmful report is
-//! signed once for each decision (*sign-once*); one that leaves the outcome open may be followed.
+//! The signed bytes are fsynced to the journal before they are sent. A terminal or harmful report
+//! is signed once for each decision (*sign-once*); an inconclusive one may be followed by another.
 
 use std::sync::Arc;
 
@@ -19,12 +19,12 @@ use crate::journal::{Delivery, Entry, JournalClosed, JournalError, JournalHandle
 use crate::log::quorum::{Asked, Quorum};
 use crate::log::trust::{Standing, View};
 
-/// What came of an order.
+/// The outcome of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
-    /// What came back from executing.
+    /// The adapter's answer.
     pub answer: Answer,
-    /// What was measured afterwards.
+    /// The measured effect.
     pub effect: Effect,
     /// The witness taken before.
     pub witness: Digest,
@@ -32,7 +32,7 @@ pub struct Outcome {
     pub after: Option<Digest>,
     /// When it started; `None` if it never did.
     pub started: Option<LogTime>,
-    /// What was measured and said, for the record.
+    /// The details, for the record.
     pub told: Told,
 }
 
@@ -43,12 +43,12 @@ pub struct Told {
     pub before: Option<String>,
     /// The text of the measurement after.
     pub after: Option<String>,
-    /// What the adapter said, for people.
+    /// The adapter's explanations.
     pub notes: Vec<String>,
 }
 
 impl Outcome {
-    /// Nothing was started.
+    /// Returns the outcome of an action that was never started.
     #[must_use]
     pub fn refused(answer: Answer, witness: &Witness, why: &str) -> Self {
         Self {
@@ -65,11 +65,11 @@ impl Outcome {
         }
     }
 
-    /// What was executed and then measured.
+    /// Returns the outcome of an action that was executed and then measured.
     ///
-    /// An unknown answer is resolved by the measurement alone: what is proven effective was
-    /// applied. That nothing has changed yet proves nothing while something may still be at work on it: it
-    /// stays unknown (*single-effect*), until whoever knows that nothing is says *failed*.
+    /// An unknown answer becomes *applied* if the measurement proves the effect. No change proves
+    /// nothing while the action may still be running, so the answer stays unknown (*single-effect*)
+    /// until a caller that knows it has ended reports *failed*.
     #[must_use]
     pub fn measured(
         execution: &Execution,
@@ -97,7 +97,7 @@ impl Outcome {
         Self { answer, effect, witness: witness.digest(), after, started, told }
     }
 
-    /// What this agent has reported before, with the texts of its record if that is still here.
+    /// Returns the outcome of an earlier report, with the texts of its record if that still exists.
     #[must_use]
     pub fn again(report: &Report, record: Option<Record>) -> Self {
         let record = record.filter(|record| record.check(report).is_ok());
@@ -124,7 +124,7 @@ impl Outcome {
         }
     }
 
-    /// The statement of it; [`Report::naming`] adds the record.
+    /// Builds the report; [`Report::naming`] adds the record.
     #[must_use]
     pub fn report(&self, decision: &Decision, agent: &KeyName, finished: LogTime) -> Report {
         Report {
@@ -154,7 +154,7 @@ pub fn phase_after(report: &Report, rollback: Rollback) -> Phase {
     }
 }
 
-/// The report of an entry, read back from the signed bytes.
+/// Returns the report of an entry, read back from the signed bytes.
 #[must_use]
 pub fn report_of(entry: &Entry) -> Option<Report> {
     let note = &entry.report.as_ref()?.note;
@@ -162,7 +162,7 @@ pub fn report_of(entry: &Entry) -> Option<Report> {
     Some(signed.statement)
 }
 
-/// Sends what the journal holds and the coordinators have not acknowledged.
+/// The sender of journalled reports that the coordinators have not acknowledged.
 #[derive(Debug, Clone)]
 pub struct Reporter {
     name: KeyName,
@@ -171,7 +171,7 @@ pub struct Reporter {
     view: watch::Receiver<View>,
 }
 
-/// How a round of sending ended.
+/// The result of one round of sending.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Round {
     /// Everything has arrived.
@@ -180,13 +180,13 @@ pub enum Round {
     SomePending,
 }
 
-/// Why the reporter stops.
+/// The reason why the reporter stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum ReporterHalt {
     /// The journal failed.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The agent stops.
+    /// The agent is shutting down.
     #[error(transparent)]
     Closed(#[from] JournalClosed),
 }
@@ -242,7 +242,7 @@ impl Reporter {
                     tracing::info!(token = %entry.token, %declined, "a report came too late");
                 }
                 Err(why) => {
-                    tracing::warn!(token = %entry.token, %why, "a report waits");
+                    tracing::warn!(token = %entry.token, %why, "cannot deliver the report; will retry");
                     round = Round::SomePending;
                     continue;
                 }
@@ -259,8 +259,9 @@ impl Reporter {
 }
 
 impl Reporter {
-    /// Sends again what was acknowledged a while ago and is not in the verified log: whoever said that it had
-    /// arrived may have dropped it, and the slot would stay taken. This time everybody gets it.
+    /// Resends to every coordinator the reports that were acknowledged a while ago but are not in
+    /// the verified log. A Byzantine coordinator may have dropped them, which would leave the slot
+    /// taken.
     ///
     /// # Errors
     /// The journal is closed.
@@ -277,14 +278,14 @@ impl Reporter {
             let Some(report) = entry.report.filter(|_| standing == Standing::InForce) else {
                 continue;
             };
-            tracing::warn!(token = %entry.token, "a report was taken, and the log does not show it");
+            tracing::warn!(token = %entry.token, "a report was accepted but is not in the log");
             self.quorum.report_everywhere(&report.note).await;
         }
         Ok(())
     }
 }
 
-/// One line of a report, for the log of this agent.
+/// Summarises a report in one line, for the agent's log.
 #[must_use]
 pub fn summary(report: &Report) -> String {
     let text = report.text();

@@ -1,7 +1,7 @@
-//! After a crash, and for continuations: the journal says what had begun, a probe says the rest.
+//! Resumes after a crash, and handles continuations, from the journal and a probe.
 //!
-//! Nothing here repeats an effect. The one thing that is carried out is a rollback that a
-//! continuation orders, which is an action of its own with its own `started`.
+//! No effect is repeated. The only thing executed here is a rollback that a continuation orders,
+//! which is a separate action with its own `started`.
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::history::Orders;
@@ -102,12 +102,12 @@ impl Executor {
             |entry: &Entry| entry.claim.as_ref().is_some_and(|claim| claim.by.contains(&first));
         match entry.await?.filter(asked) {
             Some(entry) => {
-                tracing::warn!(%token, %first, "an earlier process may have started it: probed");
+                tracing::warn!(%token, %first, "an earlier agent process may have started the action; probing the target");
                 self.probe(order, &entry).await
             }
             None => {
-                tracing::warn!(%token, %first, "a process that this journal does not know may have \
-                    started it: nobody here can tell what came of it");
+                tracing::warn!(%token, %first, "a process unknown to this journal may have started the action; its outcome \
+                     cannot be determined here");
                 self.cannot_tell(order).await
             }
         }

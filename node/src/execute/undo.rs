@@ -1,14 +1,14 @@
-//! Armed undos: a decision with a time to live takes itself back, a ban's end above all.
+//! Armed undos: a decision with a time to live, usually a ban, reverts itself.
 //!
-//! The one write outside the slot. It was armed by a decision, in the commit that said `started`;
-//! it only restores what the witness shows, is idempotent, waits while another action is under way,
-//! and is dropped if a later decision changed its target (*single-effect*). Other agents act on the
-//! cluster too, so both are asked of the verified log, not only of the own journal; and enough
-//! coordinators say each time that there is nothing newer in it, since this agent may be cut off from what
-//! the others decide. What is certified after they have answered can begin beside the undo.
+//! An undo runs outside the slot. It is armed in the commit that records `started`, restores only
+//! what the witness shows, and is idempotent. It waits while another action is in progress, and is
+//! dropped if a later decision changed its target (*single-effect*). Other agents act too, so both
+//! conditions are checked against the verified log as well as the journal. Because this agent may
+//! be partitioned, enough coordinators must confirm each time that the log has nothing newer. A
+//! decision certified after their answer can run concurrently with the undo.
 //!
-//! Under rules version 2 a ban covers the whole cluster, so another agent's decision never drops its undo:
-//! an unban makes it due at once, and a later ban postpones it.
+//! Under rules version 2 a ban covers the whole cluster, so another agent's decision never drops
+//! its undo: an unban makes it due at once, and a later ban postpones it.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,18 +30,18 @@ use crate::host::hold::enough;
 use crate::journal::{ArmedUndo, Entry, Journal, JournalClosed, JournalError, Phase};
 use crate::log::trust::{BanDecision, View};
 
-/// What is to be done with an armed undo now.
+/// The next step for an armed undo.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Due {
     /// Its time has not come, another action is under way, or the log cannot tell.
     Wait,
-    /// Carry it out.
+    /// Execute it.
     Now,
     /// A later decision changed the target, or the log has forgotten which was the last.
     Drop,
 }
 
-/// Asks the journal and the verified log about one undo.
+/// Checks one undo against the journal and the verified log.
 #[must_use]
 pub fn due(journal: &Journal, view: &View, undo: &ArmedUndo, now: LogTime) -> Due {
     if is_cluster_wide(view, undo) && journal.entries().any(|entry| takes_over(entry, undo)) {
@@ -137,8 +137,7 @@ const UNHEARD_REST: Span = Span::from_secs(5);
 /// How long what they know may be on its way here.
 const CATCH_UP: Duration = Duration::from_millis(500);
 
-/// When each undo that did not come about was tried, and how long it rests: a relay that refuses is
-/// not asked at every tick until it refuses for that alone.
+/// The backoff of each failed undo, so that retries do not trigger a relay's rate limit.
 #[derive(Debug, Default)]
 pub struct Retries(BTreeMap<(ClusterId, FencingToken), (LogTime, Span)>);
 
@@ -168,19 +167,19 @@ impl Retries {
     }
 }
 
-/// Why the undos stop.
+/// The reason why undos stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum UndoHalt {
     /// The journal failed.
     #[error(transparent)]
     Journal(#[from] JournalError),
-    /// The agent stops.
+    /// The agent is shutting down.
     #[error(transparent)]
     Closed(#[from] JournalClosed),
 }
 
-/// Carries out the undos of `executor` that are due, disarms those that are done, and says how many. One
-/// task calls it, the one that also executes decisions, so that an undo is never beside an own action.
+/// Executes the due undos, disarms those that are done, and returns how many. Only the task that
+/// executes decisions may call it, so that an undo never overlaps an action.
 ///
 /// # Errors
 /// [`UndoHalt`] if the journal fails.
@@ -198,7 +197,7 @@ pub async fn run_due(executor: &Executor, retries: &mut Retries) -> Result<usize
         let settled = match due {
             Due::Wait => false,
             Due::Drop => {
-                tracing::warn!(token = %undo.token, "its target was changed since: the undo is dropped");
+                tracing::warn!(token = %undo.token, "the target has changed since; the undo is dropped");
                 true
             }
             Due::Now if retries.rests(&undo, now) => false,
@@ -265,7 +264,7 @@ async fn carry_out(adapters: &Adapters, undo: &ArmedUndo, deadline: Duration) ->
     // Adapters keep the deadline themselves; one that does not must not keep this agent from its work.
     let undoing = adapter.rollback(&undo.prepared, &order);
     let Ok(execution) = tokio::time::timeout(deadline.saturating_mul(2), undoing).await else {
-        tracing::warn!(token = %undo.token, "the undo does not come to an end, and is asked for again");
+        tracing::warn!(token = %undo.token, "the undo did not finish; will retry");
         return false;
     };
     tracing::info!(token = %undo.token, answer = %execution.answer, detail = execution.detail, "undo due");

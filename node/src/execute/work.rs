@@ -1,7 +1,7 @@
-//! The work of an agent, one thing at a time: orders, ended decisions, due undos, a dead member.
+//! The work loop: orders, ended decisions, due undos, and stopping a dead member.
 //!
-//! One task does all that touches the guarded member, so that nothing of it ever happens beside
-//! something else (*single-effect*). Reports are sent by another task, which touches nothing.
+//! One task does everything that touches the member, so these never overlap (*single-effect*).
+//! Another task sends reports.
 
 use std::collections::BTreeSet;
 use std::pin::pin;
@@ -62,7 +62,7 @@ impl Pace {
     }
 }
 
-/// Why the work stops.
+/// The reason why the worker stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum WorkHalt {
     /// Keeping the member stopped.
@@ -78,7 +78,7 @@ pub enum WorkHalt {
 
 /// The one task that touches the member.
 pub struct Worker {
-    /// Carries out decisions.
+    /// Executes decisions.
     pub executor: Executor,
     /// Stops the own member once it is tombstoned or held.
     pub stopper: Stopper,

@@ -1,5 +1,5 @@
-//! The gate's side of the conversation. A thread of its own holds it, so that an agent that hangs,
-//! stopped in the middle of a word, costs the gate five seconds and no more.
+//! The gate's client for the agent's socket. It runs on its own thread, so a hung agent delays the
+//! gate by at most five seconds.
 
 use std::fs;
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -56,31 +56,34 @@ impl Agent {
         let mut answer = Vec::new();
         (&mut self.stream).take(ANSWER_BYTES_MAX).read_until(b'\n', &mut answer)?;
         if answer.last() != Some(&b'\n') {
-            return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "it ended within its answer"));
+            return Err(io::Error::new(
+                io::ErrorKind::UnexpectedEof,
+                "the agent closed the connection during its answer",
+            ));
         }
         Ok(serde_json::from_slice(&answer)?)
     }
 }
 
-/// What an agent answered about a hold.
+/// An agent's answer about a hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answered {
-    /// How far it has come.
+    /// The hold's progress.
     pub progress: Progress,
     /// The hold, if there is one.
     pub hold: Option<Hold>,
 }
 
-/// Why there is no answer about a hold.
+/// A failed request about a hold.
 #[derive(Debug, Error)]
 pub enum AskFailed {
     /// No agent serves the socket.
     #[error("no agent answers at its socket: {0}")]
     Silent(#[from] io::Error),
-    /// It cannot, or may not.
+    /// The agent refused.
     #[error("the agent refuses: {why}")]
     Refused {
-        /// Why.
+        /// The cause.
         why: String,
     },
 }
@@ -101,7 +104,7 @@ pub fn ask_release(data_dir: &Path) -> Result<Answered, AskFailed> {
     about_hold(data_dir, Question::Release)
 }
 
-/// Asks how far it has come.
+/// Asks for the hold's progress.
 ///
 /// # Errors
 /// [`AskFailed`].
@@ -110,7 +113,7 @@ pub fn ask_standing(data_dir: &Path) -> Result<Answered, AskFailed> {
 }
 
 fn about_hold(data_dir: &Path, question: Question) -> Result<Answered, AskFailed> {
-    let unasked = || io::Error::other("it answered what was not asked").into();
+    let unasked = || io::Error::other("the agent sent an unexpected answer").into();
     match Agent::begin(data_dir, question)?.1 {
         Answer::Hold { progress, hold: None } => Ok(Answered { progress, hold: None }),
         Answer::Hold { progress, hold: Some(text) } => {

@@ -1,4 +1,4 @@
-//! The gate itself: ask the agent, verify what it left, judge, take, and only then start.
+//! The gate's decision: query the agent, verify its state, apply the rules, take the permission.
 
 use std::ffi::OsStr;
 use std::io;
@@ -30,10 +30,10 @@ use crate::host::{GateConfig, Place};
 use crate::log::trust::{Anchor, View};
 use crate::offline::{PeerAgents, Uptime};
 
-/// What the gate could do with the answer.
+/// The ways in which the gate can start the member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Means<'a> {
-    /// Answer by exit code, or start a command that knows no way to start alone.
+    /// By exit code, or with a command that cannot start alone.
     Ordinary,
     /// Start this program, with the arguments of a start alone if one is permitted.
     Alone {
@@ -42,29 +42,29 @@ pub enum Means<'a> {
     },
 }
 
-/// How the member starts.
+/// The kind of start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Start {
-    /// As ever.
+    /// A normal start.
     Ordinary,
-    /// Alone, once, under this decision. The permission is used up already.
+    /// As a single-node cluster, once, under this decision. The permission is already consumed.
     Alone(FencingToken),
 }
 
-/// The gate is open.
+/// An allowed start.
 #[derive(Debug)]
 pub struct Allowed {
-    /// How.
+    /// The kind of start.
     pub start: Start,
-    /// How fresh what is known is; `None` if nothing is.
+    /// The time of the newest verified head, if there is one.
     pub as_of: Option<CosignTime>,
-    /// What the data directory says of itself by its marker, as a declaration would name it.
+    /// The data directory's identity by its marker, as a declaration would name it.
     pub identity: Option<Digest>,
-    /// What it says by the system's own ids, which a declaration may name instead.
+    /// Its identity by the system's own ids, which a declaration may name instead.
     pub ids: Option<Digest>,
-    /// What a person should look at.
+    /// Warnings for the operator.
     pub warnings: Vec<String>,
-    /// Kept until this process is another: no hold is measured between this answer and the start.
+    /// A lock to keep until exec, so that no hold is confirmed between this answer and the start.
     pub starting: Option<Starting>,
 }
 
@@ -119,8 +119,8 @@ impl Gate {
         Ok(self.offline.request.insert(request).clone())
     }
 
-    /// Decides once. After [`Start::Alone`] the caller starts the member at once, or nobody ever
-    /// does under that decision.
+    /// Decides once. After [`Start::Alone`] the caller must start the member at once; the decision
+    /// permits no second attempt.
     ///
     /// # Errors
     /// [`Refusal`]: nothing is to be started.
@@ -154,7 +154,7 @@ impl Gate {
                 _,
                 Answer::Held { .. } | Answer::Hold { .. } | Answer::Taken | Answer::Gone { .. },
             )) => {
-                warnings.push("the agent answered what was not asked; judged by gate.state".into());
+                warnings.push("the agent sent an unexpected answer; judged by gate.state".into());
                 Start::Ordinary
             }
             Err(silent) => {
@@ -168,7 +168,7 @@ impl Gate {
             Ok(()) => {}
             // Unmarked, the re-admitted directory would be taken for the old one at the next start.
             Err(source) if readmission.is_some() => return Err(Refusal::Place { source }),
-            Err(source) => warnings.push(format!("the data directory is not marked: {source}")),
+            Err(source) => warnings.push(format!("cannot mark the data directory: {source}")),
         }
         let marked = Place::look(&self.place).ok();
         if let Some((grounds, outdated)) = grounds {
@@ -298,7 +298,7 @@ impl Gate {
                 | Answer::Hold { .. }
                 | Answer::Alone { .. },
             ) => {
-                return Err(gone("the agent answered what was not asked".into()));
+                return Err(gone("the agent sent an unexpected answer".into()));
             }
             Err(silent) => return Err(gone(silent.to_string())),
         }

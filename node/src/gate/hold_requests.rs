@@ -1,5 +1,5 @@
-//! The counter at which a person on the host asks for a hold, or for its end. It writes down what is
-//! asked; who touches the member does the rest, and the answers say how far it has come.
+//! Handles an operator's requests to hold or release the member. It records the request and reports
+//! progress; the work loop stops the member.
 
 use std::path::PathBuf;
 
@@ -17,28 +17,29 @@ use crate::host::hold::{Hold, Stage, Standstill, Told, readmission};
 use crate::journal::JournalHandle;
 use crate::log::trust::View;
 
-/// What holds are made of, in an agent that stops its member and sees how it is.
+/// The state that an agent needs to serve holds.
 #[derive(Debug, Clone)]
 pub struct Holding {
-    /// Where `gate.held` lies.
+    /// The directory of `gate.held`.
     pub data_dir: PathBuf,
-    /// What was measured of the member.
+    /// The member's measured state.
     pub standstill: watch::Receiver<Standstill>,
-    /// What the coordinators have heard of it.
+    /// Its delivery to the coordinators.
     pub told: watch::Receiver<Option<Told>>,
-    /// Whether this agent can stop its member and see how it is. A hold that stands is released without.
+    /// Whether this agent can stop its member and confirm the stop. Releasing a hold does not need
+    /// it.
     pub can_hold: bool,
 }
 
-/// How far a hold has come, as a person sees it.
+/// The progress of a hold, as shown to operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Progress {
     /// There is none.
     Free,
-    /// It is written down; the member may still run.
+    /// It is recorded; the member may still be running.
     Stopping,
-    /// The member does not run. No coordinator has heard of it yet.
+    /// The member is stopped. No coordinator has the fact yet.
     Stopped,
     /// The fact is signed, and coordinators hold it.
     Signed,
@@ -72,12 +73,12 @@ impl Counter<'_> {
         }
         let mut bytes = [0; 16];
         if let Err(failure) = getrandom::fill(&mut bytes) {
-            return failed(format!("cannot draw a nonce: {failure}"));
+            return failed(format!("cannot generate a nonce: {failure}"));
         }
         let (cluster, member) = (self.who.cluster.clone(), self.who.member.clone());
         let known = self.view.borrow().history().map(|log| readmission(log, &cluster, &member));
         let Some(readmission) = known else {
-            return failed("this agent knows nothing of the log yet: ask again".into());
+            return failed("this agent has not verified the log yet: try again".into());
         };
         let asked = Hold {
             cluster,
@@ -97,9 +98,9 @@ impl Counter<'_> {
         });
         let hold = held.await??;
         if let Err(failure) = held::write(&holding.data_dir, &hold) {
-            return failed(format!("gate.held cannot be written: {failure}"));
+            return failed(format!("cannot write gate.held: {failure}"));
         }
-        tracing::warn!(member = %hold.member, reason = %hold.reason.to_text(), "it is held stopped");
+        tracing::warn!(member = %hold.member, reason = %hold.reason.to_text(), "the member is held stopped");
         self.standing().await
     }
 
@@ -150,8 +151,8 @@ impl Counter<'_> {
     fn cannot(&self) -> Answer {
         let member = &self.who.member;
         let why = format!(
-            "this agent cannot stop {member} and measure that it did: its configuration has neither \
-             [member_process], nor [adapter.systemd] unit with [probe] address"
+            "this agent cannot stop {member} and confirm the stop: its configuration has \
+                 neither [member_process], nor [adapter.systemd] unit with [probe] address"
         );
         Answer::Failed { why }
     }

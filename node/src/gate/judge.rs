@@ -1,4 +1,4 @@
-//! May this member start? Pure: what is known of the log, where the start is, and now.
+//! The gate's rules, as pure functions of the verified log, the data directory and the time.
 
 use quorate_attest::certificate::{
     CertificateRefused, Trusted, judge_freshness, judge_window, verify_certificate,
@@ -19,7 +19,7 @@ use crate::host::place::digest_of;
 use crate::host::{Contents, Place};
 use crate::log::trust::{Standing, View};
 
-/// Who wants to start, beside which agent.
+/// The member that wants to start, and its agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Who {
     /// The guarded cluster.
@@ -30,14 +30,15 @@ pub struct Who {
     pub agent: KeyName,
 }
 
-/// What an open gate could not know. Only gates that fail open ever let it pass.
+/// A refusal that a fail-open gate reports only as a warning.
 pub type Warning = Refusal;
 
-/// Whether the member may start at all. `pinned` says what gates answer where nothing else does.
+/// Decides whether the member may start. `pinned` supplies the gate's settings if no state is
+/// known.
 ///
 /// # Errors
-/// [`Refusal`]. What is known to be dead is refused by every gate; what cannot be known is refused
-/// by gates that fail closed, and only warned of by those that fail open.
+/// [`Refusal`]. Every gate refuses a member that is known to be dead. If the state is unknown, a
+/// fail-closed gate refuses and a fail-open gate warns.
 pub fn judge_start(
     who: &Who,
     known: Result<&Known, NotKnown>,
@@ -148,12 +149,11 @@ fn is_pending(who: &Who, known: &Known) -> bool {
     pending == Some(&who.member) && !mutant::is("gate-opens-before-claim")
 }
 
-/// Whether the certificate in hand lets this very member start alone now, whoever handed it over.
-/// The order of the checks is that of `docs/reference/formats.md` section 9.
+/// Decides whether the certificate lets this member start alone now. The checks follow
+/// `docs/reference/formats.md` section 9.
 ///
 /// # Errors
-/// [`AloneRefused`]; the first thing that does not hold. Whether the cluster's gates fail open does
-/// not matter here.
+/// [`AloneRefused`] for the first failed check, even if the cluster's gates fail open.
 pub fn judge_alone(
     who: &Who,
     view: &View,

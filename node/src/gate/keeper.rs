@@ -1,8 +1,7 @@
-//! The gatekeeper: the agent's side of the gate. It keeps `gate.state` as new as what is believed,
-//! and serves the socket at which gates ask.
+//! The agent's side of the gate: keeps `gate.state` current and serves the gates' socket.
 //!
-//! A gate that says nothing, garbage or too much costs one of a few places for five seconds, and
-//! nobody else's. No question makes this agent stop; a journal that fails does.
+//! A gate that sends nothing, garbage or too much occupies one of a few connection permits for five
+//! seconds. No request stops the agent; only a journal failure does.
 
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
@@ -45,7 +44,7 @@ pub enum GatekeeperHalt {
     Closed(#[from] JournalClosed),
 }
 
-/// What a gatekeeper shares with the rest of its agent.
+/// The state that a gatekeeper shares with the rest of its agent.
 #[derive(Debug, Clone)]
 pub struct Desk {
     /// Whose gate it serves.
@@ -54,7 +53,7 @@ pub struct Desk {
     pub journal: JournalHandle,
     /// The permission to start alone.
     pub permits: Permits,
-    /// Now.
+    /// The clock.
     pub clock: Clock,
 }
 
@@ -84,8 +83,8 @@ struct Written {
 type Flush = oneshot::Sender<Result<(), String>>;
 
 impl Gatekeeper {
-    /// Makes the socket in `data_dir` anew. The caller holds the journal, so that no other agent's
-    /// socket is taken away.
+    /// Recreates the socket in `data_dir`. The caller must hold the journal, so that no other
+    /// agent's socket is replaced.
     ///
     /// # Errors
     /// The directory cannot be written.
@@ -108,7 +107,7 @@ impl Gatekeeper {
         Ok(Self { desk, data_dir, listener, view, dead_since, heard, written, holding: None })
     }
 
-    /// Lets people hold the member: only where the agent can stop it and measure that it did.
+    /// Enables holds, for an agent that can stop its member and confirm the stop.
     #[must_use]
     pub fn holding(self, holding: Option<Holding>) -> Self {
         Self { holding, ..self }
@@ -146,7 +145,7 @@ impl Gatekeeper {
                         talks.spawn(converse(stream, place, flush.clone()));
                     }
                     Err(failure) => {
-                        tracing::warn!(%failure, "a gate could not be heard");
+                        tracing::warn!(%failure, "cannot accept a connection from a gate");
                         tokio::time::sleep(PAUSE).await;
                     }
                 },
@@ -201,7 +200,7 @@ impl Gatekeeper {
                 Ok(())
             }
             Err(failure) => {
-                tracing::error!(%failure, "gate.state cannot be written: the gate goes by an older one");
+                tracing::error!(%failure, "cannot write gate.state; the gate uses an older one");
                 Err(failure.to_string())
             }
         }
@@ -236,7 +235,7 @@ async fn converse(
     match tokio::time::timeout(CONVERSATION, talk(stream, &place, &flush)).await {
         Ok(Ok(())) | Err(_) => Ok(()),
         Ok(Err(Hung::Up(why))) => {
-            tracing::debug!(%why, "a gate hung up");
+            tracing::debug!(%why, "a gate closed its connection");
             Ok(())
         }
         Ok(Err(Hung::Halt(halt))) => Err(halt),
@@ -306,12 +305,12 @@ async fn start(
     }
     let (reply, flushed) = oneshot::channel();
     if flush.send(reply).await.is_err() {
-        return failed("the agent stops".into());
+        return failed("the agent is shutting down".into());
     }
     match flushed.await {
         Ok(Ok(())) => {}
         Ok(Err(why)) => return failed(why),
-        Err(_) => return failed("the agent stops".into()),
+        Err(_) => return failed("the agent is shutting down".into()),
     }
     if let Some(hold) = desk.journal.with(|journal| journal.held().cloned()).await? {
         return Ok(Answer::Held { hold: hold.text() });
@@ -321,7 +320,7 @@ async fn start(
         Pending::Reserved(carried) => Answer::Reserved { token: carried.token.to_string() },
         Pending::Offered(carried) => match String::from_utf8(carried.certificate.clone()) {
             Ok(certificate) => Answer::Alone { token: carried.token.to_string(), certificate },
-            Err(_) => Answer::Failed { why: "the certificate is no text".into() },
+            Err(_) => Answer::Failed { why: "the certificate is not text".into() },
         },
     })
 }
@@ -333,7 +332,7 @@ async fn take(desk: &Desk, token: &str) -> Result<Answer, GatekeeperHalt> {
         return gone("the token cannot be read".into());
     };
     let Some(carried) = desk.permits.take(token) else {
-        return gone("it is not offered, or its time is over, or another gate took it".into());
+        return gone("it is not offered, has expired, or was taken by another gate".into());
     };
     // A crash here has given it to nobody, and nobody is given it again.
     let (cluster, now) = (carried.cluster.clone(), desk.clock.now());

@@ -1,18 +1,16 @@
-//! The gate: what stands in front of a member's start command (*dead-stays-dead*, *one-survivor*).
+//! The gate, which runs before a member's start command (*dead-stays-dead*, *one-survivor*).
 //!
-//! It answers one question from certified state: may this member start, and how?
+//! It decides from certified state whether the member may start, and how:
 //!
-//! * An ordinary start: unless name or disk is dead, and only by a head of bounded age, or a
-//!   charter that says the gates of the cluster fail open. Under rules version 2, peer statements or
-//!   the operators' permit replace that head (`offline`).
-//! * A start alone: once, while the agent carries out the declaration that names this member as the
-//!   survivor, and always fail-closed.
+//! * Normally, unless its name or disk is declared dead. This needs a head of bounded age, or a
+//!   charter that lets the cluster's gates fail open. Under rules version 2, peer statements or the
+//!   operators' permit can replace that head (`offline`).
+//! * As a single-node cluster ("alone"): once, while the agent executes the declaration that names
+//!   this member as the survivor. This always fails closed.
 //!
-//! Two processes share the work. The agent's [`Gatekeeper`] keeps `gate.state` and holds the one
-//! permission; the [`Gate`] in front of the command believes neither without verifying it, and
-//! needs no agent for an ordinary start.
-//!
-//! Start reading at [`Gate`]. The rules themselves are pure: [`judge_start`] and [`judge_alone`].
+//! The agent's [`Gatekeeper`] keeps `gate.state` and holds the permission. The [`Gate`], a separate
+//! process, verifies both, and needs no agent for a normal start. Its rules are pure:
+//! [`judge_start`] and [`judge_alone`].
 
 mod ask;
 mod decide;

@@ -1,4 +1,4 @@
-//! Why a member may not start: what, why, since when, who can change it, and the command.
+//! The reasons for which a gate refuses a start.
 
 use std::io;
 
@@ -12,7 +12,7 @@ use super::state::NotKnown;
 use crate::host::hold::Hold;
 use crate::log::trust::Standing;
 
-/// Why the gate is closed. Nothing was started and nothing was touched.
+/// The reason why the gate is closed. Nothing was started or changed.
 #[derive(Debug, Error)]
 pub enum Refusal {
     /// The member is tombstoned (*dead-stays-dead*).
@@ -32,13 +32,13 @@ pub enum Refusal {
     },
     /// The data directory is a dead member's, whatever name it is started under.
     #[error(
-        "the data directory has identity {identity}, which decision {decision} of {cluster} declared dead: \
-         nobody starts on it"
+        "the data directory has identity {identity}, which decision {decision} of {cluster} \
+             declared dead: no member may start on it"
     )]
     DeadIdentity {
         /// The cluster.
         cluster: ClusterId,
-        /// What it says of itself.
+        /// The directory's identity.
         identity: Digest,
         /// The declaration.
         decision: DecisionNumber,
@@ -50,9 +50,9 @@ pub enum Refusal {
         member: MemberId,
         /// `host`, `directory` or `empty directory`.
         what: &'static str,
-        /// What the re-admission names.
+        /// The value that the readmission names.
         wanted: String,
-        /// What is here.
+        /// The value here.
         found: String,
     },
     /// The charter has no such member: it was removed, or the configuration is wrong.
@@ -68,10 +68,10 @@ pub enum Refusal {
     NothingKnown {
         /// The cluster.
         cluster: ClusterId,
-        /// Why.
+        /// The cause.
         source: NotKnown,
     },
-    /// What is known is too old, and the cluster's gates fail closed.
+    /// The known head is too old, and the cluster's gates fail closed.
     #[error(
         "the newest head known here was cosigned at {}; {cluster} allows {max_age} and its gates fail closed",
         as_of.utc()
@@ -79,15 +79,15 @@ pub enum Refusal {
     Stale {
         /// The cluster.
         cluster: ClusterId,
-        /// How fresh the head is.
+        /// The head's time.
         as_of: CosignTime,
         /// The charter's max-age, in words.
         max_age: String,
     },
-    /// What is known is from before this machine was started, and the cluster's gates fail closed.
+    /// The known state predates this host's boot, and the cluster's gates fail closed.
     #[error(
-        "what is known here is from before this machine was started, whose clock may be wrong, and the gates \
-         of {cluster} fail closed"
+        "the local log state predates this host's boot, so its clock may be wrong, and the \
+             gates of {cluster} fail closed"
     )]
     Unheard {
         /// The cluster.
@@ -99,13 +99,13 @@ pub enum Refusal {
         /// The two heads.
         alarm: String,
     },
-    /// The agent could not write down what it knows: this gate may know less than it.
-    #[error("the agent could not write down what it knows: {why}")]
+    /// The agent could not save its state, so `gate.state` may be outdated.
+    #[error("the agent could not save its state: {why}")]
     AgentFailed {
-        /// Why.
+        /// The cause.
         why: String,
     },
-    /// A person keeps it stopped, and a declaration may rest on that.
+    /// An operator holds it stopped, and a declaration may rely on that.
     #[error("{member} is held stopped on this host{}: it does not start until it is released", held(hold.as_deref()))]
     Held {
         /// The member.
@@ -113,21 +113,23 @@ pub enum Refusal {
         /// The hold, if it can be read.
         hold: Option<Box<Hold>>,
     },
-    /// A declaration is being carried out, and only it may start this member.
-    #[error("decision {token} is being carried out: until it is over, only it starts {member}")]
+    /// A declaration is being executed, and only it may start this member.
+    #[error(
+        "decision {token} is being executed: until it ends, only that decision may start {member}"
+    )]
     Reserved {
         /// The member.
         member: MemberId,
         /// The declaration.
         token: FencingToken,
     },
-    /// A start alone is offered, and something of it does not hold (*one-survivor*).
+    /// A start alone is offered but fails a check (*one-survivor*).
     #[error("the member may not start alone: {0}")]
     Alone(#[from] AloneRefused),
-    /// The place cannot be looked at or marked.
-    #[error("the member's data directory cannot be judged: {source}")]
+    /// The data directory cannot be read or marked.
+    #[error("cannot check the member's data directory: {source}")]
     Place {
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// There is no fresh head, and neither all peer statements nor a permit. Rules version 2 only.
@@ -168,25 +170,25 @@ pub enum Refusal {
     },
 }
 
-/// Why a start alone is refused. Always fail-closed.
+/// The reason why a start alone is refused. Always fail-closed.
 #[derive(Debug, Error)]
 pub enum AloneRefused {
-    /// The certificate does not hold.
+    /// The certificate failed verification.
     #[error("its certificate is refused at step {step}: {why}")]
     Certificate {
         /// Which step of the verification.
         step: u8,
-        /// Why.
+        /// The cause.
         why: String,
     },
-    /// Of another log, or another life of it.
-    #[error("its certificate is of another log: {why}")]
+    /// The certificate belongs to another log or incarnation.
+    #[error("its certificate belongs to another log: {why}")]
     Origin {
         /// Which.
         why: String,
     },
-    /// It declares nobody dead, or another cluster's members.
-    #[error("decision {token} is no declaration for {cluster}")]
+    /// The decision is not a declaration for this cluster.
+    #[error("decision {token} is not a declaration for {cluster}")]
     NoDeclaration {
         /// The decision.
         token: FencingToken,
@@ -198,9 +200,9 @@ pub enum AloneRefused {
     Named {
         /// The decision.
         token: FencingToken,
-        /// Who is named.
+        /// The named survivor.
         survivor: MemberId,
-        /// Who asks.
+        /// The member that asks.
         member: MemberId,
     },
     /// A start alone under this or a higher token was made before.
@@ -215,31 +217,31 @@ pub enum AloneRefused {
     #[error(transparent)]
     Window(#[from] OutsideWindow),
     /// The head is too old.
-    #[error("the newest head known here is too old for it, of {}", as_of.utc())]
+    #[error("the newest head known here, from {}, is too old for it", as_of.utc())]
     Head {
-        /// How fresh it is.
+        /// The head's time.
         as_of: CosignTime,
     },
     /// The log does not show it as under way by this agent.
-    #[error("the log says {standing:?} of decision {token}")]
+    #[error("decision {token} has status {standing:?} in the log")]
     Standing {
         /// The decision.
         token: FencingToken,
-        /// What the log says.
+        /// Its status in the log.
         standing: Standing,
     },
-    /// The agent took it back, or another gate took it.
+    /// The agent withdrew the permission, or another gate took it.
     #[error("the permission of decision {token} is gone: {why}")]
     Gone {
         /// The decision.
         token: FencingToken,
-        /// Why.
+        /// The cause.
         why: String,
     },
     /// The command line has no way to start alone.
     #[error("this gate was started without --alone-argument and a command")]
     NoArgument,
-    /// The command does not exist; nothing was taken for it.
+    /// The command does not exist; the permission was not taken.
     #[error("there is no program {program} to start")]
     NoProgram {
         /// The program.
@@ -248,21 +250,21 @@ pub enum AloneRefused {
     /// The record of earlier starts alone cannot be read: it may hold any token.
     #[error("cannot read the last used fencing token: {source}")]
     Unreadable {
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
-    /// The use could not be written down, so nothing is started.
-    #[error("the use of decision {token} cannot be written down: {source}")]
+    /// The use could not be recorded, so nothing is started.
+    #[error("cannot record the use of decision {token}: {source}")]
     Record {
         /// The decision.
         token: FencingToken,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
 }
 
 impl AloneRefused {
-    /// One word for scripts: the `why` of `START_ALONE_REFUSED`.
+    /// Returns the `why` of `START_ALONE_REFUSED`, one word for scripts.
     #[must_use]
     pub const fn why(&self) -> &'static str {
         match self {

@@ -1,9 +1,8 @@
-//! `gate.state`: what the agent believed last, so that the gate can judge while no agent answers.
+//! `gate.state`: the agent's last verified state, so that the gate can decide without the agent.
 //!
-//! The gate believes the agent's file as little as the agent believed the coordinators: the head
-//! must be cosigned by k of the charter in force, be of the pinned charter's log, and have the root
-//! of the history beside it. What only the history says (who is dead) is as safe as the agent's
-//! journal, which lies in the same directory.
+//! The gate verifies the file again: the head must be cosigned by k coordinators of the charter in
+//! force, belong to the pinned charter's log, and have the root of the stored history. Facts that
+//! only the history holds, such as who is dead, are as safe as the journal in the same directory.
 
 use std::path::{Path, PathBuf};
 
@@ -25,7 +24,7 @@ const HEADER_V2: &str = "quorate-gate-state/v2\n";
 /// The largest file that is written or read.
 const BYTES_MAX: u64 = 64 << 20;
 
-/// What the file holds.
+/// The contents of `gate.state`.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct GateState {
     /// The guarded cluster.
@@ -38,17 +37,17 @@ pub struct GateState {
     pub alarm: Option<[Vec<u8>; 2]>,
     /// The log time of the leaf with which this agent saw its member tombstoned.
     pub dead_since: Option<LogTime>,
-    /// In which boot of this machine enough coordinators were last heard.
+    /// The boot of this host in which enough coordinators last answered.
     pub heard: Option<Boot>,
 }
 
-/// Why nothing is known of the log.
+/// The reason why no log state is known.
 #[derive(Debug, Error)]
 pub enum NotKnown {
     /// The agent never wrote one.
     #[error("there is no {path}: the agent has not verified any state yet")]
     Missing {
-        /// Where it should be.
+        /// The expected path.
         path: PathBuf,
     },
     /// It cannot be read.
@@ -56,17 +55,17 @@ pub enum NotKnown {
     Unreadable {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: std::io::Error,
     },
-    /// It is not what was written.
+    /// It is corrupt.
     #[error("{path} is empty or damaged; restart its agent, which writes the file again")]
     Damaged {
         /// The file.
         path: PathBuf,
     },
     /// It was written for another member.
-    #[error("{path} is of {found}, not of {wanted}")]
+    #[error("{path} belongs to {found}, not to {wanted}")]
     Other {
         /// The file.
         path: PathBuf,
@@ -75,16 +74,16 @@ pub enum NotKnown {
         /// Whose it should be.
         wanted: String,
     },
-    /// It does not hold against the pinned charter.
-    #[error("the state in {path} does not hold: {source}")]
+    /// It failed verification against the pinned charter.
+    #[error("the state in {path} failed verification: {source}")]
     Refused {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: Box<TrustRefused>,
     },
     /// A coordinator signed later than now: this clock, or that one, is wrong.
-    #[error("{name} cosigned the head at {}, which this machine's clock has not reached", time.utc())]
+    #[error("{name} cosigned the head at {}, which this host's clock has not reached", time.utc())]
     Future {
         /// The coordinator.
         name: KeyName,
@@ -93,28 +92,28 @@ pub enum NotKnown {
     },
 }
 
-/// A state that holds, with what the log does not say.
+/// Verified state, with facts that the log does not hold.
 #[derive(Debug, Clone)]
 pub struct Known {
-    /// What the verified log says.
+    /// The view of the verified log.
     pub view: View,
     /// Since when this agent knows that its member is tombstoned.
     pub dead_since: Option<LogTime>,
-    /// Whether coordinators were heard since this machine was started.
+    /// Whether the coordinators have answered since this host booted.
     pub is_heard: bool,
 }
 
 impl GateState {
-    /// Where it lies in an agent's data directory.
+    /// Returns its path in an agent's data directory.
     #[must_use]
     pub fn path(data_dir: &Path) -> PathBuf {
         data_dir.join("gate.state")
     }
 
-    /// Writes it, durably and whole.
+    /// Writes it atomically and durably.
     ///
     /// # Errors
-    /// The disk fails, or it is larger than what is read back.
+    /// The disk fails, or it exceeds the size limit for reading.
     pub fn write(&self, path: &Path) -> std::io::Result<()> {
         let body = borsh::to_vec(self)?;
         let header = if self.pinned.is_v2() { HEADER_V2 } else { HEADER };
@@ -163,7 +162,7 @@ impl GateState {
         borsh::from_slice(body).map_err(|_| damaged())
     }
 
-    /// Verifies it against the pinned charter, but for its age.
+    /// Verifies it against the pinned charter, except for its age.
     ///
     /// # Errors
     /// [`NotKnown`].

@@ -1,7 +1,7 @@
 //! `gate.used`: the highest token under which this gate has started its member alone.
 //!
-//! The agent's journal consumes a permission; the gate remembers it too, durable before exec, so
-//! that no agent with a restored disk can hand it the same certificate again.
+//! The journal consumes a permission, and the gate also records it durably before exec, so that an
+//! agent with a restored disk cannot offer the same certificate again.
 
 use std::io;
 use std::path::{Path, PathBuf};

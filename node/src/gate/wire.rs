@@ -1,4 +1,4 @@
-//! What gate and agent say to each other: JSON lines over the agent's socket, all bounded.
+//! The protocol between gate and agent: bounded JSON lines over the agent's socket.
 //!
 //! ```text
 //! gate   {"ask":"start","cluster":"demo","member":"n1"}
@@ -13,8 +13,8 @@
 //! agent  {"answer":"hold","progress":"signed","hold":"…"}
 //! ```
 //!
-//! Nothing that the agent says opens the gate by itself: the gate judges `gate.state` and the
-//! certificate. The agent can only withhold.
+//! The agent cannot open the gate, only keep it closed: the gate verifies `gate.state` and the
+//! certificate itself.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

@@ -15,7 +15,7 @@ const STEP_MIN: Span = Span::from_secs(1);
 /// A reading of both clocks that took longer than this says nothing about a step.
 const READING_MAX: Duration = Duration::from_millis(100);
 
-/// Where *now* comes from.
+/// A source of the current time.
 #[derive(Clone)]
 pub struct Clock {
     now: Arc<dyn Fn() -> LogTime + Send + Sync>,
@@ -24,7 +24,7 @@ pub struct Clock {
 }
 
 impl Clock {
-    /// The wall clock; before September 2001 it is September 2001.
+    /// Returns the wall clock, clamped to September 2001 or later.
     #[must_use]
     pub fn system() -> Self {
         Self::wall(|| {

@@ -1,9 +1,9 @@
-//! `gate.held` and `gate.lock`: what a hold is to gates whose agent does not answer.
+//! `gate.held` and `gate.lock`, which enforce a hold while the agent does not answer.
 //!
-//! The file stands from before the stop is measured until nobody rests on it. A gate takes the lock,
-//! shared, before it looks for the file, and has it until it has become its member's command. The
-//! agent measures only when it could have the lock for itself: so no gate that saw no hold starts the
-//! member behind the measure.
+//! The file exists from before the stop is confirmed until nothing depends on it. A gate takes the
+//! lock in shared mode before it looks for the file, and keeps it until exec. The agent confirms a
+//! stop only if it can take the lock exclusively, so a gate that saw no hold cannot start the
+//! member afterwards.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -79,7 +79,7 @@ fn lock_file(data_dir: &Path) -> io::Result<File> {
     }
 }
 
-/// A start under way. The lock goes when this is dropped, or when the process becomes another.
+/// The lock of a start in progress, released on drop or exec.
 #[derive(Debug)]
 pub struct Starting(#[expect(dead_code, reason = "it holds the lock")] File);
 

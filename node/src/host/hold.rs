@@ -1,4 +1,4 @@
-//! A hold: this agent keeps its own member stopped, on the word of a person on its host.
+//! Holds: the agent keeps its member stopped at the request of an operator on its host.
 //!
 //! ```text
 //! none ── asked, journalled ──► holding ── no process, by measure ──► `fact stopped <member> <digest>`
@@ -6,13 +6,14 @@
 //!   │                            │    ▼
 //!   └── nobody can rest on it ── releasing
 //! ```
-//! Tombstoned, it is buried: the tombstone keeps the member down, and its re-admission ends the hold. A
-//! declaration that re-admits it at once ends it, too.
 //!
-//! A declaration of death may rest on the fact (*dead-stays-dead*, *one-survivor*). So the gate
-//! refuses every start from the first write on, until so many coordinators have replicated the
-//! withdrawal that nothing which rests on the fact can be certified any more, and a head newer than
-//! that does not bury the member. A crash anywhere in between leaves the member held.
+//! Once the member is tombstoned the hold is *buried*: the tombstone keeps the member down, and its
+//! readmission ends the hold, even within the same declaration.
+//!
+//! A declaration of death may rely on the signed stop (*dead-stays-dead*, *one-survivor*). So the
+//! gate refuses every start from the first write until enough coordinators have replicated the
+//! withdrawal that nothing relying on the stop can be certified, and a newer head shows no
+//! tombstone. A crash in between leaves the member held.
 
 use std::fmt::Write as _;
 
@@ -26,39 +27,39 @@ use quorate_attest::number::FencingToken;
 /// First line of a hold's text.
 const FIRST_LINE: &str = "quorate-hold/v1";
 
-/// How far a hold has come.
+/// The stage of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum Stage {
     /// The member is kept stopped, and the fact is signed.
     Holding,
-    /// Since then the fact is signed no more; the member is kept stopped still.
+    /// The fact was withdrawn at this time; the member is still kept stopped.
     Releasing(LogTime),
     /// The member is declared dead or fenced: the hold ends with the tombstone.
     Buried,
 }
 
-/// What a person asked for.
+/// An operator's request to keep a member stopped.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Hold {
     /// The guarded cluster.
     pub cluster: ClusterId,
     /// The member.
     pub member: MemberId,
-    /// The member's newest re-admission that was known when it was asked: a later one ends the hold. No
-    /// clock says which is later.
+    /// The member's newest readmission at the time of the request. A later one, by token, ends the
+    /// hold.
     pub readmission: Option<FencingToken>,
-    /// When it was asked, by this machine's clock.
+    /// The time of the request, by this host's clock.
     pub since: LogTime,
-    /// Why.
+    /// The operator's reason.
     pub reason: Sentence,
-    /// Makes it another hold than every earlier one: none of their digests stands again.
+    /// Makes its digest differ from that of every earlier hold.
     pub nonce: Nonce,
-    /// How far it has come.
+    /// Its stage.
     pub stage: Stage,
 }
 
 impl Hold {
-    /// What its digest is of, and what `gate.held` says.
+    /// Returns the text that is digested and stored in `gate.held`.
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = format!("{FIRST_LINE}\ncluster {}\nmember {}\n", self.cluster, self.member);
@@ -70,13 +71,13 @@ impl Hold {
         text
     }
 
-    /// The digest of the signed fact, and of the `stop:` of a declaration.
+    /// Returns the digest of the signed fact, and of the `stop:` of a declaration.
     #[must_use]
     pub fn digest(&self) -> Digest {
         Digest::of(self.text().as_bytes())
     }
 
-    /// Reads [`Hold::text`]; none if it is another's or says something else.
+    /// Parses [`Hold::text`]; `None` for any other text.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let mut lines = text.lines();
@@ -100,20 +101,20 @@ impl Hold {
     }
 }
 
-/// What this agent says of its own member: made by who stops it, signed by the watchman.
+/// The stop state of this agent's member: set by the stopper, signed by the monitor.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Standstill {
-    /// Nothing: it may run.
+    /// It may run.
     #[default]
     Free,
-    /// It was measured not to run, and is kept so: under this hold, or for its tombstone alone.
+    /// It is confirmed stopped and kept so, under this hold or for its tombstone.
     Stopped(Option<Digest>),
-    /// Nothing, since then; who rested on it has to hear that.
+    /// The stop was withdrawn at this time, which the coordinators must learn.
     Releasing(LogTime),
 }
 
 impl Standstill {
-    /// Nothing is said of a standstill that the agent's own probe contradicts.
+    /// Suppresses a stop that the agent's own probe contradicts.
     #[must_use]
     pub fn unless_seen(self, seen_alive: bool) -> Self {
         match self {
@@ -123,10 +124,10 @@ impl Standstill {
     }
 }
 
-/// What the coordinators have heard of it.
+/// The delivery of a stop state to the coordinators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Told {
-    /// What was said.
+    /// The state that was sent.
     pub said: Standstill,
     /// When they had answered.
     pub heard: LogTime,
@@ -134,14 +135,14 @@ pub struct Told {
     pub by: usize,
 }
 
-/// The member's newest re-admission.
+/// Returns the member's newest re-admission.
 #[must_use]
 pub fn readmission(history: &History, of: &ClusterId, member: &MemberId) -> Option<FencingToken> {
     Some(history.cluster(of)?.standing.readmitted.get(member)?.token)
 }
 
-/// How many coordinators must hold a withdrawal, so that no k others certify what rests on the fact:
-/// n - k + 1, and as many more as may lie.
+/// Returns how many coordinators must hold a withdrawal so that no k others can certify a decision
+/// that relies on the stop: n - k + 1, plus the f that may be Byzantine.
 #[must_use]
 pub fn enough(charter: &Charter) -> usize {
     let n = charter.coordinator.len();

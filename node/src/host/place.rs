@@ -1,11 +1,10 @@
-//! Where a member is about to start: host, data directory, and what that directory says of itself.
+//! The host and data directory on which a member starts, and the disk's identity.
 //!
-//! The gate leaves a random marker in the directory: its digest is the disk's identity under any member's
-//! name. The files that hold the system's own ids give a second one, by which a copy without the marker
-//! is known again. Either is enough: what changes one of them does not hide the other. The
-//! marker also names the re-admission it was made under, its decision included: that is how an empty
-//! directory, once it is filled, is told from the old one, and from an earlier re-admission's that
-//! died in its turn (*dead-stays-dead*).
+//! The gate leaves a random marker in the directory, whose digest identifies the disk under any
+//! member's name. The system's own id files give a second identity, which recognises a copy without
+//! the marker. Either is enough. The marker also names the readmission and decision under which it
+//! was made, which distinguishes a refilled directory from the old one and from that of an earlier
+//! readmission (*dead-stays-dead*).
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -39,13 +38,13 @@ const HOST_NAME: &str = "/proc/sys/kernel/hostname";
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct GateConfig {
-    /// The member's data directory. Without it, no disk is known again and no re-admission holds.
+    /// The member's data directory. Without it, no disk is recognised and no readmission is valid.
     #[serde(default)]
     pub directory: Option<PathBuf>,
     /// The files in it that hold the system's own ids, relative to it.
     #[serde(default)]
     pub identity_files: Vec<PathBuf>,
-    /// This host, as a re-admission names it; what the kernel says if it is not given.
+    /// This host, as a readmission names it. Defaults to the kernel's host name.
     #[serde(default)]
     pub host: Option<String>,
 }
@@ -66,7 +65,7 @@ impl GateConfig {
     }
 }
 
-/// What a data directory says of itself.
+/// The state of a data directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Contents {
     /// The configuration names no directory.
@@ -90,22 +89,22 @@ pub enum Contents {
     },
 }
 
-/// Where a member is about to start.
+/// The host and data directory on which a member starts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
     /// This host.
     pub host: String,
     /// The data directory, if it is named.
     pub directory: Option<PathBuf>,
-    /// What is in it.
+    /// The directory's state.
     pub contents: Contents,
 }
 
 impl Place {
-    /// Looks at the place that `config` names.
+    /// Inspects the place that `config` names.
     ///
     /// # Errors
-    /// The directory is there and cannot be read: nothing is known of the disk.
+    /// The directory exists but cannot be read.
     pub fn look(config: &GateConfig) -> io::Result<Self> {
         let host = config.host_name()?;
         let contents = match &config.directory {
@@ -115,7 +114,7 @@ impl Place {
         Ok(Self { host, directory: config.directory.clone(), contents })
     }
 
-    /// The marker's identity, if a gate has left one.
+    /// Returns the marker's identity, if a gate has left one.
     #[must_use]
     pub fn identity(&self) -> Option<Digest> {
         match &self.contents {
@@ -124,7 +123,7 @@ impl Place {
         }
     }
 
-    /// The identity by the system's own ids, if there are files of them.
+    /// Returns the identity by the system's own ids, if there are files of them.
     #[must_use]
     pub fn ids(&self) -> Option<Digest> {
         match &self.contents {
@@ -133,7 +132,7 @@ impl Place {
         }
     }
 
-    /// Everything that a declaration may have named this disk by.
+    /// Returns every identity by which a declaration may name this disk.
     pub fn identities(&self) -> impl Iterator<Item = Digest> {
         self.identity().into_iter().chain(self.ids())
     }
@@ -181,8 +180,8 @@ impl Place {
         Self { contents: Contents::Empty, ..self.clone() }.mark(Some(readmission))
     }
 
-    /// Marks a directory that no gate has marked yet, before anything is in it where that can be; under a
-    /// re-admission also one whose parents are missing.
+    /// Marks a directory that no gate has marked yet, if possible while it is empty. Under a
+    /// readmission, missing parents are created.
     ///
     /// # Errors
     /// No randomness, or the directory cannot be written.

@@ -56,7 +56,7 @@ pub struct ProcessConfig {
     /// Working directory of the process.
     #[serde(default)]
     pub directory: Option<PathBuf>,
-    /// Where its output goes; nowhere if it is not given.
+    /// The file for its output, which is otherwise discarded.
     #[serde(default)]
     pub log_file: Option<PathBuf>,
     /// Environment variables added to this agent's.
@@ -86,18 +86,18 @@ fn default_start_ms() -> u64 {
     10_000
 }
 
-/// What is known of the process.
+/// The state of the member's process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Found {
     /// It runs.
     Running(Running),
     /// The pid file names one, and it has ended: by id and start time, or no process has the id.
     Ended,
-    /// Nothing says which process it is: it may run.
+    /// No process is identified; it may be running.
     Unknown,
 }
 
-/// Why a process could not be stopped or started.
+/// A failure to stop or start a process.
 #[derive(Debug, Error)]
 pub enum SupervisorError {
     /// The configuration names no program.
@@ -108,11 +108,11 @@ pub enum SupervisorError {
     Start {
         /// The program.
         program: String,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// The process is still there after SIGKILL and the grace.
-    #[error("process {pid} is still there {grace_ms} ms after SIGKILL")]
+    #[error("process {pid} is still running {grace_ms} ms after SIGKILL")]
     Unkillable {
         /// The process.
         pid: i32,
@@ -124,7 +124,7 @@ pub enum SupervisorError {
     Signal {
         /// The process.
         pid: i32,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// The pid file could not be written; the process runs and is found by its marker.
@@ -132,7 +132,7 @@ pub enum SupervisorError {
     PidFile {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
 }

@@ -1,4 +1,4 @@
-//! One entry of the journal: what this agent knows of one decision it was ordered to carry out.
+//! A journal entry: this agent's state for one decision that it must execute.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use thiserror::Error;
 
 use crate::action::Prepared;
 
-/// How far a decision has come on this agent.
+/// The progress of a decision on this agent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
 pub enum Phase {
     /// Its certificate was verified and its token is the highest. Nothing was touched.
@@ -24,7 +24,7 @@ pub enum Phase {
     Unknown,
     /// The outcome is known and the signed terminal report is in the entry.
     Done,
-    /// Operators gave it up. Its process group is dead and it is never resumed.
+    /// Operators abandoned it. Its process group is dead and it is never resumed.
     Abandoned,
 }
 
@@ -38,7 +38,7 @@ impl Phase {
         }
     }
 
-    /// Whether nothing can follow.
+    /// Returns whether nothing can follow.
     #[must_use]
     pub const fn is_final(self) -> bool {
         match self {
@@ -85,7 +85,7 @@ pub struct SentReport {
     pub delivery: Delivery,
 }
 
-/// Everything about one decision.
+/// The journal's state for one decision.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Entry {
     /// The guarded cluster.
@@ -102,9 +102,9 @@ pub struct Entry {
     pub continues: Option<FencingToken>,
     /// When the proposal's id may be forgotten: expiry and skew.
     pub forget_after: LogTime,
-    /// How far it has come.
+    /// Its progress.
     pub phase: Phase,
-    /// How it is claimed, written before each attempt.
+    /// Its claim, written before each attempt.
     pub claim: Option<Claiming>,
     /// Plan and witness: before `Started` those of the first attempt to claim, then its own.
     pub prepared: Option<Prepared>,
@@ -112,22 +112,22 @@ pub struct Entry {
     pub started: Option<LogTime>,
     /// The newest signed report.
     pub report: Option<SentReport>,
-    /// Whether the action or its rollback was ordered: what `phase` and `report` speak of.
+    /// Whether `phase` and `report` refer to the action or to its rollback.
     pub orders: Orders,
 }
 
-/// With what a decision was claimed, and by whom.
+/// The sequence and the processes with which a decision was claimed.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Claiming {
     /// The journal's sequence at the first attempt. It never changes.
     pub sequence: Sequence,
-    /// The processes that asked with this journal since its witness was taken, by their nonces: what
-    /// the first to claim did can be told by that witness if it is one of them, and only then. Nobody
-    /// starts because it is: a copy of this disk knows the same (*no-double-execution*).
+    /// The nonces of the processes that claimed with this journal since its witness was taken. The
+    /// witness is valid for the first claimant only if that is one of them. Being listed never
+    /// permits a start, because a copy of this disk has the same list (*no-double-execution*).
     pub by: BTreeSet<Nonce>,
 }
 
-/// The journal refuses a step. Nothing was written.
+/// A step that the journal refuses. Nothing was written.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum StepRefused {
     /// There is no entry of that token.
@@ -178,8 +178,8 @@ pub enum StepRefused {
         /// The text of the one signed before.
         before: String,
     },
-    /// Only what is under way in this life of the agent may start its member alone.
-    #[error("decision {token} of {cluster} is {phase:?}: nobody starts alone under it")]
+    /// Only a decision started by this agent process may start its member alone.
+    #[error("decision {token} of {cluster} is {phase:?}: it does not permit starting alone")]
     NotUnderWay {
         /// The cluster.
         cluster: ClusterId,
@@ -196,8 +196,8 @@ pub enum StepRefused {
         /// The token.
         token: FencingToken,
     },
-    /// The sequence has reached its end, which no honest history does.
-    #[error("the journal's sequence is used up")]
+    /// The sequence is exhausted, which cannot happen in normal operation.
+    #[error("the journal's sequence numbers are exhausted")]
     SequenceUsedUp,
 }
 

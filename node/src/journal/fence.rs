@@ -1,8 +1,8 @@
-//! The fence: which orders this agent takes at all (step 9 of the verification).
+//! Fencing: decides which orders this agent accepts (step 9 of the verification).
 //!
-//! Pure questions to the journal. A token not above the highest one is refused, whoever signed it;
-//! a proposal is carried out once, and a continuation only where the journal shows its beginning
-//! (*token-monotone*, *no-double-execution*).
+//! These are pure queries of the journal. A token must exceed the highest accepted, a proposal is
+//! executed once, and a continuation needs its beginning in the journal (*token-monotone*,
+//! *no-double-execution*).
 
 use quorate_attest::id::{ClusterId, ProposalId};
 use quorate_attest::merkle::Hash;
@@ -12,7 +12,7 @@ use thiserror::Error;
 
 use crate::journal::{Entry, Journal};
 
-/// What an order must be known by.
+/// The identity of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fenced {
     /// The guarded cluster: the scope of the token.
@@ -27,18 +27,18 @@ pub struct Fenced {
     pub continues: Option<FencingToken>,
 }
 
-/// What the journal makes of an order.
+/// The journal's classification of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Admission {
     /// Never seen: it may be accepted.
     New,
     /// It continues an action that this journal shows.
     Continuation(Box<Entry>),
-    /// The very same order: the journal answers.
+    /// The same order again, with its entry.
     Known(Box<Entry>),
 }
 
-/// An order is not taken. The journal is untouched.
+/// The reason why an order is refused. The journal is untouched.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum FenceRefused {
     /// A higher or another token was accepted before.
@@ -71,8 +71,8 @@ pub enum FenceRefused {
         /// Under which token.
         token: FencingToken,
     },
-    /// It continues what this journal does not show.
-    #[error("token {token} continues {continues}, of which this journal has nothing")]
+    /// It continues a decision that is not in this journal.
+    #[error("token {token} continues {continues}, which is not in this journal")]
     NothingToContinue {
         /// The token of the order.
         token: FencingToken,
@@ -93,10 +93,10 @@ pub enum FenceRefused {
     },
 }
 
-/// Asks the journal. Changes nothing: `Journal::accept` does.
+/// Checks an order against the journal; `Journal::accept` records it.
 ///
 /// # Errors
-/// [`FenceRefused`]; the first rule that does not hold.
+/// [`FenceRefused`] for the first rule that fails.
 pub fn admit(journal: &Journal, order: &Fenced) -> Result<Admission, FenceRefused> {
     if let Some(entry) = journal.entry(&order.cluster, order.token) {
         if entry.leaf == order.leaf {

@@ -1,4 +1,4 @@
-//! The redb file under the journal: open strictly, commit twice, read everything.
+//! The journal's redb file: verified on opening, committed twice, read in full.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -33,36 +33,36 @@ pub enum JournalFault {
          `quorate agent enrol --new-journal agent.toml` with this agent's configuration"
     )]
     Missing {
-        /// Where it should be.
+        /// The expected path.
         path: PathBuf,
     },
     /// Another process has it open.
     #[error("the journal {path} is in use by another process")]
     InUse {
-        /// Which file.
+        /// The file.
         path: PathBuf,
     },
-    /// There is one where a new one should be made.
+    /// A journal already exists where one should be created.
     #[error("there is a journal at {path} already")]
     Exists {
         /// Where it is.
         path: PathBuf,
     },
-    /// It was cut off, changed or mixed up.
+    /// It is truncated or corrupt.
     #[error(
         "the journal {path} is damaged: {what}; do not restore an older copy, but run `quorate agent \
          enrol --new-journal agent.toml --replace`, with the path of this agent's agent.toml"
     )]
     Damaged {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// What does not hold.
+        /// The damage.
         what: String,
     },
     /// It belongs to another agent.
     #[error("the journal {path} belongs to {found}, not to {wanted}")]
     OtherOwner {
-        /// Which file.
+        /// The file.
         path: PathBuf,
         /// Its owner.
         found: String,
@@ -72,7 +72,7 @@ pub enum JournalFault {
     /// It was written by another version of this program.
     #[error("the journal {path} has format {found}; this program reads {known}")]
     Format {
-        /// Which file.
+        /// The file.
         path: PathBuf,
         /// Its format.
         found: u32,
@@ -84,9 +84,9 @@ pub enum JournalFault {
         "the journal {path} cannot be written or read: {source}; check its owner, the free space and the disk"
     )]
     Disk {
-        /// Which file.
+        /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: Box<redb::Error>,
     },
 }
@@ -169,7 +169,7 @@ impl File {
         let damaged = |what: String| JournalFault::Damaged { path: path.to_owned(), what };
         match opened {
             Ok(Ok((database, true))) => Ok(Self { database, path: path.to_owned(), commits: 0 }),
-            Ok(Ok((_, false))) => Err(damaged("its checksums do not hold".into())),
+            Ok(Ok((_, false))) => Err(damaged("its checksums do not match".into())),
             Ok(Err(redb::DatabaseError::Storage(redb::StorageError::Corrupted(what)))) => {
                 Err(damaged(what))
             }

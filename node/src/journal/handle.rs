@@ -1,4 +1,4 @@
-//! The journal's own thread: one owner, one writer, whose callers wait for the disk.
+//! The journal's thread: the single writer, whose callers wait for durability.
 
 use std::thread;
 
@@ -14,7 +14,7 @@ type Job = Box<dyn FnOnce(&mut Journal) + Send>;
 #[error("the journal is closed")]
 pub struct JournalClosed;
 
-/// Asks the journal's thread. Cheap to clone; the thread ends with the last handle.
+/// A handle to the journal's thread. Cheap to clone; the thread ends with the last handle.
 #[derive(Debug, Clone)]
 pub struct JournalHandle {
     jobs: mpsc::UnboundedSender<Job>,
@@ -35,8 +35,8 @@ impl JournalHandle {
         Ok((Self { jobs }, owner))
     }
 
-    /// Gives `journal` a task instead, which holds up the runtime while it writes: for a simulation,
-    /// where a thread of its own would end in another order in each run.
+    /// Runs `journal` on a task instead, which blocks the runtime while it writes. For simulations,
+    /// where a thread would be nondeterministic.
     #[must_use]
     pub fn task(mut journal: Journal) -> Self {
         let (jobs, mut waiting) = mpsc::unbounded_channel::<Job>();

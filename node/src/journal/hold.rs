@@ -1,4 +1,4 @@
-//! The hold of the own member: durable before anything is stopped, and until nobody rests on it.
+//! The member's hold, durable before the member is stopped and until nothing depends on it.
 
 use super::file::{JournalFault, Row};
 use super::table::{Table, encode};
@@ -6,7 +6,7 @@ use super::{Journal, state};
 use crate::host::hold::Hold;
 
 impl Journal {
-    /// Writes the hold as it is now; none takes it away, which lets the member start.
+    /// Writes the hold; `None` removes it, which lets the member start.
     ///
     /// # Errors
     /// [`JournalFault`] if the disk fails.
@@ -20,7 +20,7 @@ impl Journal {
         }])
     }
 
-    /// The hold, if there is one.
+    /// Returns the hold, if there is one.
     #[must_use]
     pub fn held(&self) -> Option<&Hold> {
         self.state.hold.as_ref()

@@ -1,16 +1,15 @@
-//! The journal: what this agent has accepted, started and finished, durable before it matters.
+//! The journal: a durable record of the orders that this agent accepted, started and finished.
 //!
-//! One redb file, `Durability::Immediate`. Every change is on disk before the method returns, and
-//! callers act only after it has: `started` before the effect, `done` before the report leaves.
+//! It is one redb file with `Durability::Immediate`. Every change is on disk before its method
+//! returns: `started` before the effect, `done` before the report is sent.
 //!
-//! * Each change is committed *twice* (the second commit only moves the `seal`). redb keeps its
-//!   last two commits; a damaged file header can bring back the one before the last, and then that
-//!   one holds the same content. So nothing that was acted on can silently go missing.
-//! * On opening, redb's own checksums, each row's check and the sum over all rows must hold.
-//!   A journal that is missing, cut off, damaged or another agent's stops the agent before it
-//!   starts anything. `create` makes one, `open` never does.
-//! * `sequence` rises with every change and goes into each claim, `instance` is drawn once: so a
-//!   journal restored from yesterday, or a clone, is refused by the coordinators.
+//! * Each change is committed *twice*; the second commit only moves the `seal`. redb keeps its last
+//!   two commits and a damaged header can bring back the older, which then has the same content.
+//! * Opening verifies redb's checksums, each row's checksum and the sum over all rows. The agent
+//!   does not start with a journal that is missing, truncated, damaged or another agent's. Only
+//!   `create` makes one.
+//! * Each claim carries `sequence`, which rises with every change, and the random `instance`, so
+//!   the coordinators refuse a restored or cloned journal.
 
 mod entry;
 pub mod fence;
@@ -47,13 +46,13 @@ const OBSERVE_BLOCK: u64 = 100;
 /// An observation number this far above the time in milliseconds came from a wrong clock.
 const OBSERVE_AHEAD_MAX: u64 = 10_000;
 
-/// Why a step of the journal did not happen.
+/// A failed journal step.
 #[derive(Debug, thiserror::Error)]
 pub enum JournalError {
     /// The step is not allowed. The journal is as before.
     #[error(transparent)]
     Refused(#[from] StepRefused),
-    /// The disk failed. The agent must stop; what is on disk is decided when it is opened again.
+    /// The disk failed. The agent must stop; reopening the journal shows what was written.
     #[error(transparent)]
     Fault(#[from] JournalFault),
 }
@@ -66,7 +65,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Makes the journal of a newly enrolled agent.
+    /// Creates the journal of a newly enrolled agent.
     ///
     /// # Errors
     /// [`JournalFault`] if the file exists or cannot be written.
@@ -85,7 +84,7 @@ impl Journal {
         Ok(journal)
     }
 
-    /// Opens the journal of `owner` and checks every byte of it that means something.
+    /// Opens the journal of `owner` and verifies its contents.
     ///
     /// # Errors
     /// [`JournalFault`] if it is missing, damaged, of another format, or another agent's.
@@ -107,7 +106,8 @@ impl Journal {
 
     /// Step 12, first half: the token becomes the highest and the proposal is used, in one commit.
     ///
-    /// The caller has asked `fence.rs`. A crash after this has touched nothing.
+    /// The caller has checked the order with [`fence::admit`]. A crash after this has touched
+    /// nothing.
     ///
     /// # Errors
     /// [`StepRefused`] if the token is not above the highest.
@@ -133,10 +133,10 @@ impl Journal {
         Ok(())
     }
 
-    /// Writes the plan, the witness, the sequence to claim with and the process that does, before each
-    /// attempt. The first sequence and the first witness stay, with all who have asked since: if one
-    /// of them turns out to hold the claim, only a witness from before it can tell what it did. An
-    /// attempt under an earlier token of the same is one of this: its witness is taken over.
+    /// Records the plan, the witness, the claim's sequence and the claiming process, before each
+    /// attempt. The first sequence and witness are kept, with every process that has claimed since,
+    /// because only a witness from before the claim holder can show what it did. The witness of an
+    /// attempt under an earlier token of the same proposal is taken over.
     ///
     /// # Errors
     /// [`StepRefused`] unless it is accepted.
@@ -164,9 +164,9 @@ impl Journal {
         Ok(sequence)
     }
 
-    /// The last write before the effect, with the witness it is measured against. With `undo`, its
-    /// way back is armed in the same commit. The proposal is the idempotency key: what is open under
-    /// an earlier token of the same one is the same action, not another.
+    /// The last write before the effect, with the witness it is measured against. Arms `undo` in
+    /// the same commit. The proposal is the idempotency key: an open entry under an earlier token
+    /// of the same proposal is the same action.
     ///
     /// # Errors
     /// [`StepRefused`] if it is not accepted, not claimed, or another action is under way.
@@ -204,7 +204,8 @@ impl Journal {
         Ok(())
     }
 
-    /// After a crash, a hang, or an own claim without an entry: only a probe can tell.
+    /// Marks the outcome as unknown, after a crash, a hang, or a claim of this agent without an
+    /// entry.
     ///
     /// # Errors
     /// [`StepRefused`] if its outcome is known.
@@ -216,8 +217,8 @@ impl Journal {
         self.step(cluster, token, Phase::Unknown, |_| {})
     }
 
-    /// Like [`Journal::unknown`], and the witness goes too: it was taken after another process may
-    /// have acted, so that no probe may be measured against it.
+    /// Like [`Journal::unknown`], but also discards the witness, which was taken after another
+    /// process may have acted.
     ///
     /// # Errors
     /// [`StepRefused`] if its outcome is known.
@@ -229,7 +230,7 @@ impl Journal {
         self.step(cluster, token, Phase::Unknown, |entry| entry.prepared = None)
     }
 
-    /// The signed report, before it leaves. `Done` if it ends the decision, else the phase stays.
+    /// Records a signed report before it is sent. The phase becomes `Done` if it ends the decision.
     ///
     /// # Errors
     /// [`StepRefused::OtherReport`] if another text was signed that ends it (*sign-once*).
@@ -266,7 +267,7 @@ impl Journal {
         Ok(())
     }
 
-    /// The coordinators have the newest report.
+    /// Records that the coordinators have the newest report.
     ///
     /// # Errors
     /// [`StepRefused::NoEntry`] if there is no such decision.
@@ -284,7 +285,7 @@ impl Journal {
         })
     }
 
-    /// Operators gave it up and its process group is dead. It is never resumed.
+    /// Records that operators abandoned it and its process group is dead. It is never resumed.
     ///
     /// # Errors
     /// [`StepRefused`] if its outcome is known already.
@@ -301,7 +302,7 @@ impl Journal {
         self.write(vec![Row::put(Table::Undo, &undo.key(), encode(undo))])
     }
 
-    /// An armed undo was carried out, or a later decision changed its target.
+    /// Removes an undo that was executed, or whose target a later decision changed.
     ///
     /// # Errors
     /// [`JournalFault`] if the disk fails.
@@ -334,11 +335,11 @@ impl Journal {
         Ok(())
     }
 
-    /// Forgets proposals and finished entries whose time is over, so that the journal stays small.
-    /// The highest token stays for ever: without it nothing that was forgotten could be told.
+    /// Removes expired proposals and finished entries, so that the journal stays small. The highest
+    /// token is kept for ever, to refuse removed orders.
     ///
-    /// `has_ended` says of an entry that the verified log shows the end of its action. Until then a
-    /// re-issue may ask again what was done, and the entry is the only answer.
+    /// `has_ended` returns whether the verified log shows the end of an entry's action. Until then
+    /// the entry is kept, because a re-issue may ask for its outcome.
     ///
     /// # Errors
     /// [`JournalFault`] if the disk fails.

@@ -1,4 +1,4 @@
-//! Permissions to start alone that were taken: one for each declaration, kept for ever.
+//! Consumed permissions to start alone: one for each declaration, kept for ever.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::history::Orders;
@@ -13,17 +13,18 @@ use super::{Journal, JournalError, Phase, StepRefused};
 /// A permission that a gate has taken.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Consumed {
-    /// The declaration: under no other token of it is there another one.
+    /// The declaration. It gets no second permission under another token.
     pub proposal: ProposalId,
     /// When it was taken.
     pub at: LogTime,
 }
 
 impl Journal {
-    /// A gate takes the permission of a decision that is under way, durable before it is answered.
+    /// Durably records that a gate takes a running decision's permission, before the gate is
+    /// answered.
     ///
     /// # Errors
-    /// [`StepRefused`] unless it is `Started`, in this life of the agent, and was never taken.
+    /// [`StepRefused`] unless this agent process `Started` it and the permission was never taken.
     pub fn consume(
         &mut self,
         cluster: &ClusterId,
@@ -43,13 +44,13 @@ impl Journal {
         Ok(())
     }
 
-    /// Whether a permission was taken under any decision of a declaration.
+    /// Returns whether a permission was taken under any decision of a declaration.
     #[must_use]
     pub fn was_permitted(&self, proposal: &ProposalId) -> bool {
         self.state.permits.values().any(|taken| taken.proposal == *proposal)
     }
 
-    /// The permission that was taken under a decision, if it was.
+    /// Returns the permission that was taken under a decision, if it was.
     #[must_use]
     pub fn consumed(&self, cluster: &ClusterId, token: FencingToken) -> Option<&Consumed> {
         self.state.permits.get(&entry_key(cluster, token))

@@ -1,4 +1,4 @@
-//! What the journal answers. Never ahead of what is durable.
+//! Queries of the journal. They return only durable state.
 
 use std::collections::BTreeSet;
 
@@ -10,32 +10,32 @@ use super::{Accused, ArmedUndo, Entry, Journal, Phase, Pinned, Tombstone, Used};
 use crate::action::Prepared;
 
 impl Journal {
-    /// Which life of this journal it is.
+    /// Returns this journal's instance id.
     #[must_use]
     pub fn instance(&self) -> JournalInstance {
         self.state.instance
     }
 
-    /// The number of the newest change.
+    /// Returns the number of the newest change.
     #[must_use]
     pub fn sequence(&self) -> Sequence {
         self.state.sequence
     }
 
-    /// The highest token ever accepted for `cluster`.
+    /// Returns the highest token ever accepted for `cluster`.
     #[must_use]
     pub fn highest(&self, cluster: &ClusterId) -> Option<FencingToken> {
         self.state.fence.get(cluster).copied()
     }
 
-    /// The entry of one decision.
+    /// Returns the entry of one decision.
     #[must_use]
     pub fn entry(&self, cluster: &ClusterId, token: FencingToken) -> Option<&Entry> {
         self.state.entries.get(&entry_key(cluster, token))
     }
 
-    /// The newest entry under an earlier token of the same action that went beyond `accepted`. The
-    /// numbers between may be missing here, or never started: the proposal says what the action is.
+    /// Returns the newest entry under an earlier token of the same proposal that got beyond
+    /// `accepted`. The tokens in between may be missing or never started.
     #[must_use]
     pub fn begun(
         &self,
@@ -67,28 +67,28 @@ impl Journal {
         Some((newest.prepared.as_ref()?, &claim.by))
     }
 
-    /// All entries, by cluster and rising token.
+    /// Returns all entries, by cluster and rising token.
     pub fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.state.entries.values()
     }
 
-    /// Under which token a proposal was used, if it was.
+    /// Returns the token under which a proposal was used, if any.
     #[must_use]
     pub fn used(&self, proposal: &ProposalId) -> Option<&Used> {
         self.state.used.get(proposal)
     }
 
-    /// What must not start, and by which decision.
+    /// Returns the tombstones, each with its decision.
     pub fn tombstones(&self) -> impl Iterator<Item = &Tombstone> {
         self.state.tombstones.iter()
     }
 
-    /// The undos that wait for their time.
+    /// Returns the undos that wait for their time.
     pub fn undos(&self) -> impl Iterator<Item = &ArmedUndo> {
         self.state.undos.values()
     }
 
-    /// The trust that was pinned last.
+    /// Returns the trust that was pinned last.
     #[must_use]
     pub fn pinned(&self) -> Option<&Pinned> {
         self.state.pinned.as_ref()
@@ -100,13 +100,13 @@ impl Journal {
         self.state.alarm.as_ref()
     }
 
-    /// The two heads of a doubt that nobody has accounted for yet, exact bytes.
+    /// Returns the exact bytes of the two heads of an unresolved doubt.
     #[must_use]
     pub fn doubted(&self) -> Option<&[Vec<u8>; 2]> {
         self.state.doubt.as_ref()
     }
 
-    /// Whom an evidence leaf that this agent verified speaks against.
+    /// Returns the agent that a verified evidence leaf accuses.
     #[must_use]
     pub fn evidence(&self, leaf: &Digest) -> Option<&Accused> {
         self.state.evidence.get(leaf)

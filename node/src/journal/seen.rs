@@ -1,4 +1,4 @@
-//! What was seen of the log: durable before anybody else in this agent believes it.
+//! Verified log state, made durable before the rest of the agent uses it.
 
 use quorate_attest::id::Digest;
 
@@ -25,8 +25,8 @@ impl Journal {
         self.write(vec![Row::put(Table::Meta, state::ALARM, encode(heads))])
     }
 
-    /// Keeps the two heads of a doubt until the coordinators have accounted for it, through every
-    /// restart: what this agent does not start while it doubts, its next life does not start either.
+    /// Stores the two heads of a doubt until it is resolved, so that it also blocks actions after a
+    /// restart.
     ///
     /// # Errors
     /// [`JournalFault`] if the disk fails.

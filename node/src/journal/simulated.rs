@@ -1,4 +1,4 @@
-//! A journal on a disk that is no file system: for tests and simulations.
+//! A journal on a simulated disk, for tests.
 
 use quorate_attest::id::JournalInstance;
 use redb::StorageBackend;

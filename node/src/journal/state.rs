@@ -1,4 +1,4 @@
-//! What the journal holds, in memory: read once, then changed only together with the disk.
+//! The journal's in-memory state: read once, then changed only together with the disk.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -33,7 +33,7 @@ pub(super) const ALARM: &[u8] = b"alarm";
 pub(super) const DOUBT: &[u8] = b"doubt";
 pub(super) const HOLD: &[u8] = b"hold";
 
-/// Who owns a journal.
+/// The owner of a journal.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Owner {
     /// Key name of the agent.
@@ -43,7 +43,7 @@ pub struct Owner {
 }
 
 impl Owner {
-    /// The agent `name` of `cluster`.
+    /// Returns the agent `name` of `cluster`.
     #[must_use]
     pub fn new(name: KeyName, cluster: ClusterId) -> Self {
         Self { name, cluster }
@@ -56,7 +56,7 @@ impl fmt::Display for Owner {
     }
 }
 
-/// Under which token a proposal was used, and until when that is remembered.
+/// The token under which a proposal was used, and how long that is remembered.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Used {
     /// The newest token.
@@ -74,8 +74,8 @@ pub struct Tombstone {
     pub subject: String,
 }
 
-/// Whom an evidence leaf speaks against: an agent as the charter listed it. A member id alone would
-/// name a stranger in another cluster, and whoever got the id after its key was replaced.
+/// The agent that an evidence leaf accuses, as the charter listed it. A member id alone would also
+/// match an agent of another cluster, or a successor with a new key.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Accused {
     /// The agent's cluster.
@@ -87,7 +87,7 @@ pub struct Accused {
 }
 
 impl Accused {
-    /// The agent of a charter's line.
+    /// Returns the agent of a charter's line.
     #[must_use]
     pub fn of(line: &AgentLine) -> Self {
         let (cluster, member) = (line.cluster.clone(), line.member.clone());
@@ -95,12 +95,12 @@ impl Accused {
     }
 }
 
-/// The trust that survives a restart.
+/// The verified log state that survives a restart.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Pinned {
     /// The newest verified head, verbatim.
     pub head: Vec<u8>,
-    /// What the leaves below it determine: `attest::History`, with its frontier.
+    /// The encoded `attest::History` of the leaves below it, with its frontier.
     pub history: Vec<u8>,
 }
 
@@ -120,7 +120,7 @@ impl Pinned {
     }
 }
 
-/// A decision's own way back, armed before its effect: a ban's end.
+/// A decision's undo, such as the end of a ban, armed before its effect.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct ArmedUndo {
     /// The cluster.
@@ -131,7 +131,7 @@ pub struct ArmedUndo {
     pub proposal: ProposalId,
     /// When it is due, by this machine's clock.
     pub due: LogTime,
-    /// What is undone.
+    /// The action to undo.
     pub prepared: Prepared,
 }
 
@@ -209,7 +209,7 @@ impl State {
         let owner = meta(OWNER).and_then(|value| decode(Table::Meta, value).ok());
         let instance = meta(INSTANCE).and_then(|value| decode(Table::Meta, value).ok());
         let (Some(owner), Some(instance)) = (owner, instance) else {
-            return Err(damaged("it does not say whose it is"));
+            return Err(damaged("it names no owner"));
         };
         let mut state = Self::new(owner, instance);
         let all: Vec<Row> =
@@ -218,9 +218,9 @@ impl State {
         state.observe_next = state.observe_reserved;
         let stored: [u8; 32] = meta(SUM)
             .and_then(|value| decode(Table::Meta, value).ok())
-            .ok_or_else(|| damaged("it has no sum"))?;
+            .ok_or_else(|| damaged("it has no checksum"))?;
         if stored != state.sum {
-            return Err(damaged("the sum over its rows does not hold"));
+            return Err(damaged("the checksum over its rows does not match"));
         }
         Ok(state)
     }
@@ -229,7 +229,7 @@ impl State {
     pub(super) fn stamp(&self, rows: &[Row], path: &Path) -> Result<Vec<Row>, JournalFault> {
         let next = self.sequence.next().ok_or_else(|| JournalFault::Damaged {
             path: path.to_owned(),
-            what: "its sequence is used up".into(),
+            what: "its sequence numbers are exhausted".into(),
         })?;
         let sequence = Row::put(Table::Meta, SEQUENCE, encode(&next));
         let mut sum = self.sum;

@@ -1,8 +1,8 @@
 //! The rows of the journal on disk: one redb table each, keys ordered, values checked.
 //!
 //! A value is followed by the SHA-256 of table, key and value, and the `meta` row `sum` is the
-//! exclusive or of all of them: a row that was changed, lost or brought back is found when the
-//! journal is opened, whatever redb itself makes of the file.
+//! exclusive or of all of them. Opening the journal therefore detects a changed, lost or
+//! resurrected row, even if redb does not.
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::id::{ClusterId, Digest};

@@ -1,4 +1,4 @@
-//! The coordinators over gRPC: the port of `quorum.rs`, and the tails that feed `trust`.
+//! The gRPC implementation of [`Quorum`].
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -56,7 +56,7 @@ pub struct Link {
 }
 
 impl Link {
-    /// Over this client, which knows all of them.
+    /// Creates a link over a client that knows all coordinators.
     #[must_use]
     pub fn new(client: Client) -> Self {
         let quick = client.clone().with_deadline(QUICK);
@@ -204,7 +204,7 @@ impl Quorum for Link {
         let request = pb::ReportRequest { note: note.to_vec(), request_id: String::new() };
         for (id, answer) in self.quick.report_everywhere(request).await {
             if let Err(error) = answer {
-                tracing::debug!(coordinator = id, %error, "a report was not taken");
+                tracing::debug!(coordinator = id, %error, "coordinator did not accept a report");
             }
         }
     }
@@ -214,7 +214,7 @@ impl Quorum for Link {
         let answers = self.quick.observe_everywhere(request).await;
         for (id, answer) in &answers {
             if let Err(error) = answer {
-                tracing::debug!(coordinator = id, %error, "an observation was not taken");
+                tracing::debug!(coordinator = id, %error, "coordinator did not accept an observation");
             }
         }
         let taken = || answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());

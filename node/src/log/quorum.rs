@@ -1,5 +1,5 @@
-//! What this agent asks of the coordinators, as a port: `link.rs` speaks gRPC, tests answer
-//! themselves. No answer is believed further than what it says about the coordinators' own state.
+//! The agent's interface to the coordinators. `link.rs` implements it over gRPC; tests use fakes.
+//! An answer is trusted only as a statement about the coordinators' own state.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -16,15 +16,15 @@ use thiserror::Error;
 
 use crate::probe::detect::PeerFact;
 
-/// Nobody answered, or the answer is "ask again". Nothing is known to have happened.
+/// No coordinator answered, or the error is retryable. Nothing is known to have happened.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("no coordinator answered: {why}")]
 pub struct Unanswered {
-    /// What each said, for people.
+    /// Each coordinator's error, for display.
     pub why: String,
 }
 
-/// A coordinator refused for good.
+/// A coordinator's permanent refusal.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{reason}: {message}")]
 pub struct Declined {
@@ -34,18 +34,18 @@ pub struct Declined {
     pub message: String,
 }
 
-/// Why a request has no result.
+/// A failed request.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Asked {
-    /// Ask again later.
+    /// Retry later.
     #[error(transparent)]
     Unanswered(#[from] Unanswered),
-    /// Asking again changes nothing.
+    /// Retrying changes nothing.
     #[error(transparent)]
     Declined(#[from] Declined),
 }
 
-/// A claim that stands.
+/// A confirmed claim.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Claimed {
     /// This process holds it, and may start.
@@ -58,7 +58,7 @@ pub enum Claimed {
     },
 }
 
-/// Why a claim does not stand.
+/// A refused claim.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum ClaimRefused {
     /// This journal is older than what it claimed with, or another one holds the claim. Nothing
@@ -68,17 +68,17 @@ pub enum ClaimRefused {
         /// One sentence, with the facts.
         message: String,
     },
-    /// Otherwise.
+    /// Any other failure.
     #[error(transparent)]
     Asked(#[from] Asked),
 }
 
-/// A certificate that somebody offered.
+/// A certificate from one coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Offered {
     /// A tlog-proof file, unverified.
     pub bytes: Vec<u8>,
-    /// Raft node id of who offered it.
+    /// That coordinator's Raft node id.
     pub by: u64,
 }
 
@@ -91,7 +91,7 @@ pub struct OpenProposal {
     pub stage: Stage,
 }
 
-/// Where an open proposal is.
+/// The stage of an open proposal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     /// It collects votes.
@@ -100,7 +100,7 @@ pub enum Stage {
     Approved,
 }
 
-/// How many coordinators took an observation.
+/// The number of coordinators that accepted an observation.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Taken {
     /// They hold it, if only in memory: while they run they cosign nothing that it contradicts.
@@ -112,21 +112,20 @@ pub struct Taken {
 /// The coordinators, as an agent uses them.
 #[async_trait]
 pub trait Quorum: Send + Sync + fmt::Debug {
-    /// The certificate of a decision, as some coordinator has it.
+    /// Fetches a decision's certificate from any coordinator.
     async fn certificate(
         &self,
         cluster: &ClusterId,
         number: DecisionNumber,
     ) -> Result<Offered, Asked>;
 
-    /// Another coordinator than this one is asked first from now on.
+    /// Prefers other coordinators to this one from now on.
     fn avoid(&self, coordinator: u64);
 
     /// Claims a decision before its start.
     async fn claim(&self, claim: &Signed<Claim>) -> Result<Claimed, ClaimRefused>;
 
-    /// The same claim again, at every coordinator: what each of them answers from its own state, by
-    /// Raft node id.
+    /// Repeats a claim at every coordinator, and returns their local answers by Raft node id.
     async fn claim_everywhere(
         &self,
         claim: &Signed<Claim>,
@@ -135,38 +134,38 @@ pub trait Quorum: Send + Sync + fmt::Debug {
         self.coordinators().into_iter().map(|id| (id, answer.clone())).collect()
     }
 
-    /// Hands in a signed report.
+    /// Submits a signed report.
     async fn report(&self, note: &[u8]) -> Result<(), Asked>;
 
-    /// Hands it to every coordinator. Who does not answer is asked again another time.
+    /// Submits it to every coordinator. Those that do not answer are retried in a later round.
     async fn report_everywhere(&self, note: &[u8]) {
         drop(self.report(note).await);
     }
 
-    /// Hands a signed observation to *every* coordinator; how many took it.
+    /// Sends a signed observation to *every* coordinator, and returns how many accepted it.
     async fn observe(&self, observe: &Signed<Observe>) -> Taken;
 
-    /// How many leaves each coordinator has applied now; who does not answer, or is cut off from the
-    /// others itself, is missing.
+    /// Returns the number of leaves that each coordinator has applied, omitting those that are
+    /// silent or partitioned.
     async fn log_sizes(&self) -> BTreeMap<u64, u64>;
 
     /// Raft node ids of every coordinator.
     fn coordinators(&self) -> Vec<u64>;
 
-    /// Hands a record to one coordinator. The same again changes nothing. One that declines it with
-    /// `UNKNOWN_DECISION` may be behind, and is asked again.
+    /// Uploads a record to one coordinator, idempotently. One that declines with `UNKNOWN_DECISION`
+    /// may be behind, and is retried.
     async fn put_record(&self, coordinator: u64, record: &[u8]) -> Result<(), Asked>;
 
     /// Submits a signed vote.
     async fn vote(&self, vote: &Signed<Vote>) -> Result<(), Asked>;
 
-    /// Opens a proposal; the id of the one that is open now.
+    /// Opens a proposal, and returns the id of the one that is open now.
     async fn open(&self, proposal: &Proposal) -> Result<ProposalId, Asked>;
 
-    /// The open and approved proposals of a cluster.
+    /// Returns the open and approved proposals of a cluster.
     async fn proposals(&self, cluster: &ClusterId) -> Result<Vec<OpenProposal>, Asked>;
 
-    /// The newest facts of the cluster's agents about its members.
+    /// Returns the newest facts of the cluster's agents about its members.
     async fn facts(&self, cluster: &ClusterId) -> Result<Vec<PeerFact>, Asked>;
 
     /// Like [`facts`](Self::facts), but a report that a member is up may be missing unless the member is

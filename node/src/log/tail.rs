@@ -1,8 +1,6 @@
-//! The tails: one per coordinator, each reading the log from where the belief ends, and the task
-//! that owns the trust they feed.
+//! Log tails, one for each coordinator, and the task that verifies what they receive.
 //!
-//! What a tail hears is only material. The owner judges it, writes what it believes into the
-//! journal, and only then shows it to the rest of the agent.
+//! That task journals the verified state before it publishes it to the rest of the agent.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -60,7 +58,7 @@ struct Judged {
     doubted: Option<Doubted>,
 }
 
-/// The trust cannot be kept: the agent stops.
+/// The verified state cannot be saved, so the agent stops.
 #[derive(Debug, Error)]
 pub enum TrustHalt {
     /// The journal failed.
@@ -71,7 +69,7 @@ pub enum TrustHalt {
     Closed(#[from] JournalClosed),
 }
 
-/// Where tails hand in what they hear.
+/// The channel through which tails deliver log updates.
 #[derive(Clone)]
 pub struct TrustInbox(mpsc::Sender<Said>);
 
@@ -84,7 +82,7 @@ impl TrustInbox {
     }
 }
 
-/// The task that owns the trust.
+/// The task that verifies log updates.
 pub struct TrustKeeper {
     trust: Trust,
     cluster: ClusterId,
@@ -97,7 +95,7 @@ pub struct TrustKeeper {
 }
 
 impl TrustKeeper {
-    /// A keeper of `trust`, the inbox of the tails, and what everybody else sees.
+    /// Returns a keeper of `trust`, the tails' inbox, and the view for the rest of the agent.
     #[must_use]
     pub fn new(
         trust: Trust,
@@ -111,7 +109,7 @@ impl TrustKeeper {
         (Self { trust, cluster, journal, clock, said, view, doubt }, TrustInbox(inbox), shown)
     }
 
-    /// Judges what is said until nobody can say anything any more.
+    /// Verifies updates until every inbox is dropped.
     ///
     /// # Errors
     /// [`TrustHalt`] if the journal fails.
@@ -165,8 +163,8 @@ impl TrustKeeper {
                 if let TrustRefused::Alarm(alarm) = &refused {
                     tracing::error!(
                         %alarm,
-                        "this agent starts nothing any more, until operators know who signed both \
-                         heads and enrol a new journal of it with `quorate agent enrol`"
+                        "this agent starts no more actions until operators find out who \
+                             signed both heads and enrol a new journal with `quorate agent enrol`"
                     );
                     let heads = alarm.heads().clone();
                     self.journal.with(move |journal| journal.raise(&heads)).await??;
@@ -260,10 +258,10 @@ pub async fn tail(source: u64, client: Client, inbox: TrustInbox, stop: Cancella
             ended = read(source, &client, &inbox) => match ended {
                 Ended::Closed => return,
                 Ended::Refused(refused) => {
-                    tracing::warn!(coordinator = source, %refused, "what it sent is not believed");
+                    tracing::warn!(coordinator = source, %refused, "log update from coordinator failed verification");
                 }
                 Ended::Broke(error) => {
-                    tracing::debug!(coordinator = source, %error, "its log cannot be read now");
+                    tracing::debug!(coordinator = source, %error, "cannot read the coordinator's log");
                 }
             },
         }

@@ -1,4 +1,4 @@
-//! A playbook against a charter: whether this cluster can follow it, and whether it is the one meant.
+//! Checks that a charter pins a playbook and that a cluster can follow it.
 
 use quorate_attest::charter::{Charter, PlaybookLine};
 use quorate_attest::id::{AdapterName, ClusterId};
@@ -6,7 +6,7 @@ use quorate_attest::id::{AdapterName, ClusterId};
 use super::{Place, Playbook, PlaybookRefused, Why};
 
 impl Playbook {
-    /// Whether it is written for clusters of that adapter.
+    /// Returns whether it is written for clusters of that adapter.
     #[must_use]
     pub fn is_for(&self, adapter: &AdapterName) -> bool {
         self.system.as_str() == "any" || self.system == *adapter
@@ -52,7 +52,7 @@ impl Playbook {
         }
     }
 
-    /// The charter's line that pins it.
+    /// Returns the charter's line that pins it.
     #[must_use]
     pub fn pinned_by(&self) -> PlaybookLine {
         PlaybookLine { playbook: self.id.clone(), digest: self.digest }

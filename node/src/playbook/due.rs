@@ -1,7 +1,7 @@
-//! Which attempt is due: from the playbook and the verified log, and from nothing else.
+//! Computes which attempt is due, from the playbook and the verified log alone.
 //!
-//! Every agent computes the same, so the one that opens the proposal and the ones that vote on it
-//! need no word from each other (*authority*, *budget*).
+//! Every agent gets the same result, so proposer and voters need not communicate (*authority*,
+//! *budget*).
 
 use quorate_attest::history::{AttemptEnd, History, Incident, UNVERIFIED_MAX};
 use quorate_attest::id::{ClusterId, IncidentId, Word};
@@ -10,14 +10,14 @@ use quorate_attest::log_time::{LogTime, Span};
 
 use super::{Opens, Playbook, Step, TargetKind};
 
-/// What comes next in an incident.
+/// The next step in an incident.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Due<'p> {
     /// This attempt of this step.
     Attempt {
         /// The step.
         step: &'p Step,
-        /// Where it stands, as a proposal says it.
+        /// Its position, as a proposal states it.
         rung: Rung,
     },
     /// Nothing before this time.
@@ -27,12 +27,12 @@ pub enum Due<'p> {
     },
     /// The attempt before has not ended.
     Running,
-    /// Nothing that automation may do.
+    /// Only operators can continue.
     People,
 }
 
 impl Playbook {
-    /// What is due for a target at `now`, and in which incident; none: a new one.
+    /// Returns what is due for a target at `now`, and the incident; `None` for a new one.
     #[must_use]
     pub fn due<'h>(
         &self,

@@ -1,16 +1,17 @@
-//! Playbooks: which remediations answer an incident, in which order, and who is asked when they fail.
+//! Playbooks: which remediations answer an incident, in which order, and who is notified if they
+//! fail.
 //!
-//! A playbook is a TOML file, not code. This module reads one and judges it, and does nothing else:
-//! bytes come in, a [`Playbook`] or a [`PlaybookRefused`] with key, value and line goes out. It
-//! knows no file, clock or network. It lies here and not in `attest` because that crate knows no
-//! serde; what the log must know of a playbook travels in proposals as
-//! [`Rung`](quorate_attest::ladder::Rung), which `attest` does read.
+//! A playbook is a TOML file. This module only parses and validates it, without I/O: the result is
+//! a [`Playbook`], or a [`PlaybookRefused`] with key, value and line. It is not in `attest`, which
+//! does not use serde; proposals carry what the log needs as a
+//! [`Rung`](quorate_attest::ladder::Rung).
 //!
-//! The charter pins the SHA-256 of each file. An agent uses only what is pinned, so no file on one
-//! machine can make automation do what the operators did not sign (*authority*).
+//! The charter pins each file's SHA-256 and an agent uses only pinned files, so a local file cannot
+//! make automation do what the operators did not sign (*authority*).
 //!
-//! Invariants of one that was parsed: a class is its kind's own; nothing irreversible is automatic;
-//! a step opens only by the recorded end of a step above it, so a ladder ends; attempts are 1 to 10.
+//! In a parsed playbook, each step has its kind's class, no irreversible step is automatic, and a
+//! step has 1 to 10 attempts. A step opens only on the recorded end of an earlier step, so
+//! escalation terminates.
 
 mod check;
 mod due;

@@ -1,4 +1,4 @@
-//! A playbook against the parameters that an adapter reads: no step is left that nobody could fill in.
+//! Checks a playbook's steps against the parameters that an adapter reads.
 
 use quorate_attest::proposal::TTL_PARAM;
 use quorate_attest::remediation::Kind;
@@ -7,13 +7,13 @@ use super::{Beginning, Place, Playbook, PlaybookRefused, Step, Why};
 use crate::action::{Carrier, Parameter, Parameters};
 
 impl Playbook {
-    /// Whether every step says, or lists under `needs`, what the log's rules and the adapter that
-    /// would carry it out require, and nothing that adapter does not read.
+    /// Checks that every step sets, or lists under `needs`, the parameters that the log's rules and
+    /// its adapter require, and none that the adapter does not read.
     ///
-    /// `carrier` knows the adapter of a kind; none where another agent or program carries it out.
+    /// `carrier` returns a kind's adapter; `None` if another agent or program executes it.
     ///
     /// # Errors
-    /// The first step that could never be prepared, or says what nobody reads.
+    /// The first step with a missing or unread parameter.
     pub fn check_parameters(
         &self,
         carrier: &dyn Fn(Kind) -> Option<Carrier>,
@@ -87,7 +87,7 @@ fn unread(step: &Step, carrier: Option<&Carrier>) -> Result<(), PlaybookRefused>
 }
 
 impl Step {
-    /// What a person must say to open it, each with what it means where that is known.
+    /// Returns the parameters that an operator must supply, with their meanings where known.
     #[must_use]
     pub fn asked(&self, carrier: Option<&Carrier>) -> Vec<(String, &'static str)> {
         let meaning = |name: &str| {

@@ -1,4 +1,4 @@
-//! The parts of a playbook, after they were checked.
+//! The parts of a validated playbook.
 
 use std::fmt;
 
@@ -22,13 +22,13 @@ macro_rules! listed {
             pub const ALL: &'static [Self] = &[$(Self::$variant),+];
             pub(super) const WHAT: &'static str = $what;
 
-            /// The word in the file.
+            /// Returns the word in the file.
             #[must_use]
             pub const fn as_str(self) -> &'static str {
                 match self { $(Self::$variant => $word),+ }
             }
 
-            /// The one of a word.
+            /// Returns the one of a word.
             #[must_use]
             pub fn read(word: &str) -> Option<Self> {
                 Self::of(word)
@@ -103,7 +103,7 @@ listed! {
 }
 
 impl TargetKind {
-    /// Whether a target is one of these.
+    /// Returns whether a target is one of these.
     #[must_use]
     pub fn fits(self, target: &Word) -> bool {
         match target.as_str().split_once(':') {
@@ -187,10 +187,10 @@ listed! {
     }
 }
 
-/// What a signal must be.
+/// A condition on a signal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Condition {
-    /// Says of itself that it does not work, or does not answer.
+    /// Reports a failure, or does not answer.
     Down,
     /// Does not answer. Never a proof of death.
     Unreachable,
@@ -240,9 +240,9 @@ impl fmt::Display for Condition {
 /// One signal: what is measured, what it must be, for how long, and by how many.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Signal {
-    /// Its name; the agents' own reading of a member is `member`.
+    /// Its name; the agents' own probe of a member is `member`.
     pub name: FactKey,
-    /// What it must be.
+    /// The condition.
     pub is: Condition,
     /// For how long without a break.
     pub lasting: Span,
@@ -251,10 +251,10 @@ pub struct Signal {
     pub(super) observers_at: Place,
 }
 
-/// When the playbook begins.
+/// The trigger of a playbook.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Detect {
-    /// Who notices.
+    /// The source of the signals.
     pub source: Source,
     /// Whether one signal is enough.
     pub matching: Matching,
@@ -262,16 +262,16 @@ pub struct Detect {
     pub signals: Vec<Signal>,
 }
 
-/// One step of the ladder.
+/// One step of the escalation sequence.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Step {
     /// Its name within the playbook.
     pub name: ParamKey,
-    /// What is done.
+    /// The remediation.
     pub kind: Kind,
     /// The kind's class.
     pub class: Class,
-    /// Whether agents may open it. Everything else is opened by a person.
+    /// Whether agents may open it; otherwise an operator must.
     pub automatic: bool,
     /// How often it is tried: 1 to 10, the first time included.
     pub attempts: u32,
@@ -279,20 +279,20 @@ pub struct Step {
     pub pause: Span,
     /// How long the proposal of an attempt may wait for its decision. No attempt ends by it.
     pub deadline: Span,
-    /// Which step's end opens it, by its place from 0; none for the first.
+    /// The index of the step whose end opens it; `None` for the first.
     pub after: Option<usize>,
-    /// Which ends of that step do.
+    /// The outcomes of that step that open it.
     pub on: Vec<Opens>,
     /// Parameters of every proposal of this step.
     pub params: Vec<Param>,
-    /// Parameters that only the incident knows and a person fills in.
+    /// Parameters that depend on the incident, supplied by an operator.
     pub needs: Vec<ParamKey>,
     pub(super) kind_at: Place,
     /// Where each parameter and need stands.
     pub(super) named: Vec<(ParamKey, Place)>,
 }
 
-/// When an incident is worse than it began.
+/// A rule that raises an incident's severity.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Rise {
     /// Up to which severity.
@@ -303,23 +303,23 @@ pub struct Rise {
     pub when: Option<FactKey>,
 }
 
-/// How bad it is, and how soon people must react.
+/// An incident's severity and response times.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Urgency {
-    /// At the beginning.
+    /// The initial severity.
     pub level: Severity,
-    /// Until somebody has looked.
+    /// The time allowed for the first response.
     pub first_response: Span,
-    /// Until it is over.
+    /// The time allowed for resolution.
     pub resolution: Span,
-    /// What makes it worse.
+    /// Rules that raise the severity.
     pub rise: Vec<Rise>,
 }
 
 /// A checked playbook.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Playbook {
-    /// The row it answers, such as `s35`.
+    /// Its id, such as `s35`.
     pub id: PlaybookId,
     /// SHA-256 of the file's bytes: what the charter pins.
     pub digest: Digest,
@@ -327,26 +327,26 @@ pub struct Playbook {
     pub title: Sentence,
     /// The system it is written for; `any` for every one.
     pub system: AdapterName,
-    /// What its steps act on.
+    /// The kind of target that its steps act on.
     pub target: TargetKind,
-    /// When it begins.
+    /// Its trigger.
     pub detect: Detect,
-    /// The ladder, weakest first; empty exactly if it only records.
+    /// The steps, weakest first; empty exactly if it only records.
     pub steps: Vec<Step>,
-    /// What ought to be measured before each step, for people: the adapter has its own witness.
+    /// The facts to measure before each step. Informational: the adapter takes its own witness.
     pub witness: Vec<FactKey>,
-    /// What must pass before the incident is closed.
+    /// The checks that must pass before the incident is closed.
     pub closing: Vec<Check>,
-    /// How long after a success the same trouble is the same incident.
+    /// The time after a success during which a recurrence belongs to the same incident.
     pub quiet: Span,
-    /// How bad it is.
+    /// Its severity and response times.
     pub urgency: Urgency,
     /// The recovery time promised, if one is.
     pub rto: Option<Rto>,
-    /// Who is asked, nearest first.
+    /// The escalation contacts, nearest first.
     pub people: Vec<ParamKey>,
     /// The evidence file's name, with `<cluster>`, `<number>`, `<kind>`, `<date>`.
     pub evidence: String,
-    /// More files that the row's own rules demand.
+    /// Additional evidence files that this playbook requires.
     pub evidence_also: Vec<String>,
 }

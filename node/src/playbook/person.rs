@@ -1,8 +1,7 @@
-//! A step that a person opens: whether it is its turn, and what its proposal says of its place.
+//! Steps that an operator opens.
 //!
-//! The person's command line asks this before it opens anything, and every observer asks it again
-//! before it approves (*authority*): the file is pinned, the step is one of the file, and the end that
-//! opens it is in the log.
+//! The CLI checks before proposing, and every observer before approving, that the file is pinned,
+//! the step is in it, and the outcome that opens the step is in the log (*authority*).
 
 use quorate_attest::history::{AttemptEnd, Incident};
 use quorate_attest::id::ParamKey;
@@ -26,7 +25,7 @@ pub struct Newest {
 }
 
 impl Newest {
-    /// Of an incident.
+    /// Returns that of an incident.
     #[must_use]
     pub fn of(incident: &Incident) -> Self {
         let rung = &incident.last.rung;
@@ -46,7 +45,7 @@ impl From<AttemptEnd> for Opens {
     }
 }
 
-/// Why a step cannot be opened as it is asked for.
+/// The reason why a step cannot be opened as requested.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[allow(missing_docs, reason = "the fields are the facts that the message shows")]
 pub enum NotOpen {
@@ -56,7 +55,7 @@ pub enum NotOpen {
     /// The step does something else.
     #[error("step {step} is {expected}, not {found}")]
     OtherKind { step: ParamKey, expected: Kind, found: Kind },
-    /// An incident begins at the top.
+    /// An incident must begin with the first step.
     #[error("an incident begins with the first step, {first}")]
     NotFirst { first: ParamKey },
     /// The attempt before it has not ended.
@@ -70,10 +69,10 @@ pub enum NotOpen {
         "step {step} opens when {after} was {on}; the newest is step {newest}, which was {end}"
     )]
     OtherEnd { step: ParamKey, after: String, on: String, newest: u32, end: Opens },
-    /// Its parameters do not say the place and the terms computed here.
-    #[error("it does not say what this file says of attempt {attempt} of step {step}")]
+    /// Its parameters do not match the position and terms computed here.
+    #[error("the proposal does not match attempt {attempt} of step {step} in this file")]
     OtherPlace { step: u32, attempt: u32 },
-    /// What only the incident knows was not said.
+    /// A parameter that the step needs is missing.
     #[error("step {step} asks for {missing}: add --param {missing}=…")]
     Missing { step: ParamKey, missing: ParamKey },
     /// The file fixes another value.
@@ -86,10 +85,10 @@ fn is_place(param: &Param) -> bool {
 }
 
 impl Playbook {
-    /// The step of that name, or of that place from 1.
+    /// Returns the index of the step with that name, or that number from 1.
     ///
     /// # Errors
-    /// [`NotOpen::NoStep`] with all there are.
+    /// [`NotOpen::NoStep`], which lists the steps.
     pub fn step(&self, asked: &str) -> Result<usize, NotOpen> {
         let by_place = asked.parse::<usize>().ok().and_then(|place| place.checked_sub(1));
         let by_name = self.steps.iter().position(|step| step.name.as_str() == asked);
@@ -99,11 +98,11 @@ impl Playbook {
         })
     }
 
-    /// The rung of the step at `at` for a person, after the newest attempt of its incident, if it has
-    /// one.
+    /// Returns the attempt with which an operator opens the step at `at`, after the incident's
+    /// newest.
     ///
     /// # Errors
-    /// [`NotOpen`]: it is not the turn of that step.
+    /// [`NotOpen`] if that step is not due.
     pub fn open_for_person(&self, at: usize, newest: Option<Newest>) -> Result<Rung, NotOpen> {
         let Some(step) = self.steps.get(at) else {
             let (asked, known) = ((at + 1).to_string(), self.steps.len().to_string());
@@ -140,8 +139,7 @@ impl Playbook {
         })
     }
 
-    /// Whether the parameters of a proposal are those of the step at `at`: what the file fixes, as it
-    /// fixes it, and everything it asks for.
+    /// Checks that a proposal has the fixed and the needed parameters of the step at `at`.
     ///
     /// # Errors
     /// [`NotOpen`]: the first that is missing or differs.
@@ -164,7 +162,8 @@ impl Playbook {
         }
     }
 
-    /// Whether a person's proposal is the step that its rung names, in its turn.
+    /// Checks that an operator's proposal is the step that its rung names, and that the step is
+    /// due.
     ///
     /// # Errors
     /// [`NotOpen`], also where the rung is not the one computed from this file.
@@ -185,7 +184,7 @@ impl Playbook {
         self.check_step(at, proposal.kind, &proposal.param)
     }
 
-    /// What a proposal on `rung` says of its place and of what is promised.
+    /// Returns the parameters that state the position and terms of a proposal on `rung`.
     #[must_use]
     pub fn place_of(&self, rung: &Rung) -> Vec<Param> {
         let mut said = rung.params();
@@ -193,7 +192,7 @@ impl Playbook {
         said
     }
 
-    /// What it promises people of an incident.
+    /// Returns the response terms of an incident.
     #[must_use]
     pub fn terms(&self) -> Terms {
         let rise = self.urgency.rise.iter();

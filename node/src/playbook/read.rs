@@ -1,4 +1,4 @@
-//! From the file to a [`Playbook`]: every value is checked where it stands.
+//! Parses and validates a [`Playbook`].
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -29,10 +29,10 @@ const TITLE_CHARS_MAX: usize = 256;
 const BLANKS: [&str; 5] = ["<cluster>", "<number>", "<kind>", "<date>", "<incident>"];
 
 impl Playbook {
-    /// Reads and judges a playbook.
+    /// Parses and validates a playbook.
     ///
     /// # Errors
-    /// The first thing that is wrong, with its key, value and line.
+    /// The first error, with its key, value and line.
     pub fn parse(text: &str) -> Result<Self, PlaybookRefused> {
         let source = Paper(text);
         if text.len() > BYTES_MAX {

@@ -1,4 +1,4 @@
-//! Why a playbook is refused: always with the key, its value and the line.
+//! Playbook errors, each with its key, value and line.
 
 use std::fmt;
 
@@ -6,7 +6,7 @@ use quorate_attest::id::{ClusterId, Digest};
 use quorate_attest::remediation::{Class, Kind};
 use thiserror::Error;
 
-/// Where something stands in a playbook's file.
+/// A position in a playbook's file.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Place {
     /// Line, from 1.
@@ -26,17 +26,17 @@ impl fmt::Display for Place {
     }
 }
 
-/// A playbook that is not used.
+/// An invalid playbook.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{at}: {why}")]
 pub struct PlaybookRefused {
     /// Where.
     pub at: Box<Place>,
-    /// Why.
+    /// The cause.
     pub why: Why,
 }
 
-/// What is wrong there.
+/// The kind of error.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Why {
     /// Not TOML, a key that no playbook has, one too few, or a value of another type.
@@ -48,7 +48,7 @@ pub enum Why {
         /// The one it reads.
         expected: u32,
     },
-    /// A name, time, path or condition that does not read.
+    /// A name, time, path or condition that cannot be parsed.
     #[error("{0}")]
     Unreadable(String),
     /// A word that is none of a fixed list.
@@ -75,11 +75,11 @@ pub enum Why {
         /// Its class.
         class: Class,
     },
-    /// An automatic step that only a person could fill in.
+    /// An automatic step that needs an operator's input.
     #[error("automation cannot supply what only the incident knows; such a step is an operator's")]
     NeedsPerson,
     /// A step that opens after itself or after a later one.
-    #[error("the ladder would go in a circle: {after:?} does not stand above {step:?}")]
+    #[error("the steps would form a cycle: {after:?} does not come before {step:?}")]
     Cycle {
         /// The step.
         step: String,
@@ -89,21 +89,21 @@ pub enum Why {
     /// Two steps of one name, or two values that must differ.
     #[error("it occurs twice")]
     Twice,
-    /// No step, and it is not said that nothing is to be done.
-    #[error("the ladder is empty; a playbook that only records says record-only = true")]
+    /// No steps, but `record-only` is not set.
+    #[error("there are no steps; a playbook that only records needs record-only = true")]
     EmptyLadder,
-    /// Steps where nothing is to be done.
+    /// Steps in a `record-only` playbook.
     #[error("record-only = true and steps exclude each other")]
     RecordOnly,
     /// A number or time outside its range.
-    #[error("it must lie between {min} and {max}")]
+    #[error("it must be between {min} and {max}")]
     OutOfRange {
         /// The least allowed.
         min: String,
         /// The greatest allowed.
         max: String,
     },
-    /// A step that ends before anybody could see what came of it.
+    /// A step too short for its outcome to be observed.
     #[error("all attempts of a step that another follows take {have}, at least {min} are needed")]
     StepTooShort {
         /// What the step takes at most.
@@ -117,7 +117,7 @@ pub enum Why {
         if *automatic {
             "automation cannot supply it; give it under params, or automatic = false and needs"
         } else {
-            "give it under params, or list it under needs for the person who opens it"
+            "give it under params, or list it under needs for the operator who opens it"
         }
     )]
     ParameterMissing {
@@ -125,7 +125,7 @@ pub enum Why {
         kind: Kind,
         /// The parameter.
         name: &'static str,
-        /// What it says.
+        /// Its meaning.
         meaning: &'static str,
         /// Whether automation opens the step.
         automatic: bool,
@@ -137,7 +137,7 @@ pub enum Why {
         adapter: String,
         /// The kind.
         kind: Kind,
-        /// What it does read.
+        /// The parameters that it reads.
         known: String,
     },
     /// A time to live of a kind that has none.

@@ -1,4 +1,4 @@
-//! The playbooks of one agent, and which of them the charter in force lets it follow.
+//! An agent's playbooks, and lookups among those that the charter in force pins.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,31 +36,31 @@ pub struct Answer<'s> {
     pub from: LogTime,
 }
 
-/// How a playbook's first step comes to be opened.
+/// The way in which a playbook's first step is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Beginning {
     /// By agents that agree on what they see of a member.
     Seen,
     /// By an agent whose adapter finds the trouble.
     Found,
-    /// By people.
+    /// By operators.
     People,
 }
 
-/// What the pinned playbooks say of a suspicion.
+/// The result of looking up a suspicion in the pinned playbooks.
 #[derive(Debug, Clone)]
 pub enum Lookup<'s> {
     /// This one answers it.
     Answered(Answer<'s>),
-    /// Each of them lies here, and none is about it.
+    /// All are present, and none applies.
     Unanswered,
-    /// This one does not lie here, or asks for more observers than there are: whether and how it
-    /// answers cannot be told, so automation does nothing (*authority*).
+    /// This one is missing, or needs more observers than exist. It might apply, so automation does
+    /// nothing (*authority*).
     Unknown(PlaybookId),
 }
 
 impl Shelf {
-    /// A shelf of playbooks; of two with one id and digest either is the same file.
+    /// Creates a registry. Playbooks with the same id and digest are the same file.
     #[must_use]
     pub fn new(mut playbooks: Vec<Playbook>) -> Self {
         playbooks.sort_by(|a, b| a.id.cmp(&b.id).then(a.digest.cmp(&b.digest)));
@@ -80,16 +80,16 @@ impl Shelf {
         }
     }
 
-    /// The file that a proposal names, if it lies here.
+    /// Returns the playbook that a proposal names, if present.
     #[must_use]
     pub fn get(&self, id: &PlaybookId, digest: &Digest) -> Option<&Playbook> {
         self.playbooks.iter().find(|playbook| playbook.id == *id && playbook.digest == *digest)
     }
 
-    /// What the charter's playbooks say of a suspicion of a member.
+    /// Looks up the pinned playbook for a suspicion of a member.
     ///
-    /// One that automation begins goes before one that waits for people; among equals the first by
-    /// its id, so that agents with the same files choose the same.
+    /// Automatic playbooks come before those that wait for operators. Ties go to the lowest id, so
+    /// that agents with the same files agree.
     #[must_use]
     pub fn for_member(
         &self,
@@ -112,8 +112,8 @@ impl Shelf {
         }
     }
 
-    /// What the charter's playbooks say of trouble that an adapter found, and for which `kind` is the
-    /// remedy, since `since`.
+    /// Looks up the pinned playbook for a problem that an adapter has found since `since`, and that
+    /// `kind` remedies.
     #[must_use]
     pub fn for_finding(
         &self,
@@ -142,7 +142,7 @@ impl Shelf {
         )
     }
 
-    /// The kinds that answer what adapters find, by the charter's playbooks.
+    /// Returns the kinds with which the pinned playbooks answer adapters' findings.
     #[must_use]
     pub fn sought(&self, charter: &Charter, cluster: &ClusterId) -> BTreeSet<Kind> {
         let Some(line) = charter.cluster(cluster) else { return BTreeSet::new() };
@@ -152,7 +152,7 @@ impl Shelf {
         pinned.filter_map(|playbook| playbook.steps.first()).map(|step| step.kind).collect()
     }
 
-    /// The first playbook that the charter pins and that does not lie here.
+    /// Returns the first pinned playbook that is missing here.
     #[must_use]
     pub fn missing(&self, charter: &Charter) -> Option<PlaybookId> {
         let mut pinned = charter.playbook.iter();
@@ -180,7 +180,7 @@ impl Playbook {
         self.detect.signals.iter().filter(named)
     }
 
-    /// How its first step comes to be opened.
+    /// Returns how its first step is opened.
     #[must_use]
     pub fn beginning(&self) -> Beginning {
         let is_found = || {

@@ -1,4 +1,4 @@
-//! A playbook's file as it is written: every key that may stand in it, and no other.
+//! The playbook file's schema. Unknown keys are refused.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The ladder of a playbook's file: its steps, each checked where it stands.
+//! Parses and validates a playbook's steps.
 
 use quorate_attest::id::ParamKey;
 use quorate_attest::ladder::{ATTEMPTS_MAX, STEPS_MAX};
@@ -135,7 +135,7 @@ impl Paper<'_> {
         }
         let Some(after) = &step.after else {
             if let Some(first) = step.on.as_ref().and_then(|on| on.first()).filter(|_| at == 0) {
-                let why = Why::Unreadable("nothing stands above the first step".to_owned());
+                let why = Why::Unreadable("no step comes before the first step".to_owned());
                 return Err(self.refuse(&key("on"), first.span(), why));
             }
             return Ok((at.checked_sub(1), on));

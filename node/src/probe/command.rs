@@ -1,5 +1,5 @@
-//! The `command` probe: a program of the operator's says it. Exit code 0 is up, 1 is down, and
-//! anything else is no answer: it may work for others.
+//! The `command` probe runs an operator's program: exit code 0 is up, 1 is down, and anything else
+//! is unreachable.
 
 use std::path::Path;
 use std::process::Stdio;

@@ -1,9 +1,9 @@
-//! A fencing probe: an operator's program asks the device (power, hypervisor, switch port) whether a
-//! member is cut off.
+//! A fencing probe: an operator's program asks the device (power, hypervisor, switch port) whether
+//! a member is cut off.
 //!
-//! It says so by exit code 0 and by its answer on standard output, which has to stay the same for as
-//! long as it stays true, since its digest is what people vote on. Any other end, silence and no
-//! answer at all are no proof: *unreachable is not fenced*.
+//! The program confirms with exit code 0 and an answer on standard output. The answer must not
+//! change while it stays true, because operators vote on its digest. Any other exit, an empty
+//! answer or a timeout proves nothing: *unreachable is not fenced*.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -17,7 +17,7 @@ use super::command::Group;
 /// The longest answer.
 const ANSWER_BYTES_MAX: u64 = 65_536;
 
-/// How one member's fencing device is asked.
+/// The probe of one member's fencing device.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Fence {
     /// The member it cuts off.
@@ -27,7 +27,7 @@ pub struct Fence {
 }
 
 impl Fence {
-    /// Asks once; the digest of the answer if it says that the member is cut off.
+    /// Runs the probe, and returns the answer's digest if the member is fenced.
     pub async fn read(&self, deadline: Duration) -> Option<Digest> {
         quorate_proto::resolve::timeout(deadline, self.ask()).await.ok().flatten()
     }

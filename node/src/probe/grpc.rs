@@ -1,7 +1,6 @@
-//! The `grpc` probe: `grpc.health.v1` says that the service serves.
+//! The `grpc` probe, which calls `grpc.health.v1`.
 //!
-//! A word of the server about itself. It is good enough to notice that something is wrong, and never
-//! to prove that something is right.
+//! The server reports on itself, which can reveal a failure but never proves health.
 
 use std::time::Duration;
 

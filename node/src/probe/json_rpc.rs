@@ -1,4 +1,4 @@
-//! JSON-RPC 2.0 by POST: one call, and the probe that is made of it.
+//! JSON-RPC 2.0 calls over POST, and the `jsonrpc` probe.
 
 use serde_json::{Value, json};
 use thiserror::Error;

@@ -1,12 +1,13 @@
-//! Probes: how a member is asked whether it works. Each has a deadline; a hang is *unreachable*.
+//! Probes: health checks of a member. Each has a deadline; a hang is *unreachable*.
 //!
-//! The address says how: `tcp://host:port` (a connection is accepted), `http://host:port/path` (the
-//! answer is 2xx), `http://host:port/path#status=ok&database.ok=true` (and its JSON says so: a health
-//! page that is a constant says nothing), `grpc://host:port/service` (`grpc.health.v1` says serving),
-//! `jsonrpc://host:port/path#method` (the call has a result), `process:///path/to/pid-file` (the
-//! process of the file runs), `command:///path/to/program` (it says so by its exit code).
-//! `etcd://`, `inferadb://`, `redis://` and `postgres://host:port` (the server answers in its protocol).
-//! An `s` after the scheme selects TLS, except for `postgres`.
+//! The address selects the probe: `tcp://host:port` (a connection is accepted),
+//! `http://host:port/path` (the answer is 2xx), `http://host:port/path#status=ok&database.ok=true`
+//! (and its JSON says so: a health page that is a constant says nothing),
+//! `grpc://host:port/service` (`grpc.health.v1` says serving), `jsonrpc://host:port/path#method`
+//! (the call has a result), `process:///path/to/pid-file` (the process of the file runs),
+//! `command:///path/to/program` (it says so by its exit code). `etcd://`, `inferadb://`, `redis://`
+//! and `postgres://host:port` (the server answers in its protocol). An `s` after the scheme selects
+//! TLS, except for `postgres`.
 
 mod command;
 pub mod detect;
@@ -57,7 +58,7 @@ pub struct ProbeConfig {
     pub peers: Vec<(MemberId, Probe)>,
 }
 
-/// What a probe found.
+/// The result of a probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Reading {
     /// It works, or it is alive and turns the probe away (see [`Examination::warning`]).
@@ -69,7 +70,7 @@ pub enum Reading {
 }
 
 impl Reading {
-    /// The word of the signed fact `member <id> <word>`.
+    /// Returns the word of the signed fact `member <id> <word>`.
     #[must_use]
     pub const fn word(self) -> &'static str {
         match self {
@@ -108,18 +109,18 @@ impl Examination {
     }
 }
 
-/// Whether anybody is at a member's address, well or not: *down* may be a process that runs.
+/// Whether a process is at a member's address, healthy or not: a *down* member may be running.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Presence {
     /// A connection is accepted there; or the process or the program says that it works.
     Somebody,
     /// Its machine refuses connections there.
     Nobody,
-    /// Nobody said anything in time, or it is no address: it cannot be told.
+    /// No answer in time, or the probe has no address.
     Unknown,
 }
 
-/// How one member is probed.
+/// A health check of one member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Probe {
     /// A connection is accepted.
@@ -343,7 +344,8 @@ impl Probe {
         }
     }
 
-    /// Looks once whether anybody is there, whatever it would answer. Takes at most `deadline`, plus the name lookup.
+    /// Checks whether a process is there, healthy or not. Takes at most `deadline`, plus the name
+    /// lookup.
     pub async fn presence(&self, deadline: Duration) -> Presence {
         let each: Vec<_> =
             self.parts().into_iter().map(|one| one.presence_of_one(deadline)).collect();
@@ -472,7 +474,7 @@ mod tests {
         }
     }
 
-    /// T12: `/healthz` is a constant; what counts is what the status page says of the database.
+    /// `/healthz` is a constant; what counts is what the status page says of the database.
     #[tokio::test]
     async fn a_green_page_is_down_while_its_status_says_that_the_database_is() {
         let degraded = r#"{"status":"degraded","database":{"ok":false}}"#;

@@ -1,9 +1,9 @@
-//! Observations: what this agent saw, signed, to *every* coordinator.
+//! Observations: this agent's signed readings, sent to *every* coordinator.
 //!
-//! On every change, and every half freshness window while a proposal of the cluster is open or a
-//! member is suspected: a missing or stale fact refuses a decision, a coordinator that holds a fresher
-//! contradicting one does not cosign, and agreement needs fresh facts. While nothing is open, nobody
-//! suspected and nothing changes, nothing is sent.
+//! They are sent on every change, and every half freshness window while a proposal of the cluster
+//! is open or a member is suspected. A missing or stale fact blocks a decision, a coordinator with
+//! a fresher contradicting fact does not cosign, and agreement needs fresh facts. An idle agent
+//! sends nothing.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +19,8 @@ use crate::probe::Reading;
 /// The key of the fact `stopped <id> <digest>`: this agent keeps its member stopped under that hold.
 /// Without a digest, for its tombstone.
 pub const STOPPED_FACT: &str = "stopped";
-/// The key of the fact `released <id> <ms>`: nothing that it signed before is a stop any more, since then.
-/// It makes a withdrawal say something new, whatever else was seen, and so have it replicated.
+/// The key of the fact `released <id> <ms>`, which withdraws all earlier stops at that time. It
+/// makes a withdrawal differ from earlier observations, so that it is replicated.
 pub const RELEASED_FACT: &str = "released";
 /// The key of the fact `fenced <id> <digest>`: its fencing device says that it is cut off.
 pub const FENCED_FACT: &str = "fenced";
@@ -29,7 +29,7 @@ pub const PLACE_FACT: &str = "place";
 /// An upper bound for an observation's header and its facts `version` and `omitted`.
 const HEADER_BYTES: usize = 700;
 
-/// Whether anything rests on fresh facts.
+/// Whether anything depends on fresh facts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Attention {
     /// Nothing does: only changes are sent.
@@ -46,13 +46,13 @@ pub struct Observer {
 }
 
 impl Observer {
-    /// Nothing was sent yet.
+    /// Creates an observer that has sent nothing.
     #[must_use]
     pub fn new(freshness: Span) -> Self {
         Self { freshness, sent: None }
     }
 
-    /// Whether `facts` are to be sent now.
+    /// Returns whether `facts` are to be sent now.
     #[must_use]
     pub fn is_due(&self, facts: &[Fact], attention: Attention, now: LogTime) -> bool {
         let Some((sent, at)) = &self.sent else { return !facts.is_empty() };
@@ -61,13 +61,13 @@ impl Observer {
         !facts.is_empty() && (facts != sent.as_slice() || refresh)
     }
 
-    /// They have arrived somewhere.
+    /// Records that a coordinator has received `facts`.
     pub fn sent(&mut self, facts: Vec<Fact>, now: LogTime) {
         self.sent = Some((facts, now));
     }
 }
 
-/// The facts of fresh readings, in the order of the grammar.
+/// Returns the facts of fresh readings, in the order of the grammar.
 pub fn facts<'a>(
     readings: impl IntoIterator<Item = (&'a MemberId, Reading)>,
     (own, standstill): (&MemberId, Standstill),

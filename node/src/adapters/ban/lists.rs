@@ -1,4 +1,4 @@
-//! The lists of a server, and the witness made of them.
+//! A server's lists, and their witness.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! Whether others still get through, by a publication through the server.
+//! Checks with a control publication that a ban does not block others.
 
 use quorate_attest::agent_statement::Effect;
 

@@ -1,4 +1,4 @@
-//! What is asked of etcd, read once from the action's parameters.
+//! Parses an etcd action's parameters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -59,13 +59,13 @@ impl Act {
         }
         let name = action.target.as_str().strip_prefix("member:").ok_or_else(|| {
             let target = action.target.to_string();
-            PrepareRefused::TargetRefused { target, why: "it is no member:<name>".to_owned() }
+            PrepareRefused::TargetRefused { target, why: "expected member:<name>".to_owned() }
         })?;
         let name = name.to_owned();
         if action.kind == Kind::AddMember {
             let peer_url = required(action, "peer-url")?;
             if !peer_url.starts_with("http://") && !peer_url.starts_with("https://") {
-                return Err(refused(action, "peer-url", "it is no http(s)://host:port"));
+                return Err(refused(action, "peer-url", "expected http(s)://host:port"));
             }
             return Ok(Self::Add { name, peer_url });
         }
@@ -80,7 +80,7 @@ impl Act {
 fn declared(action: &Action) -> Result<Declared, PrepareRefused> {
     let method = required(action, "method")?;
     if method != METHOD {
-        let why = format!("{method} is no method of etcd's; there is {METHOD}");
+        let why = format!("{method} is not an etcd method; use {METHOD}");
         return Err(refused(action, "method", &why));
     }
     let named = |key: &str| -> BTreeSet<String> {
@@ -90,7 +90,7 @@ fn declared(action: &Action) -> Result<Declared, PrepareRefused> {
     let mut heights = BTreeMap::new();
     for param in action.params.iter().filter(|param| param.key.as_str() == "height") {
         let height = param.extra.as_ref().and_then(|word| word.as_str().parse().ok());
-        let height = height.ok_or_else(|| refused(action, "height", "it is no revision"))?;
+        let height = height.ok_or_else(|| refused(action, "height", "it is not a revision"))?;
         heights.insert(param.value.to_string(), height);
     }
     let bump = action.param(BUMP).map(|text| {

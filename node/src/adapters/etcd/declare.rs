@@ -1,13 +1,14 @@
-//! `declare-dead` by `force-new-cluster`: the one survivor starts alone, once.
+//! `declare-dead` by `force-new-cluster`: the one survivor starts as a single-node cluster, once.
 //!
 //! ```text
 //! every precondition holds ─► stop ─► forensic copy ─► the others are still silent
 //!     ─► one permission offered ─► start through the gate ─► it is the only voter and leads
 //!     ─► free space, bump the revision (if needed) ─► it holds the witness's keys and takes a write
 //! ```
-//! A crash between two of these steps repeats none: the executor probes, and a survivor that has not
-//! started by then never starts under this decision. A member that shows a sign of life during the
-//! copy ends the declaration, and the survivor starts normally.
+//!
+//! A crash between two of these steps repeats none: the executor probes, and a survivor that has
+//! not started by then never starts under this decision. A member that shows a sign of life during
+//! the copy ends the declaration, and the survivor starts normally.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
-//! What is measured of etcd: revision, keys, their hash, members, leader, term.
+//! Measures etcd: revision, keys, their hash, members, leader and term.
 //!
-//! Never the cluster id: two survivors that were both forced into clusters of their own show the same
-//! one. The hash is compared at one revision, and only between equal compactions.
+//! The cluster id is not used, because two survivors that were each forced into a new cluster share
+//! it. Hashes are compared at one revision, and only between equal compactions.
 
 use std::time::Duration;
 

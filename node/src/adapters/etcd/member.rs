@@ -1,9 +1,9 @@
-//! `add-member`, `remove-member` and `transfer-leader`: changes of a cluster that has a leader.
+//! `add-member`, `remove-member` and `transfer-leader`, on a cluster that has a leader.
 //!
-//! A new member comes as a learner and gets its vote when it has caught up: a voter that has not
-//! started yet would raise the quorum at once and count as dead in it. A learner that does not
-//! get that far is removed again, because etcd allows only one. Removals are judged by who
-//! answers now (`quorum-floor`), not by what etcd is ready to do.
+//! A new member joins as a learner and is promoted once it has caught up, because a voter that has
+//! not started would raise the quorum while counting as dead. A learner that fails to catch up is
+//! removed, because etcd allows only one. A removal is checked against the members that answer now
+//! (`quorum-floor`), not against what etcd would allow.
 
 use std::time::Duration;
 

@@ -2,14 +2,15 @@
 //! `transfer-leader`, for etcd 3.4 to 3.6. The gate's `readmit` passes a rejoin on to [`join`].
 //!
 //! Witness: revision, number of keys, their hash at that revision, members, leader, term; never the
-//! cluster id, which two survivors share. What etcd answers is never the verdict: members and keys
-//! are read before and after.
+//! cluster id, which two survivors share. etcd's reply is never the verdict: members and keys are
+//! read before and after.
 //!
 //! * [`config`]: the table. [`act`]: the action's parameters.
-//! * [`client`], [`measure`]: calls and their measurements. [`store`], [`bolt`]: the same from disk.
-//! * [`survivor`], [`declare`], [`repair`], [`intact`]: a declaration's checks, its start alone, the
-//!   work after it, and the comparison with the witness.
-//! * [`member`]: members come and go, and the leadership with them. [`roster`]: the calls for that.
+//! * [`client`], [`measure`]: calls and their measurements. [`store`], [`bolt`]: the same from
+//!   disk.
+//! * [`survivor`], [`declare`], [`repair`], [`intact`]: a declaration's checks, its single-node
+//!   start, the work after it, and the comparison with the witness.
+//! * [`member`]: membership and leadership changes. [`roster`]: their calls.
 
 mod act;
 mod bolt;
@@ -86,10 +87,11 @@ pub struct EtcdAdapter {
 }
 
 impl EtcdAdapter {
-    /// An adapter beside `member`; without a `supervisor` it declares nobody dead.
+    /// Creates the adapter for `member`. Without a `supervisor` it refuses `declare-dead`.
     ///
     /// # Errors
-    /// [`EtcdConfigInvalid`] if an address is none, or copies would lie among what is copied.
+    /// [`EtcdConfigInvalid`] if an address is invalid, or copies would be inside the data
+    /// directory.
     pub fn new(
         member: &str,
         config: EtcdConfig,
@@ -113,7 +115,7 @@ impl EtcdAdapter {
         };
         if config.forensic_dir.starts_with(&config.data_dir) {
             let value = config.forensic_dir.display().to_string();
-            let why = "it lies inside of data_dir".to_owned();
+            let why = "it is inside data_dir".to_owned();
             return Err(EtcdConfigInvalid { key: "forensic_dir", value, why });
         }
         let peers =

@@ -1,4 +1,4 @@
-//! Who answers the documents: a program, or a server by HTTP or JSON-RPC.
+//! Sends the documents to a program, or to a server over HTTP or JSON-RPC.
 
 use std::time::Duration;
 
@@ -38,9 +38,10 @@ impl Caller {
     pub(super) fn gap(&self) -> Option<String> {
         match self {
             Self::Program(_) => None,
-            Self::Http(_) | Self::JsonRpc(_) => {
-                Some("what the server has begun goes on after a deadline and an abandon".into())
-            }
+            Self::Http(_) | Self::JsonRpc(_) => Some(
+                "a request that the server has started continues after a deadline or an abandon"
+                    .into(),
+            ),
         }
     }
 

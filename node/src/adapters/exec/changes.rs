@@ -1,4 +1,4 @@
-//! What a program promises to change, named before the effect and kept with the witness in the journal.
+//! The signals that a program promises to change, journalled with the witness before the effect.
 
 use quorate_attest::agent_statement::Effect;
 

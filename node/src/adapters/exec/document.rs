@@ -1,4 +1,4 @@
-//! The documents, as they travel.
+//! The JSON documents.
 
 use std::collections::BTreeMap;
 use std::iter;

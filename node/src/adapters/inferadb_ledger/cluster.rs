@@ -1,7 +1,7 @@
-//! What all nodes of a ledger say: members, leader, and of each vault the height and the state root.
+//! Reads members, leader, and each vault's height and state root from all nodes of a ledger.
 //!
-//! Never `block_hash`, which differs between healthy replicas, never `GetVault.status`, which is a
-//! constant, and never one node alone: each states its own belief.
+//! `block_hash` differs between healthy replicas and `GetVault.status` is a constant, so neither is
+//! used. No single node is relied on, because each reports only its own view.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

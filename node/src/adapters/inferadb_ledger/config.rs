@@ -99,7 +99,7 @@ fn declare(
     let (data_dir, forensic_dir) = (site.path(&config.data_dir), site.path(&config.forensic_dir));
     if forensic_dir.starts_with(&data_dir) {
         let value = forensic_dir.display().to_string();
-        return Err(table.refuse("declare.forensic_dir", value, "it lies inside of data_dir"));
+        return Err(table.refuse("declare.forensic_dir", value, "it is inside data_dir"));
     }
     let Some(process) = site.process else {
         let value = data_dir.display().to_string();
@@ -111,8 +111,8 @@ fn declare(
     };
     if process.stop_grace_ms < STOP_GRACE_MS_MIN {
         let why = format!(
-            "the member's graceful stop may take 21 s: [member_process] stop_grace_ms is at least \
-             {STOP_GRACE_MS_MIN}"
+            "the member's graceful stop may take 21 s: [member_process] stop_grace_ms must be \
+                 at least {STOP_GRACE_MS_MIN}"
         );
         return Err(table.refuse("declare", process.stop_grace_ms.to_string(), why));
     }

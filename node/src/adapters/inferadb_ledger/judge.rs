@@ -1,4 +1,4 @@
-//! What the answers of all nodes amount to.
+//! Evaluates the answers of all nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 

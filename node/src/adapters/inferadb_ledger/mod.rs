@@ -1,4 +1,4 @@
-//! `inferadb-ledger`: membership and vault recovery of a ledger, believed by nobody's answer.
+//! `inferadb-ledger`: membership and vault recovery of a ledger, verified by measurement.
 //!
 //! | kind | target, parameters | call |
 //! |--|--|--|
@@ -8,9 +8,9 @@
 //! | `declare-dead` | see [`declare`] | start a seat; `LeaveCluster` of the dead |
 //! | `readmit` | `method join` | `LeaveCluster` of the old id, start, `JoinCluster` |
 //!
-//! `LeaveCluster` says success for ids that were never members, `RecoverVault` for a cluster of which
-//! one node was rebuilt, and health says HEALTHY with nothing in it. So the witness is what *all*
-//! nodes say of members, heights and state roots, and a vault that is gone afterwards is harm.
+//! `LeaveCluster` says success for ids that were never members, `RecoverVault` for a cluster of
+//! which one node was rebuilt, and health says HEALTHY with nothing in it. So the witness holds the
+//! members, heights and state roots of *all* nodes, and losing a vault is harmful.
 
 mod client;
 mod cluster;
@@ -80,7 +80,7 @@ fn wanted(action: &Action) -> Result<Wanted, PrepareRefused> {
         why: why.into(),
     };
     let text = |key: &str| action.param(key).ok_or_else(|| refused(key, "it is missing"));
-    let number = |key: &str| text(key)?.parse().map_err(|_| refused(key, "it is no number"));
+    let number = |key: &str| text(key)?.parse().map_err(|_| refused(key, "it is not a number"));
     if action.kind == Kind::RemoveMember {
         return Ok(Wanted::Remove {
             id: number("node-id")?,
@@ -275,8 +275,8 @@ impl Adapter for LedgerAdapter {
             kinds.push(Kind::RecoverVault);
         }
         let mut gaps = vec![
-            "GetVault.status, GetTip.block_hash, CheckIntegrity's chain_break and the quorum metric \
-             are no evidence"
+            "GetVault.status, GetTip.block_hash, CheckIntegrity's chain_break and the quorum \
+                 metric are not used as evidence"
                 .to_owned(),
             format!("where state roots differ, the first {COMPARED_MAX} entities and relationships of a vault are compared"),
             "a test write is made only for a new member, and only with a scratch vault".to_owned(),

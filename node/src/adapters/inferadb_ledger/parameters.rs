@@ -1,10 +1,10 @@
-//! What this adapter must be told.
+//! This adapter's parameters.
 
 use quorate_attest::remediation::Kind;
 
 use crate::action::{Parameter, Parameters};
 
-const NODE_ID: &str = "the node's number, as GetNodeInfo says it";
+const NODE_ID: &str = "the node's id, as reported by GetNodeInfo";
 const EACH_ID: &str =
     "each dead or fenced member and its node's number; by default found by address";
 
@@ -13,11 +13,7 @@ pub(in crate::adapters) const PARAMETERS: Parameters = Parameters {
     known: &[
         Parameter::required(Kind::AddMember, "node-id", NODE_ID),
         Parameter::required(Kind::AddMember, "address", "where the new node listens, host:port"),
-        Parameter::required(
-            Kind::DeclareDead,
-            "method",
-            "reseat, or exec with a procedure of yours",
-        ),
+        Parameter::required(Kind::DeclareDead, "method", "reseat, or exec with your own procedure"),
         Parameter::optional(Kind::DeclareDead, "node-id", EACH_ID).only_with("method", "reseat"),
         Parameter::optional(
             Kind::DeclareDead,

@@ -1,4 +1,5 @@
-//! `recover-vault`: the call clears what it recovers, so this is about which replica, and what is left.
+//! `recover-vault`. The call clears the replica that it recovers, so the choice of replica and the
+//! remaining data are checked.
 
 use std::path::PathBuf;
 

@@ -1,7 +1,6 @@
-//! What several Neo nodes say of one chain: heights, hashes, primaries, peers.
+//! Reads heights, hashes, primaries and peers from several Neo nodes.
 //!
-//! Heights and peers of several nodes, and nothing else, because no health page of a Neo node says
-//! whether it works: `/readyz` is green with no peers at all.
+//! Health pages are not used: `/readyz` is green on a node without peers.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};

@@ -1,4 +1,4 @@
-//! What has to hold before anything is restarted.
+//! The preconditions of a restart.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -208,7 +208,7 @@ impl NeoAdapter {
             why: why.into(),
         };
         let height = action.param(HEIGHT).ok_or_else(|| refused("it is missing"))?;
-        let height = height.parse().map_err(|_| refused("it is no height"))?;
+        let height = height.parse().map_err(|_| refused("it is not a height"))?;
         let mut conditions = self.stalled(chain, height);
         // Only the validator's own agent can know, and it is asked again before the effect.
         if self.is_own(action) {

@@ -1,13 +1,14 @@
 //! `neo`: a Neo N3 node and its validators, by JSON-RPC.
 //!
-//! * `force-view-change` (target `member:<validator>`, parameter `height`): no call forces a view
-//!   anywhere, and nothing here ever makes or signs a message. The stuck validator's own agent restarts
-//!   that validator's consensus, which a live majority must be there to answer.
+//! * `force-view-change` (target `member:<validator>`, parameter `height`): no RPC forces a view
+//!   change, and this adapter never creates or signs a message. The stuck validator's own agent
+//!   restarts that validator's consensus, which a live majority must be there to answer.
 //! * `restart`, as the process supervisor does it, effective only if the height grows too.
-//! * `reset-peers`: stop, move the peer store away, start; effective with peers and the network's height.
+//! * `reset-peers`: stop, move the peer store away, start; effective with peers and the network's
+//!   height.
 //!
-//! The only trace of a view is a finished block: (height − primary) mod N. So what is verified is that
-//! the height moved, and that no node has another block at the height of the witness.
+//! The only trace of a view is a finished block: (height − primary) mod N. So the adapter verifies
+//! that the height moved, and that no node has another block at the height of the witness.
 
 mod chain;
 mod conditions;
@@ -106,7 +107,8 @@ pub(super) fn build(
     let access = table.take_access(site)?;
     let config: NeoConfig = table.clone().read()?;
     let Some(process) = site.process else {
-        let why = "the node's process is not this agent's: add the table [member_process]";
+        let why =
+            "this agent does not supervise the node's process: add the table [member_process]";
         return Err(table.refuse("program", format!("{:?}", config.program), why));
     };
     let node = |node: NodeConfig| {
@@ -349,7 +351,7 @@ impl Adapter for NeoAdapter {
         let kinds = vec![Kind::ForceViewChange, Kind::ResetPeers, Kind::Restart];
         let gaps = vec![
             "no RPC shows a view or forces one: a view is seen only in a finished block".to_owned(),
-            "a stall is told by the time that the newest block carries".to_owned(),
+            "a stall is detected from the timestamp of the newest block".to_owned(),
             "only its log, or neo.committed, shows whether a validator has committed".to_owned(),
         ];
         Description { system: "neo n3".into(), judges: kinds.clone(), kinds, gaps }
@@ -412,7 +414,7 @@ impl Adapter for NeoAdapter {
         let node = self.nodes.iter().find(|node| Some(node.member.as_str()) == member);
         let Some(node) = node else { return Err(refused("no such node is configured")) };
         if action.kind == Kind::ForceViewChange && !node.validator {
-            return Err(refused("it is no validator"));
+            return Err(refused("it is not a validator"));
         }
         let preconditions = self.conditions(action, &chain, deadline.min(ask_within())).await?;
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })

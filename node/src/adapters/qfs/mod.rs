@@ -1,4 +1,4 @@
-//! `qfs`: a QFS storage engine, through the operator's small program that is attached to the live one.
+//! `qfs`: a QFS storage engine, through an operator's program that is attached to the live engine.
 //!
 //! The program gets one JSON object (`op`, `action`, `target`, `params`, and for an effect
 //! `proposal_id`, `token`, `deadline_ms`) and answers one. For `probe` that is the engine's state:
@@ -12,9 +12,10 @@
 //!  "replay": {"replayed": 9, "total": 9, "hash": "state hash", "differs_at": "first event"}}
 //! ```
 //!
-//! For `execute` and `rollback` it is `{"answer": .., "detail": ..}`. The program measures and acts; it
-//! judges nothing. The engine's own isolation moves no shard and its proofs are constants, so the
-//! verdict rests on the shard map, the eligible set and the content digests, compared here.
+//! For `execute` and `rollback` it is `{"answer": .., "detail": ..}`. The program measures and
+//! acts; the adapter decides the verdict. The engine's own isolation moves no shard and its proofs
+//! are constants, so the verdict rests on the shard map, the eligible set and the content digests,
+//! compared here.
 
 mod state;
 
@@ -251,7 +252,7 @@ impl Adapter for QfsAdapter {
         let gaps = vec![
             "the engine moves no shard: an isolated node holds its copies until they are redistributed"
                 .to_owned(),
-            "a storage proof is a constant and is not asked for".to_owned(),
+            "storage proofs are constants and are not requested".to_owned(),
             "status changes and unregistrations are in no log, so no replay shows them".to_owned(),
             "without a live engine behind the program every action is refused".to_owned(),
         ];

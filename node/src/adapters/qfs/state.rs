@@ -1,4 +1,4 @@
-//! The engine's state as the operator's program tells it, and what it may not lose.
+//! The engine's state as the operator's program reports it, and checks for data loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 

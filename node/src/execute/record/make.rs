@@ -1,4 +1,4 @@
-//! What goes into a record: the order, the outcome, the report that is about to be signed.
+//! Builds a record from the order, the outcome and the unsigned report.
 
 use quorate_attest::agent_statement::Report;
 use quorate_attest::history::History;

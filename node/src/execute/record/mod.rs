@@ -1,9 +1,8 @@
-//! The records of this agent: one JSON file of each decision it has carried out, below `evidence/` in
-//! its data directory.
+//! Execution records: one JSON file for each executed decision, in `evidence/` in the data
+//! directory.
 //!
-//! A record is on the disk, fsynced and read back, *before* the report that names its digest is
-//! signed: a report never names what is not there. One that cannot be written is left out of the
-//! report, which goes out all the same: the truth arrives and the slot is freed.
+//! A record is fsynced and read back *before* the report that names its digest is signed. If it
+//! cannot be written, the report is sent without it, so that the slot is still freed.
 //!
 //! ```text
 //! evidence/<cluster>/<number>-<kind>.json                the record
@@ -11,7 +10,7 @@
 //! evidence/<cluster>/….json.sent                         every coordinator has it; moves with it
 //! ```
 //!
-//! Nothing here is ever deleted or overwritten by the agent.
+//! The agent never deletes or overwrites a record.
 
 mod make;
 mod uploader;
@@ -37,23 +36,23 @@ const FOLDER: &str = "evidence";
 /// What follows the name of a record that every coordinator has.
 const SENT: &str = ".sent";
 
-/// Why a record is not on the disk.
+/// The reason why a record was not written.
 #[derive(Debug, Error)]
 pub enum RecordUnwritten {
-    /// A text that was measured or certified is not here any more.
-    #[error("{what} is not on this machine any more")]
+    /// A measured or certified text is no longer available.
+    #[error("{what} is no longer on this host")]
     Missing {
         /// Which one.
         what: &'static str,
     },
-    /// It is no record as others would read it.
+    /// The record is invalid.
     #[error(transparent)]
     Refused(#[from] RecordRefused),
     /// The disk: full, read-only, forbidden.
     #[error("{0}")]
     Disk(#[from] io::Error),
     /// The disk returned other bytes than were written.
-    #[error("it reads back differently")]
+    #[error("the record differs when read back")]
     Differs,
 }
 
@@ -66,7 +65,7 @@ pub struct Records {
 }
 
 impl Records {
-    /// The records in `data_dir`. Makes no file.
+    /// Refers to the records in `data_dir`, without creating a file.
     #[must_use]
     pub fn new(data_dir: &Path) -> Self {
         Self { folder: Arc::new(data_dir.join(FOLDER)), named: Arc::default() }
@@ -77,17 +76,17 @@ impl Records {
         self.folder.join(cluster.as_str())
     }
 
-    /// Where the record of a decision lies.
+    /// Returns the path of a decision's record.
     #[must_use]
     pub fn path(&self, cluster: &ClusterId, number: DecisionNumber, kind: Kind) -> PathBuf {
         self.folder(cluster).join(format!("{number}-{kind}.json"))
     }
 
-    /// Writes a record: file and directories fsynced, then read back and compared. A record of the
-    /// same name that says another, left by a crash or by another life of the log, is kept beside it.
+    /// Writes a record, fsyncs it and its directories, and reads it back. A different record of the
+    /// same name, left by a crash or another incarnation of the log, is kept beside it.
     ///
     /// # Errors
-    /// [`RecordUnwritten`]: nothing may name it.
+    /// [`RecordUnwritten`]; no report may name the record.
     pub fn write(&self, record: &Record) -> Result<Digest, RecordUnwritten> {
         let bytes = record.to_bytes()?;
         let path = self.path(&record.cluster, record.token.number, record.kind);
@@ -116,7 +115,7 @@ impl Records {
         }
     }
 
-    /// The record of a decision, if it is here and whole.
+    /// Returns a decision's record, if it exists and is intact.
     #[must_use]
     pub fn read(&self, cluster: &ClusterId, number: DecisionNumber, kind: Kind) -> Option<Record> {
         let read = file::read_optional(self.path(cluster, number, kind), RECORD_BYTES_MAX as u64);

@@ -1,8 +1,8 @@
-//! Carries records to every coordinator, until each has them. Reports do not wait for it.
+//! Uploads records to every coordinator. Reports do not wait for this.
 //!
-//! What is pending is on the disk: a record without its `.sent` beside it, named by the durable
-//! report of its decision. So nothing is forgotten at a restart, and what was delivered and not yet
-//! marked is handed over once more, which changes nothing: a coordinator keeps it by its digest.
+//! A record is pending if its decision's durable report names it and it has no `.sent` file, so a
+//! restart loses nothing. Uploading twice is harmless, because coordinators store records by
+//! digest.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -31,7 +31,7 @@ const AGAIN_MIN: Duration = Duration::from_millis(500);
 /// The longest it waits.
 const AGAIN_MAX: Duration = Duration::from_secs(60);
 
-/// Hands records over. One task owns it.
+/// The uploader of records. One task owns it.
 #[derive(Debug)]
 pub struct Courier {
     name: KeyName,
@@ -45,7 +45,7 @@ pub struct Courier {
     said: BTreeSet<(PathBuf, u64)>,
 }
 
-/// Why the courier stops: the agent does.
+/// The reason why the uploader stopped.
 #[derive(Debug, Error)]
 pub enum CourierHalt {
     /// The journal is closed.
@@ -62,7 +62,7 @@ struct Pending {
 }
 
 impl Courier {
-    /// A courier of these records.
+    /// Creates an uploader of these records.
     #[must_use]
     pub fn new(
         name: KeyName,
@@ -84,7 +84,7 @@ impl Courier {
         let paths = match listed.map_err(io::Error::other).and_then(|listed| listed) {
             Ok(paths) => paths,
             Err(why) => {
-                tracing::warn!(%why, "the records cannot be listed");
+                tracing::warn!(%why, "cannot list the execution records");
                 return Ok(Round::SomePending);
             }
         };
@@ -111,7 +111,7 @@ impl Courier {
             Ok(record) => Some(Pending { path, digest: Digest::of(&bytes), record, bytes }),
             Err(why) => {
                 if self.said.insert((path.clone(), 0)) {
-                    tracing::warn!(path = %path.display(), %why, "no record: it is not handed in");
+                    tracing::warn!(path = %path.display(), %why, "invalid execution record; not uploading it");
                 }
                 None
             }
@@ -154,8 +154,7 @@ impl Courier {
                     all = false;
                 }
                 Err(Asked::Declined(why)) => {
-                    tracing::warn!(path = %path.display(), coordinator = id, %why, "it does not take \
-                        this record; the agent offers it again when it is started anew");
+                    tracing::warn!(path = %path.display(), coordinator = id, %why, "coordinator refused the record; the agent uploads it again after a restart");
                     self.answered.insert((digest, id));
                     self.refused.insert(digest);
                 }
@@ -173,7 +172,7 @@ impl Courier {
                 Ok(()) => self.answered.retain(|(of, _)| *of != digest),
                 // It is handed in once more after a restart, which changes nothing.
                 Err(why) => {
-                    tracing::warn!(path = %path.display(), %why, "it is not marked as sent");
+                    tracing::warn!(path = %path.display(), %why, "cannot mark the record as sent");
                 }
             }
         }
@@ -182,12 +181,12 @@ impl Courier {
 
     fn say_waits(&mut self, path: &Path, id: u64, why: &dyn fmt::Display) {
         if self.said.insert((path.to_owned(), id)) {
-            tracing::warn!(path = %path.display(), coordinator = id, %why, "a record waits");
+            tracing::warn!(path = %path.display(), coordinator = id, %why, "record upload failed; will retry");
         }
     }
 }
 
-/// Carries until `stop`.
+/// Uploads records until `stop`.
 ///
 /// # Errors
 /// [`CourierHalt`] if the journal is closed.

@@ -1,9 +1,9 @@
-//! What stops the own member, and sees that it stopped (*dead-stays-dead*).
+//! Stops the agent's member and confirms the stop (*dead-stays-dead*).
 //!
-//! That it cannot be found is never taken for *stopped*: a wrong, missing or old pid file and an inactive
-//! unit say nothing of a process that somebody else has started. What is said was seen: this agent saw
-//! it run and end, or its machine refuses connections at its probe's address. Whoever accepts one there,
-//! well or not, runs.
+//! A member that cannot be found does not count as stopped: a wrong, missing or stale pid file, or
+//! an inactive unit, says nothing about a process started by other means. A stop is confirmed if
+//! this agent saw the process run and end, or if the probe's address refuses connections. If that
+//! address accepts one, the member is running, healthy or not.
 
 use std::fmt;
 use std::sync::Arc;
@@ -21,18 +21,18 @@ const LOOK: Duration = Duration::from_secs(1);
 /// How long somebody else, systemd for one, may take to stop it.
 const STOP: Duration = Duration::from_secs(100);
 
-/// By what a member is stopped.
+/// The means of stopping a member.
 #[derive(Debug, Clone)]
 pub enum Means {
     /// Its process: `[member_process]`.
     Process(Supervisor),
-    /// What restarts it, if that can stop it too: `[adapter.systemd] unit`.
+    /// The adapter that restarts it, if that can also stop it: `[adapter.systemd] unit`.
     Adapter(Arc<dyn Adapter>),
     /// Nothing.
     None,
 }
 
-/// Stops the own member, and knows whether that was seen.
+/// Stops this agent's member, and tracks whether the stop was confirmed.
 pub struct Brake {
     member: MemberId,
     means: Means,
@@ -57,38 +57,41 @@ impl fmt::Debug for Brake {
 }
 
 impl Brake {
-    /// A brake that was not used yet. Without a probe nobody contradicts a pid file, or confirms it.
+    /// Creates a brake. Without a probe, a pid file is neither confirmed nor contradicted.
     #[must_use]
     pub fn new(member: MemberId, means: Means, probe: Option<Probe>) -> Self {
         Self { member, means, probe, known: Mutex::default() }
     }
 
-    /// Whether anything here could stop the member.
+    /// Returns whether this agent has a means of stopping the member.
     #[must_use]
     pub const fn is_there(&self) -> bool {
         !matches!(self.means, Means::None)
     }
 
-    /// It is to stand still: it is stopped if it runs. Whether it was seen to stand still.
+    /// Stops the member if it is running, and returns whether the stop is confirmed.
     pub async fn stands_still(&self) -> bool {
         let mut known = self.known.lock().await;
         match self.stop().await {
             Halted::Stopped => known.stopped = true,
             Halted::Runs(why) => {
                 known.stopped = false;
-                self.complain(&mut known, format!("it is to stand still and runs: {why}"));
+                self.complain(
+                    &mut known,
+                    format!("the member must be stopped but is running: {why}"),
+                );
             }
             // What was seen to stop and is only not found any more was seen to stop.
             Halted::Ended(_) | Halted::Unknown(_) if known.stopped => {}
             Halted::Ended(why) | Halted::Unknown(why) => {
-                let why = format!("it is to stand still, and nobody says that it stopped: {why}");
+                let why = format!("the member must be stopped, and its stop is unconfirmed: {why}");
                 self.complain(&mut known, why);
             }
         }
         known.stopped
     }
 
-    /// It may run again: what was seen before says nothing any more.
+    /// Discards the confirmation, because the member may run again.
     pub async fn let_go(&self) {
         *self.known.lock().await = Known::default();
     }
@@ -110,9 +113,9 @@ impl Brake {
         };
         match (halted, at_its_address) {
             (Halted::Runs(why), _) => Halted::Runs(why),
-            (_, Presence::Somebody) => {
-                Halted::Runs("its process is not found, and somebody is at its address".to_owned())
-            }
+            (_, Presence::Somebody) => Halted::Runs(
+                "its process was not found, but its address accepts connections".to_owned(),
+            ),
             (Halted::Ended(_), Presence::Nobody) => Halted::Stopped,
             (halted, Presence::Nobody | Presence::Unknown) => halted,
         }
@@ -121,18 +124,18 @@ impl Brake {
     async fn stop_process(&self, supervisor: &Supervisor) -> Halted {
         match supervisor.look() {
             Found::Running(running) => {
-                tracing::warn!(member = %self.member, "it is to stand still and runs: it is stopped");
+                tracing::warn!(member = %self.member, "the member must be stopped but is running; stopping it");
                 match supervisor.stop(running).await {
                     Ok(()) if supervisor.find().is_none() => Halted::Stopped,
-                    Ok(()) => Halted::Runs("another process of it runs".to_owned()),
+                    Ok(()) => Halted::Runs("another process of the member is running".to_owned()),
                     Err(failure) => Halted::Runs(failure.to_string()),
                 }
             }
             Found::Ended => {
                 let file = supervisor.config().pid_file.display();
                 Halted::Ended(format!(
-                    "the process of {file} has ended, and this agent has not seen it end: where \
-                     `probe.address` refuses connections, that would say that it has stopped"
+                    "the process of {file} has ended, but this agent has not seen it end; a \
+                         `probe.address` that refuses connections would confirm the stop"
                 ))
             }
             Found::Unknown => {

@@ -1,4 +1,4 @@
-//! Keeping the own member stopped: for its tombstone, or because a person holds it.
+//! Keeps the agent's member stopped while it is tombstoned or held by an operator.
 
 mod brake;
 
@@ -16,7 +16,7 @@ use crate::host::hold::{Hold, Stage, Standstill, Told, enough, readmission};
 use crate::journal::{Journal, JournalClosed, JournalFault, JournalHandle};
 use crate::log::trust::View;
 
-/// Why the stopper stops: the journal failed.
+/// The reason why the stopper stopped.
 #[derive(Debug, thiserror::Error)]
 pub enum StopperHalt {
     /// The journal failed.
@@ -27,26 +27,26 @@ pub enum StopperHalt {
     Closed(#[from] JournalClosed),
 }
 
-/// Stops the own member, and says so.
+/// Stops this agent's member and publishes its state.
 pub struct Stopper {
     /// The guarded cluster.
     pub cluster: ClusterId,
     /// The member.
     pub member: MemberId,
-    /// What stops it.
+    /// The means of stopping it.
     pub brake: Brake,
-    /// Where `gate.held` lies.
+    /// The directory of `gate.held`.
     pub data_dir: PathBuf,
     /// The journal, which has the hold.
     pub journal: JournalHandle,
-    /// Tells the watchman, which signs the fact.
+    /// Notifies the monitor, which signs the fact.
     pub standstill: watch::Sender<Standstill>,
-    /// What the coordinators have heard of it.
+    /// The fact's delivery to the coordinators.
     pub told: watch::Receiver<Option<Told>>,
 }
 
 impl Stopper {
-    /// Looks once; answers whether a hold keeps this agent from beginning anything.
+    /// Checks once, and returns whether a hold keeps this agent from starting actions.
     ///
     /// # Errors
     /// [`StopperHalt`] if the journal fails.
@@ -176,7 +176,7 @@ impl Stopper {
         if !self.try_file("removed", removed) {
             return Ok(false);
         }
-        tracing::warn!(member = %hold.member, "its hold is released");
+        tracing::warn!(member = %hold.member, "the member's hold is released");
         self.say(Standstill::Free);
         Ok(true)
     }

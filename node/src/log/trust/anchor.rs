@@ -1,4 +1,4 @@
-//! The anchor: the charter an agent was enrolled with, by what names it.
+//! The trust anchor: the identity of the charter with which the agent was enrolled.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{CharterId, Origin};
@@ -6,7 +6,7 @@ use quorate_attest::number::Epoch;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 
-/// What a pinned charter is known by.
+/// The identity of a pinned charter.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Anchor {
     /// Its origin.
@@ -18,7 +18,7 @@ pub struct Anchor {
 }
 
 impl Anchor {
-    /// The anchor of the charter file an agent was enrolled with.
+    /// Returns the anchor of the charter file an agent was enrolled with.
     #[must_use]
     pub fn of(charter: &Signed<Charter>) -> Self {
         let charter = &charter.statement;

@@ -1,12 +1,12 @@
-//! A head in doubt: k coordinators signed it, but what was sent under it does not lead to it.
+//! A head in doubt: k coordinators signed it, but the leaves sent with it do not lead to it.
 //!
-//! Either the one that sent the leaves lies, or the log has two sides. Until it is known which,
-//! nothing starts. It is known when a consistency proof shows that the head follows from what is
-//! believed, or when the belief has grown over it: the same root, or an alarm. A head that nobody
-//! accounts for in time is an alarm too; both heads are the evidence (*log-append-only*).
+//! Either the sender is Byzantine or the log has forked, and no action starts until that is
+//! resolved. It is resolved by a consistency proof from the verified head, or when the verified log
+//! reaches its size with the same root. Another root, or no proof in time, raises an alarm with
+//! both heads as evidence (*log-append-only*).
 //!
-//! A restart clears no doubt: both heads are in the journal before anybody is answered, and only the
-//! coordinators' account takes them out. An alarm ends with a new journal that an operator enrols.
+//! Both heads are journalled first, so a doubt survives restarts. An alarm ends only when an
+//! operator enrols a new journal.
 
 use quorate_attest::head::CosignedHead;
 use quorate_attest::history::History;
@@ -21,8 +21,8 @@ use super::{Alarm, Trust, TrustRefused, latest, verify};
 pub(super) const ACCOUNT_WITHIN: Span = Span::from_secs(60);
 
 /// What ends a doubt, for the log.
-const UNTIL_ACCOUNTED: &str = "nothing starts until a coordinator shows that it follows from what is \
-                               believed; after a minute it is an alarm";
+const UNTIL_ACCOUNTED: &str = "no action starts until a coordinator proves it consistent with the verified log; after a \
+     minute this becomes an alarm";
 
 /// A cosigned head that does not follow from what was sent, beside the head that was believed.
 #[derive(Debug, Clone)]
@@ -32,7 +32,7 @@ pub(super) struct Doubt {
     pub(super) since: LogTime,
 }
 
-/// What a consistency proof has to lead from and to: what is believed, and the head in doubt.
+/// The sizes of the verified head and the head in doubt, which a consistency proof must connect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Doubted {
     /// The smaller size.
@@ -42,25 +42,24 @@ pub struct Doubted {
 }
 
 impl Trust {
-    /// The sizes to ask a consistency proof for, while a head is in doubt.
+    /// Returns the sizes to ask a consistency proof for, while a head is in doubt.
     #[must_use]
     pub fn doubted(&self) -> Option<Doubted> {
         let (doubted, believed) = (self.doubt.as_ref()?.head.size, self.size());
         Some(Doubted { from: believed.min(doubted), to: believed.max(doubted) })
     }
 
-    /// The two heads of a doubt, to be written down before anybody is answered.
+    /// Returns the two heads of a doubt, which must be journalled before any reply.
     #[must_use]
     pub fn in_doubt(&self) -> Option<&[Vec<u8>; 2]> {
         self.doubt.as_ref().map(|doubt| doubt.alarm.heads())
     }
 
-    /// Takes up a doubt from before a restart. The coordinators have their whole time to account for
-    /// it again: nobody asked them while this agent was down.
+    /// Restores a doubt from before a restart, with a new full deadline for the proof.
     #[must_use]
     pub fn doubting(mut self, heads: [Vec<u8>; 2], now: LogTime) -> Self {
         let alarm = Alarm::new(heads);
-        tracing::error!(%alarm, "still in doubt since before the restart; {}", UNTIL_ACCOUNTED);
+        tracing::error!(%alarm, "a cosigned head from before the restart is still unproven; {}", UNTIL_ACCOUNTED);
         match CosignedHead::parse(&alarm.heads()[1]) {
             Ok(head) => {
                 let (size, root) = (head.checkpoint.size, head.checkpoint.root);
@@ -72,8 +71,8 @@ impl Trust {
         self
     }
 
-    /// Takes a consistency proof between the believed head and the head in doubt. One that holds
-    /// ends the doubt, whoever sent it; one that does not says nothing, because anybody can make it.
+    /// Applies a consistency proof between the verified head and the head in doubt. A valid proof
+    /// from any sender ends the doubt. An invalid one is ignored, because anyone can make one.
     pub fn account(&mut self, proof: &[Hash]) {
         let (Some(doubt), Some(believed)) = (&self.doubt, &self.believed) else { return };
         let believed = believed.history.head();
@@ -88,7 +87,7 @@ impl Trust {
         }
     }
 
-    /// Makes an alarm of a doubt that was not accounted for in time.
+    /// Turns a doubt that is past its deadline into an alarm.
     ///
     /// # Errors
     /// [`TrustRefused::Alarm`], once.
@@ -109,7 +108,7 @@ impl Trust {
             return;
         }
         let alarm = Alarm::new([believed.head.to_bytes(), head.to_bytes()]);
-        tracing::error!(%alarm, "a cosigned head is not accounted for; {}", UNTIL_ACCOUNTED);
+        tracing::error!(%alarm, "a cosigned head does not match the leaves sent with it; {}", UNTIL_ACCOUNTED);
         let (size, root) = (head.checkpoint.size, head.checkpoint.root);
         self.doubt = Some(Doubt { alarm, head: Head { size, root }, since: now });
     }

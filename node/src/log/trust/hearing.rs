@@ -1,7 +1,8 @@
-//! Whether enough coordinators have shown this process their newest head.
+//! Tracks whether enough coordinators have sent their newest head to this process.
 //!
-//! Every later certificate has k cosignatures, so one of any `enough` coordinators knew of it when it was
-//! heard. One alone may have slept as long as this machine has, with as old a clock (*dead-stays-dead*).
+//! Every later certificate has k cosignatures, so one of any `enough` coordinators knew of it when
+//! it answered. A single one may have been down as long as this host, with an equally old clock
+//! (*dead-stays-dead*).
 
 use std::collections::BTreeSet;
 

@@ -1,20 +1,20 @@
-//! Trust: what must hold before this agent believes anything a coordinator says.
+//! Verifies the log that the coordinators send.
 //!
-//! The agent pins a charter. It tails the log from every coordinator, judges each leaf by
-//! `attest::History`, which is the only code that does, and believes a leaf once a head of exactly
-//! that size is cosigned by the threshold of the charter in force there. Nothing is done on the
-//! word of one coordinator, and nothing on a leaf that is not below a verified head.
+//! The agent pins a charter and tails the log from every coordinator. `attest::History` validates
+//! each leaf. A leaf is accepted once a head of exactly that size is cosigned by the threshold of
+//! the charter in force there. The agent never acts on one coordinator's assertion, or on a leaf
+//! that no verified head covers.
 //!
-//! * Two heads of one size with two roots, both properly cosigned, are a split view: alarm, both
-//!   are kept, and this agent starts nothing any more (*log-append-only*).
-//! * A properly cosigned head that the leaves under it do not lead to is in doubt: it is kept, and
-//!   nothing starts until it is shown to follow from what is believed, or becomes an alarm.
-//! * A coordinator whose leaves do not hold, or do not give the cosigned root, is left; the others
-//!   go on.
-//! * Charters and incarnations are leaves: epochs are walked one by one by the leaves themselves,
-//!   and where the log reaches the pinned epoch its charter must be the pinned one.
+//! * Two validly cosigned heads of one size with different roots are a split view. Both are kept,
+//!   an alarm is raised, and the agent starts no more actions (*log-append-only*).
+//! * A validly cosigned head that its leaves do not lead to is in doubt. It is kept, and nothing
+//!   starts until it is proven consistent or becomes an alarm.
+//! * A coordinator whose leaves are invalid or do not give the cosigned root is dropped; the others
+//!   continue.
+//! * Charters and incarnations are leaves, so epochs advance one by one. At the pinned epoch the
+//!   log's charter must be the pinned one.
 //!
-//! No IO here: bytes and *now* in, progress or a refusal out.
+//! This module does no I/O; the time is an input.
 
 mod amendments;
 mod anchor;
@@ -53,10 +53,10 @@ use crate::journal::Pinned;
 /// Sizes whose roots are remembered to compare late heads with.
 const ROOTS_MAX: usize = 4_096;
 
-/// What newly believed leaves say besides what the history holds.
+/// The news in a verified update, besides the history itself.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Advance {
-    /// Evidence leaves: digest of the leaf, and whose key it speaks against.
+    /// Evidence leaves: the leaf's digest, and the accused key.
     pub evidence: Vec<(Digest, VerifierKey)>,
     /// Whether the history grew or only became fresher.
     pub grew: Growth,
@@ -65,16 +65,16 @@ pub struct Advance {
 /// Whether the history grew.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum Growth {
-    /// Nothing new is believed.
+    /// Nothing new was verified.
     #[default]
     None,
-    /// The same size, cosigned later, or said by enough coordinators to be their newest.
+    /// The same size, but cosigned later, or reported by enough coordinators as their newest.
     Fresher,
     /// More leaves.
     Larger,
 }
 
-/// The trust of one agent. One task owns it.
+/// An agent's log verifier. One task owns it.
 #[derive(Debug)]
 pub struct Trust {
     anchor: Anchor,
@@ -96,7 +96,7 @@ pub(super) struct Believed {
 }
 
 impl Trust {
-    /// Nothing is believed but the anchor.
+    /// Creates a verifier that trusts only the anchor.
     #[must_use]
     pub fn new(anchor: Anchor) -> Self {
         Self {
@@ -111,11 +111,10 @@ impl Trust {
         }
     }
 
-    /// Takes up what was pinned before a restart. It was verified before it was written, and is
-    /// verified again now but for its age.
+    /// Restores the state pinned before a restart, and verifies it again except for its age.
     ///
     /// # Errors
-    /// [`TrustRefused`] if the pinned head is not what it was.
+    /// [`TrustRefused`] if the pinned head fails verification.
     pub fn resume(anchor: Anchor, pinned: &Pinned) -> Result<Self, TrustRefused> {
         const OWN: u64 = 0;
         let head = CosignedHead::parse(&pinned.head).map_err(|source| refused_head(OWN, source))?;
@@ -138,20 +137,20 @@ impl Trust {
         Ok(trust)
     }
 
-    /// Takes up an alarm from before a restart: nothing is started.
+    /// Restores an alarm from before a restart, which blocks all actions.
     #[must_use]
     pub fn alarmed(mut self, heads: [Vec<u8>; 2]) -> Self {
         self.alarm = Some(Alarm::new(heads));
         self
     }
 
-    /// How many leaves are believed: where a watch starts.
+    /// Returns the number of verified leaves, where a watch starts.
     #[must_use]
     pub fn size(&self) -> TreeSize {
         self.believed.as_ref().map_or(TreeSize::MIN, |believed| believed.history.size())
     }
 
-    /// What is believed, for everybody else in this agent. A doubt stops what an alarm stops.
+    /// Returns the verified state. A doubt blocks the same actions as an alarm.
     #[must_use]
     pub fn view(&self) -> View {
         let doubted = || self.doubt.as_ref().map(|doubt| doubt.alarm.clone());
@@ -159,13 +158,13 @@ impl Trust {
         View::new(self.believed.as_ref(), alarm, self.hearing.is_enough(), &self.amendments)
     }
 
-    /// What to write down, if anything is believed.
+    /// Returns the state to journal, if any is verified.
     #[must_use]
     pub fn pinned(&self) -> Option<Pinned> {
         self.view().pinned()
     }
 
-    /// A coordinator begins to send, from the size that is believed now.
+    /// Starts a coordinator's stream at the verified size.
     pub fn begin(&mut self, source: u64) {
         self.sources.insert(source, Source::new(self.size()));
     }
@@ -173,7 +172,7 @@ impl Trust {
     /// Takes the next leaf of a coordinator.
     ///
     /// # Errors
-    /// [`TrustRefused`]; the caller leaves that coordinator and begins again.
+    /// [`TrustRefused`]; the caller drops that coordinator's stream and reconnects.
     pub fn leaf(
         &mut self,
         source: u64,

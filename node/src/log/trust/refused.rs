@@ -1,4 +1,4 @@
-//! Why something a coordinator sent is not believed.
+//! The reasons for which a coordinator's log update fails verification.
 
 use quorate_attest::head::{HeadPolicyError, HeadRefused};
 use quorate_attest::history::LeafRefused;
@@ -9,7 +9,7 @@ use thiserror::Error;
 
 use super::Alarm;
 
-/// Why something a coordinator sent is not believed. What was believed before stays.
+/// The reason why a coordinator's update failed verification. The verified state is unchanged.
 #[derive(Debug, Error)]
 pub enum TrustRefused {
     /// A leaf breaks a rule of the log.
@@ -17,7 +17,7 @@ pub enum TrustRefused {
     Leaf {
         /// Its index.
         index: LeafIndex,
-        /// Who sent it.
+        /// The sender.
         source_id: u64,
         /// The rule.
         source: Box<LeafRefused>,
@@ -25,7 +25,7 @@ pub enum TrustRefused {
     /// A leaf is missing before it.
     #[error("coordinator {source_id} sent leaf {found} where {expected} comes next")]
     Gap {
-        /// Who sent it.
+        /// The sender.
         source_id: u64,
         /// The next one.
         expected: u64,
@@ -35,17 +35,17 @@ pub enum TrustRefused {
     /// Too many leaves above the newest head.
     #[error("coordinator {source_id} sent {bytes} bytes of leaves that no head covers")]
     Uncovered {
-        /// Who sent them.
+        /// The sender.
         source_id: u64,
         /// How many.
         bytes: usize,
     },
     /// A head cannot be read or is not cosigned by enough.
-    #[error("a head of coordinator {source_id} is not believed: {source}")]
+    #[error("a head from coordinator {source_id} failed verification: {source}")]
     Head {
-        /// Who sent it.
+        /// The sender.
         source_id: u64,
-        /// Why.
+        /// The cause.
         source: Box<HeadRefused>,
     },
     /// The leaves sent do not give the head's root.
@@ -53,18 +53,18 @@ pub enum TrustRefused {
         "coordinator {source_id} sent leaves with root {found} under a head with root {signed}"
     )]
     Root {
-        /// Who sent them.
+        /// The sender.
         source_id: u64,
         /// Of the leaves.
         found: Hash,
         /// Of the head.
         signed: Hash,
     },
-    /// The keys of the charter in force cannot judge a head.
-    #[error("the charter in force cannot judge heads: {0}")]
+    /// The keys of the charter in force cannot verify a head.
+    #[error("cannot verify heads with the charter in force: {0}")]
     Policy(#[from] HeadPolicyError),
     /// The log's charter of the pinned epoch is another one.
-    #[error("the log has charter {found} in epoch {epoch}, pinned is {pinned}")]
+    #[error("the log has charter {found} in epoch {epoch}, but {pinned} is pinned")]
     OtherCharter {
         /// The epoch.
         epoch: Epoch,
@@ -74,7 +74,7 @@ pub enum TrustRefused {
         pinned: CharterId,
     },
     /// The log is of another network.
-    #[error("the log is {found}, pinned is {pinned}")]
+    #[error("the log is {found}, but {pinned} is pinned")]
     OtherOrigin {
         /// In the log.
         found: Origin,

@@ -1,5 +1,4 @@
-//! One coordinator as a source: the leaves it sent above what is believed, and the head they are
-//! judged up to.
+//! The unverified leaves from one coordinator, and the head up to which they are validated.
 
 use std::collections::VecDeque;
 

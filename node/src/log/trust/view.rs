@@ -1,4 +1,4 @@
-//! The view: what the verified log says now of one order, one member, one moment (steps 8 and 10).
+//! The view: queries of the verified log about an order or a member (steps 8 and 10).
 
 use std::fmt;
 use std::sync::Arc;
@@ -20,7 +20,8 @@ use crate::journal::{Entry, Pinned};
 /// The rule that operators can lift for one proposal.
 const PAUSE_RULE: &str = "pause";
 
-/// Two cosigned heads contradict each other. This agent starts nothing until a person has looked.
+/// Two cosigned heads contradict each other. This agent starts nothing until an operator
+/// intervenes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Alarm {
     heads: [Vec<u8>; 2],
@@ -33,7 +34,7 @@ impl Alarm {
         Self { heads }
     }
 
-    /// The two heads: evidence against whoever signed both.
+    /// Returns the two heads: evidence against whoever signed both.
     #[must_use]
     pub fn heads(&self) -> &[Vec<u8>; 2] {
         &self.heads
@@ -56,7 +57,7 @@ impl fmt::Display for Alarm {
     }
 }
 
-/// What the verified log says of a decision now.
+/// A decision's status in the verified log.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Standing {
     /// It holds its cluster's slot and this agent's answer is awaited.
@@ -80,11 +81,11 @@ pub enum Standing {
     OtherLeaf,
     /// The log contradicts itself.
     SplitView,
-    /// Nothing is believed yet.
+    /// No head is verified yet.
     NothingKnown,
 }
 
-/// What is believed now. Cheap to clone.
+/// A snapshot of the verified log. Cheap to clone.
 #[derive(Debug, Clone, Default)]
 pub struct View {
     history: Option<Arc<History>>,
@@ -135,7 +136,7 @@ impl View {
         judge_outdated_since(history, certificate, |leaf| self.amendments.certified(leaf), now)
     }
 
-    /// What the believed leaves determine.
+    /// Returns the history of the verified leaves.
     #[must_use]
     pub fn history(&self) -> Option<&History> {
         self.history.as_deref()
@@ -146,37 +147,37 @@ impl View {
         &self.bans
     }
 
-    /// The newest head.
+    /// Returns the newest head.
     #[must_use]
     pub fn head(&self) -> Option<&VerifiedHead> {
         self.head.as_deref()
     }
 
-    /// The newest head, exact bytes.
+    /// Returns the newest head, exact bytes.
     #[must_use]
     pub fn note(&self) -> Option<&[u8]> {
         self.note.as_deref()
     }
 
-    /// Whether enough coordinators have shown this process what their newest head is.
+    /// Returns whether enough coordinators have sent their newest head to this process.
     #[must_use]
     pub fn is_heard(&self) -> bool {
         self.is_heard
     }
 
-    /// The contradiction, if there is one.
+    /// Returns the contradiction, if there is one.
     #[must_use]
     pub fn alarm(&self) -> Option<&Alarm> {
         self.alarm.as_deref()
     }
 
-    /// The decision in the slot of `cluster`, if `agent` has to answer for it.
+    /// Returns the decision in the slot of `cluster`, if `agent` has to answer for it.
     #[must_use]
     pub fn order_for(&self, cluster: &ClusterId, agent: &KeyName) -> Option<&Slot> {
         self.slot(cluster).filter(|slot| slot.awaited.contains(agent))
     }
 
-    /// Whether k coordinators cosigned the newest head within the charter's maximal age.
+    /// Returns whether k coordinators cosigned the newest head within the charter's maximal age.
     #[must_use]
     pub fn is_fresh(&self, now: LogTime) -> bool {
         let (Some(history), Some(head)) = (&self.history, &self.head) else { return false };
@@ -188,7 +189,7 @@ impl View {
         self.history().zip(self.head()).is_some_and(|(log, head)| is_dated_ahead(log, head, now))
     }
 
-    /// Whether a decision may still be *started* now, by the log.
+    /// Returns whether the log still lets a decision *start*.
     #[must_use]
     pub fn standing(
         &self,
@@ -226,7 +227,7 @@ impl View {
         }
     }
 
-    /// Whether a decision still holds its slot, whatever may start now.
+    /// Returns whether a decision still holds its slot, whatever may start now.
     #[must_use]
     pub fn held(&self, order: &Ordered<'_>, agent: &KeyName) -> Standing {
         if self.alarm.is_some() {
@@ -255,7 +256,7 @@ impl View {
     }
 }
 
-/// What a decision is known by.
+/// The identity of a decision.
 #[derive(Debug, Clone)]
 pub struct Ordered<'a> {
     /// Its cluster.

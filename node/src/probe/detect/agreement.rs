@@ -7,14 +7,14 @@ use quorate_attest::log_time::{LogTime, Span};
 
 use crate::probe::Reading;
 
-/// What another agent has signed about a member.
+/// Another agent's signed fact about a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PeerFact {
     /// The agent.
     pub agent: KeyName,
     /// The member.
     pub member: MemberId,
-    /// What it saw.
+    /// Its reading.
     pub reading: Reading,
     /// When, by its clock.
     pub observed: LogTime,
@@ -28,7 +28,7 @@ pub struct Agreement {
 }
 
 impl Agreement {
-    /// Takes a fact; an older one than is held changes nothing.
+    /// Stores a fact, unless a newer one is held.
     pub fn take(&mut self, fact: PeerFact) {
         let heard = self.heard.entry(fact.agent.clone()).or_insert(fact.observed);
         *heard = fact.observed.max(*heard);
@@ -46,7 +46,7 @@ impl Agreement {
         }
     }
 
-    /// How many agents other than `own` say, freshly, that `member` does not work.
+    /// Counts the agents other than `own` whose fresh facts say that `member` does not work.
     #[must_use]
     pub fn against(
         &self,
@@ -58,7 +58,7 @@ impl Agreement {
         self.fresh(member, own, now, freshness).filter(|reading| *reading != Reading::Up).count()
     }
 
-    /// How many say, freshly, that it works.
+    /// Counts those whose fresh facts say that it works.
     #[must_use]
     pub fn for_it(&self, member: &MemberId, own: &KeyName, now: LogTime, freshness: Span) -> usize {
         self.fresh(member, own, now, freshness).filter(|reading| *reading == Reading::Up).count()

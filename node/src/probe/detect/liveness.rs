@@ -1,4 +1,4 @@
-//! Liveness: so many failed probes in a row, each fresh, make a suspicion; one success ends it.
+//! Liveness: a run of fresh, failed probes raises a suspicion; one success clears it.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use quorate_attest::log_time::{LogTime, Span};
 use super::Suspicion;
 use crate::probe::Reading;
 
-/// When failures become a suspicion.
+/// The thresholds for a suspicion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
     /// Failures in a row.
@@ -17,14 +17,14 @@ pub struct Settings {
     pub freshness: Span,
 }
 
-/// What is believed of one member now.
+/// A member's current health, as this agent sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum MemberView {
     /// It answered the newest, fresh probe.
     Up,
     /// It failed, but not often enough to be suspected.
     Failing {
-        /// What the newest probe found.
+        /// The newest reading.
         reading: Reading,
         /// How many in a row.
         failures: u32,
@@ -51,7 +51,7 @@ pub struct Liveness {
 }
 
 impl Liveness {
-    /// Nothing is known yet.
+    /// Creates a tracker without readings.
     #[must_use]
     pub fn new(settings: Settings) -> Self {
         Self { settings, members: BTreeMap::new() }
@@ -59,8 +59,8 @@ impl Liveness {
 
     /// Takes a reading. Returns whether it differs from the one before.
     ///
-    /// A run of failures does not span a gap: after a time without fresh readings it starts again,
-    /// so that a frozen agent does not wake up full of suspicion.
+    /// A gap without fresh readings resets the run of failures, so that an agent that was paused
+    /// does not suspect members when it resumes.
     pub fn observe(&mut self, member: &MemberId, reading: Reading, now: LogTime) -> Change {
         let before = self.members.get(member).copied();
         let fresh = before.filter(|record| now.since(record.seen) <= self.settings.freshness);
@@ -79,7 +79,7 @@ impl Liveness {
         }
     }
 
-    /// What is believed of `member` now.
+    /// Returns the current health of `member`.
     #[must_use]
     pub fn view(&self, member: &MemberId, now: LogTime) -> MemberView {
         let Some(record) = self.members.get(member) else { return MemberView::NotKnown };
@@ -106,7 +106,7 @@ impl Liveness {
         self.members.values_mut().flat_map(|record| [&mut record.seen, &mut record.since])
     }
 
-    /// All suspicions now.
+    /// Returns all suspicions now.
     pub fn suspicions(&self, now: LogTime) -> Vec<Suspicion> {
         self.members
             .keys()
@@ -117,7 +117,7 @@ impl Liveness {
             .collect()
     }
 
-    /// The fresh readings, for the signed facts.
+    /// Returns the fresh readings, for the signed facts.
     pub fn readings(&self, now: LogTime) -> impl Iterator<Item = (&MemberId, Reading)> {
         self.members
             .iter()

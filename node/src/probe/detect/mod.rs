@@ -1,9 +1,8 @@
-//! Detection: (observation, now) → suspicion. No IO, no clock, no randomness.
+//! Failure detection, without I/O, clock or randomness.
 //!
-//! A suspicion is this agent's belief and is never signed. It becomes an act only by agreement: a
-//! proposal is opened when other agents' signed facts say the same, and carried out when enough
-//! validators voted for it. Silence is doubted first: an agent that cannot see most of its peers
-//! takes *itself* for cut off (`partition-not-death`).
+//! A suspicion is local and is never signed. A proposal is opened only when other agents' signed
+//! facts agree, and executed only when enough validators vote for it. An agent that cannot reach
+//! most of its peers assumes that it is partitioned itself (`partition-not-death`).
 
 mod agreement;
 mod liveness;
@@ -18,7 +17,7 @@ use quorate_attest::log_time::LogTime;
 
 use crate::probe::Reading;
 
-/// This agent's belief that a member does not work.
+/// This agent's suspicion that a member does not work.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Suspicion {
     /// The member.

@@ -1,8 +1,8 @@
-//! Partition is not death: whoever cannot reach most of its peers doubts itself.
+//! Detects whether this agent is partitioned from most of its peers.
 
 use crate::probe::Reading;
 
-/// What an agent believes of its own place.
+/// An agent's own connectivity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Surroundings {
     /// It reaches enough of the other members to judge one of them.
@@ -11,10 +11,10 @@ pub enum Surroundings {
     CutOff,
 }
 
-/// Judges from the readings of the *other* members, the suspected one left out.
+/// Assesses connectivity from the readings of the *other* members, without the suspected one.
 ///
-/// A machine that refuses a connection was reached, so *down* counts as reached. With nobody else
-/// to look at there is nothing that speaks against this agent's own network.
+/// A host that refuses a connection was reached, so *down* counts as reached. Without other members
+/// the agent counts as connected.
 pub fn surroundings(others: impl IntoIterator<Item = Reading>) -> Surroundings {
     let (mut reached, mut silent) = (0_usize, 0_usize);
     for reading in others {

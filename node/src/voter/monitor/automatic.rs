@@ -1,5 +1,5 @@
-//! Proposals that this agent opens by itself, from a suspicion that others share: the attempt that
-//! the pinned playbook has next, or a plain `restart` where no pinned playbook is about it.
+//! Opens proposals for suspicions that other agents share: the pinned playbook's next attempt, or a
+//! plain `restart` if no pinned playbook applies.
 
 use std::sync::Arc;
 
@@ -55,8 +55,8 @@ impl Watchman {
             return;
         }
         if let Some(playbook) = &missing {
-            let what = "the charter pins a playbook that is not among the files of `playbooks`: \
-                        what it may answer, this agent opens nothing for";
+            let what = "the charter pins a playbook that is missing from `playbooks`; this agent opens \
+                 no proposal for anything that it might cover";
             tracing::warn!(%playbook, what);
         }
         beliefs.missing = missing;

@@ -1,4 +1,4 @@
-//! Votes: what the own evidence says of each open proposal, and the signature under it.
+//! Evaluates each open proposal against this agent's own evidence, and signs the vote.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! What the adapters of this agent find by themselves, as long as a pinned playbook answers it: a stall,
-//! a proven forger. The first agent opens the playbook's step; whoever votes measures anew.
+//! Polls the adapters for problems that a pinned playbook answers, such as a stall or a proven
+//! forger. The first agent opens the playbook's step; each voter measures again.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

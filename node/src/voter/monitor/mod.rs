@@ -1,8 +1,8 @@
-//! The watchman: one task that owns what this agent believes of the members, and acts on it by
-//! signed words alone: observations, votes, and proposals to restart.
+//! The health monitor: one task that tracks the members' health and signs observations, votes and
+//! proposals.
 //!
-//! It waits neither for the network nor for an adapter: each call runs beside it and comes back as a
-//! `News`. So a dead coordinator or a system that hangs delays one answer, not the next probe.
+//! It never blocks on the network or an adapter: each call runs concurrently and returns as `News`.
+//! A dead coordinator or a hung system therefore does not delay the next probe.
 
 mod abstain;
 mod automatic;
@@ -43,7 +43,7 @@ use crate::playbook::Shelf;
 use crate::probe::Reading;
 use crate::probe::detect::{Agreement, Change, Liveness, PeerFact, Settings};
 
-/// Everything the watchman needs.
+/// The health monitor and voter.
 pub struct Watchman {
     /// Key name of this agent.
     pub name: KeyName,
@@ -57,23 +57,23 @@ pub struct Watchman {
     pub guard: Guard,
     /// The journal: observation numbers and evidence.
     pub journal: JournalHandle,
-    /// What this agent can do, and judge.
+    /// This agent's adapters.
     pub adapters: Adapters,
     /// The coordinators.
     pub quorum: Arc<dyn Quorum>,
-    /// What the verified log says.
+    /// The view of the verified log.
     pub view: watch::Receiver<View>,
     /// Whether the own member is kept stopped.
     pub standstill: watch::Receiver<Standstill>,
-    /// Whom a fencing device says to be cut off now.
+    /// The members that a fencing device reports as fenced.
     pub fenced: watch::Receiver<BTreeMap<MemberId, Digest>>,
-    /// What the coordinators have heard of that.
+    /// The delivery of the stop state to the coordinators.
     pub told: watch::Sender<Option<Told>>,
-    /// Now.
+    /// The clock.
     pub clock: Clock,
     /// When failures become a suspicion.
     pub settings: Settings,
-    /// How often it looks around.
+    /// The interval between checks.
     pub interval: Duration,
     /// The playbooks it has.
     pub shelf: Shelf,
@@ -81,18 +81,18 @@ pub struct Watchman {
     pub automation: Automation,
 }
 
-/// What a probe has found, and when: it counts from then on, however long it was on its way.
+/// A probe's result. Its age counts from `at`, not from its delivery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Seen {
     /// The member.
     pub member: MemberId,
-    /// What was found.
+    /// The reading.
     pub reading: Reading,
     /// When.
     pub at: LogTime,
 }
 
-/// The watchman must stop: the journal failed.
+/// The monitor must stop: the journal failed.
 #[derive(Debug, thiserror::Error)]
 pub enum WatchmanHalt {
     /// The journal failed.
@@ -193,7 +193,7 @@ enum Asking {
 }
 
 impl Watchman {
-    /// Watches until `stop`. `readings` come from the probes.
+    /// Monitors until `stop`. `readings` come from the probes.
     ///
     /// # Errors
     /// [`WatchmanHalt`] if the journal fails.

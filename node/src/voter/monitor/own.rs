@@ -1,4 +1,5 @@
-//! What this agent says of its own member's standstill and of fencing devices, and who has heard it.
+//! Publishes facts about this agent's stopped member and about fencing devices, and tracks their
+//! delivery.
 
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::log_time::LogTime;

@@ -1,4 +1,4 @@
-//! What an adapter has to see before this observer votes for a ban: the evidence itself.
+//! The adapter's check of the evidence for a ban.
 
 use std::time::Duration;
 

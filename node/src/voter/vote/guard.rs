@@ -40,7 +40,7 @@ pub const GUARD_DIR: &str = "QUORATE_GUARD_DIR";
 /// The first word of the question whose text is an approved declaration.
 const DECLARATION: &str = "declaration";
 
-/// Why a text is not signed.
+/// The reason why a statement is not signed.
 #[derive(Debug, Error)]
 pub enum GuardError {
     /// Another text was signed for this question. The first one is kept and shown.
@@ -51,7 +51,7 @@ pub enum GuardError {
         /// The text signed before.
         before: String,
     },
-    /// A line is not what was written: nobody can say what this key has signed.
+    /// A line is corrupt, so what this key has signed is unknown.
     #[error("line {line} of the vote guard {path} is damaged; {}", start_anew(path))]
     Damaged {
         /// The file.
@@ -64,7 +64,7 @@ pub enum GuardError {
     Disk {
         /// The file.
         path: PathBuf,
-        /// Why.
+        /// The cause.
         source: io::Error,
     },
     /// This key approved a declaration that lists the member, and it may have been decided.
@@ -91,7 +91,7 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// The guard beside the key file `key`: `<key>.guard`.
+    /// Returns the guard beside the key file `key`: `<key>.guard`.
     #[must_use]
     pub fn beside(key: &Path) -> Self {
         Self { key: key.to_owned(), own: None, sync: File::sync_all }

@@ -1,8 +1,8 @@
-//! What this observer votes: from its own evidence only, whoever opened the proposal.
+//! Decides this observer's vote, from its own evidence only.
 //!
-//! It approves exactly if its own plan is the proposal's and the kind's preconditions hold by its
-//! own fresh measurement. Otherwise it abstains, and looks again while the proposal is open: a
-//! reject could not be taken back once its own probes agree.
+//! It approves exactly if it computes the proposal's plan and its own fresh measurement meets the
+//! kind's preconditions. Otherwise it abstains and checks again while the proposal is open, because
+//! a rejection could not be withdrawn once its probes agree.
 
 use quorate_attest::history::{History, judge_proposal};
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
@@ -23,7 +23,7 @@ use crate::probe::detect::{
 };
 use crate::voter::executors::can_perform;
 
-/// Why this observer does not approve, now or at all.
+/// The reason why this observer does not approve, now or at all.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Abstains {
     /// No probe can judge it: the electorate is the operators.
@@ -33,12 +33,12 @@ pub enum Abstains {
         kind: Kind,
     },
     /// It is not in the proposal's electorate.
-    #[error("this observer has no voice in it")]
+    #[error("this observer has no vote on it")]
     NoVoice,
     /// Past its expiry.
     #[error("it expired")]
     Expired,
-    /// Not of the charter in force, or its executors are none.
+    /// It violates the charter in force, or its executors are invalid.
     #[error("{why}")]
     NotInForce {
         /// The rule.
@@ -58,14 +58,14 @@ pub enum Abstains {
     NotSuspected {
         /// The target.
         target: String,
-        /// What is believed of it.
+        /// Its health, as this agent sees it.
         view: String,
     },
     /// This agent may be the one that is cut off.
     #[error("most other members are silent too: this agent may be cut off itself")]
     CutOff,
-    /// It is not what the pinned playbook has next.
-    #[error("it is not what the playbook has next: {why}")]
+    /// It is not the pinned playbook's next attempt.
+    #[error("it is not the playbook's next attempt: {why}")]
     NotDue {
         /// What was computed here.
         why: String,
@@ -84,7 +84,7 @@ pub enum Abstains {
     },
 }
 
-/// What a judgement needs besides the proposal.
+/// The inputs for evaluating a proposal.
 #[derive(Debug)]
 pub struct Bench<'a> {
     /// The verified log.
@@ -95,17 +95,17 @@ pub struct Bench<'a> {
     pub cluster: &'a ClusterId,
     /// Its own readings.
     pub liveness: &'a Liveness,
-    /// What the others have signed.
+    /// Other agents' signed facts.
     pub agreement: &'a Agreement,
     /// How old a fact may be and still count.
     pub freshness: Span,
     /// The playbooks it has.
     pub shelf: &'a Shelf,
-    /// Now.
+    /// The current time.
     pub now: LogTime,
 }
 
-/// How far probes alone can judge.
+/// The verdict that probes alone allow.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Ballot {
     /// Approve.
@@ -119,7 +119,7 @@ pub enum Ballot {
 }
 
 impl Bench<'_> {
-    /// Judges one proposal.
+    /// Evaluates one proposal.
     ///
     /// # Errors
     /// [`Abstains`]; the first reason.
@@ -193,7 +193,7 @@ impl Bench<'_> {
                     not_due(format!("{} answers this", answer.playbook.id))
                 }
                 Lookup::Unknown(pinned) if automatic => {
-                    not_due(format!("{pinned} may answer this, and cannot be followed here"))
+                    not_due(format!("{pinned} may cover this, but this agent cannot follow it"))
                 }
                 Lookup::Answered(_) | Lookup::Unknown(_) | Lookup::Unanswered => Ok(()),
             };

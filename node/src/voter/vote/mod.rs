@@ -1,4 +1,4 @@
-//! Votes of this agent: from its own evidence only, and never two texts for one question.
+//! This agent's votes: based on its own evidence, and signed once for each question.
 
 mod abstention;
 mod ban;

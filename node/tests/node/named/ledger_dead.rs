@@ -148,9 +148,11 @@ async fn a_procedure_is_judged_by_the_same_witness_whatever_it_says() {
 async fn single_is_no_method_and_the_refusal_says_why() {
     let ruin = Ruin::new(RESTS).await;
     let adapter = ruin.beside("n1", &Permits::default(), "");
-    for (method, word) in
-        [("single", "ignored"), ("restore", "restore-backup"), ("force-new-cluster", "no method")]
-    {
+    for (method, word) in [
+        ("single", "ignored"),
+        ("restore", "restore-backup"),
+        ("force-new-cluster", "not a ledger method"),
+    ] {
         let action =
             ruin.action(|param| Some(param.replace("method reseat", &format!("method {method}"))));
         let refused = try_prepare(&*adapter, &action).await.expect_err("no method");
@@ -329,7 +331,7 @@ async fn it_says_what_it_does_and_what_it_cannot_show() {
     let ruin = Ruin::new(RESTS).await;
     let said = ruin.beside("n1", &Permits::default(), "").describe();
     assert!(said.kinds.contains(&Kind::DeclareDead) && said.judges.contains(&Kind::DeclareDead));
-    for gap in ["version A only", "procedure", "answers nobody"] {
+    for gap in ["version A only", "procedure", "does not answer"] {
         assert!(said.gaps.iter().any(|one| one.contains(gap)), "{gap}: {:?}", said.gaps);
     }
 }

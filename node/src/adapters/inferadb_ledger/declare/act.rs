@@ -1,4 +1,4 @@
-//! What a declaration asks of a ledger, read from the action's parameters.
+//! Parses a ledger declaration's parameters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,7 +62,7 @@ impl Declared {
         if let Method::Reseat(seat) = &declared.method
             && !declared.dead.contains(&seat.member)
         {
-            return Err(refused(action, "member", "it is none of the dead"));
+            return Err(refused(action, "member", "it is not among the dead members"));
         }
         Ok(declared)
     }
@@ -110,10 +110,9 @@ impl Declared {
     }
 }
 
-/// Why `method` is none, and what to take instead. T3 and T4 are here.
+/// Explains why `method` is refused, and what to use instead.
 fn no_method(method: &str) -> String {
-    let instead =
-        "take `--param method=reseat`, or `--param method=exec` with a procedure of yours";
+    let instead = "use `--param method=reseat`, or `--param method=exec` with your own procedure";
     match method {
         "single" => format!(
             "`--single` would lose the data: it needs a restart, and version A empties its state at \
@@ -121,10 +120,10 @@ fn no_method(method: &str) -> String {
              starts an empty ledger that health calls HEALTHY. Leave the survivor running and {instead}"
         ),
         "restore" => format!(
-            "a restore is a decision of its own (`quorate proposal create restore-backup`), which \
-             this adapter does not carry out; {instead}"
+            "a restore is a separate decision (`quorate proposal create restore-backup`), \
+                 which this adapter does not execute; {instead}"
         ),
-        other => format!("{other} is no method of a ledger's; {instead}"),
+        other => format!("{other} is not a ledger method; {instead}"),
     }
 }
 
@@ -132,14 +131,14 @@ fn ids(action: &Action) -> Result<BTreeMap<String, u64>, PrepareRefused> {
     let mut ids = BTreeMap::new();
     for param in action.params.iter().filter(|param| param.key.as_str() == "node-id") {
         let id = param.extra.as_ref().and_then(|word| word.as_str().parse().ok());
-        let id = id.ok_or_else(|| refused(action, "node-id", "it is no <member> <number>"))?;
+        let id = id.ok_or_else(|| refused(action, "node-id", "expected <member> <number>"))?;
         if ids.insert(param.value.to_string(), id).is_some() {
-            return Err(refused(action, "node-id", "one member has two"));
+            return Err(refused(action, "node-id", "one member has two node ids"));
         }
     }
     let distinct: BTreeSet<u64> = ids.values().copied().collect();
     if distinct.len() != ids.len() {
-        return Err(refused(action, "node-id", "two members have one"));
+        return Err(refused(action, "node-id", "two members have the same node id"));
     }
     Ok(ids)
 }
@@ -151,7 +150,7 @@ fn heights(action: &Action) -> Result<BTreeMap<(String, Vault), u64>, PrepareRef
             let (vault, height) = word.as_str().split_once(':')?;
             Some((parse(vault)?, height.parse().ok()?))
         });
-        let why = "it is no <member> <organization>/<vault>:<height>";
+        let why = "expected <member> <organization>/<vault>:<height>";
         let (vault, height) = read.ok_or_else(|| refused(action, "height", why))?;
         heights.insert((param.value.to_string(), vault), height);
     }

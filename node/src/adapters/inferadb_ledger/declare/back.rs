@@ -1,9 +1,8 @@
-//! The way back of a declaration: each part is taken back, and measured, by itself.
+//! Rolls back a declaration, and verifies each part separately.
 //!
-//! The survivor of a reseat was not touched, and is not touched now. Any other member is left stopped:
-//! whether it starts is for people to say. What is measured is the
-//! process and the disk, never what the action is to bring about: a survivor that runs whole was not
-//! taken back, and nobody is asked for a write.
+//! The survivor of a reseat is never touched. Any other member is left stopped for operators to
+//! start. Verification looks at the process and the disk, not at the action's goal: a healthy
+//! running survivor has not been rolled back, and no test write is made.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! What must hold before anything of a declaration is done; asked again right before the effect.
+//! A declaration's preconditions, checked again right before the effect.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,7 +1,7 @@
-//! What is measured for a declaration: what all nodes say, and what survivor and seat hold.
+//! Measures all nodes, and the data of the survivor and the seat.
 //!
-//! A survivor without a leader still answers reads. Of `CheckIntegrity` the set of issues counts, never
-//! the word "healthy"; `chain_break` is said of every block of a healthy ledger.
+//! A survivor without a leader still answers reads. Only the set of issues from `CheckIntegrity`
+//! counts, not the word "healthy"; it reports `chain_break` for every block of a healthy ledger.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

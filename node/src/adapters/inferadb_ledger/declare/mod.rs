@@ -7,17 +7,18 @@
 //!     ─► start through the gate ─► the two have a leader ─► LeaveCluster of every other dead id
 //!     ─► nothing is lost, the same data on both, a new write readable on both
 //! ```
-//! A reseat never stops the survivor, not even to roll back: version A empties its state at every start.
-//! No ledger starts alone. An empty voter under a dead member's id gives the survivor its majority,
-//! which is safe only because the decision declares that member's disk gone for ever: the voter has
-//! forgotten its votes. So the seat is part of the voted text, a re-admission of that id on that
-//! host in that empty directory, and its part is an execution of its own: the agent on the seat's
-//! host is the second executor of the one decision. The gate could have filled the directory
-//! instead, but a gate has no claim, no `started`, no witness and no verdict. The order of the two
-//! parts is the log's and not a clock's: the seat's agent starts after the leaf that says that the
-//! survivor is whole (`execute`), so there is nothing between the two to go wrong.
 //!
-//! Whatever crashes, no part is repeated: an executor that finds `started` measures.
+//! A reseat never stops the survivor, not even to roll back: version A empties its state at every
+//! start. A ledger never starts as a single-node cluster. An empty voter under a dead member's id
+//! gives the survivor its majority, which is safe only because the decision declares that member's
+//! disk gone for ever: the voter has forgotten its votes. So the seat is part of the voted text, a
+//! re-admission of that id on that host in that empty directory, and its part is an execution of
+//! its own: the agent on the seat's host is the second executor of the one decision. The gate could
+//! have filled the directory instead, but a gate has no claim, no `started`, no witness and no
+//! verdict. The log orders the two parts: the seat's agent starts after the leaf that reports the
+//! survivor intact (`execute`).
+//!
+//! No part is repeated after a crash: an executor that finds `started` only measures.
 //!
 //! | param | |
 //! |--|--|
@@ -27,8 +28,8 @@
 //! | `node-id <member> <id>` | of a dead or fenced member that is not found by its address |
 //! | `height <member> <organization>/<vault>:<height>` | the last that was witnessed; what a dead one has above the survivor is the declared loss |
 //!
-//! [`act`]: what is asked. [`measure`], [`verdict`]: witness and difference. [`conditions`] before;
-//! [`survivor`], [`seat`]: the two parts. [`write`]: the test write. [`back`]: the way back.
+//! [`act`]: parameters. [`measure`], [`verdict`]: witness and difference. [`conditions`] before;
+//! [`survivor`], [`seat`]: the two parts. [`write`]: the test write. [`back`]: rollback.
 
 mod act;
 mod back;
@@ -119,8 +120,10 @@ impl Declare {
         let mut gaps = vec![
             "reseat works at version A only, where survivor and seat are most of the voters"
                 .to_owned(),
-            "a survivor that answers nobody leaves no witness, and is not declared".to_owned(),
-            "a start past the gate is not seen: the member's unit must start it through the gate"
+            "a survivor that does not answer yields no witness, so the declaration is refused"
+                .to_owned(),
+            "a start that bypasses the gate is not detected: the member's unit must start it \
+                 through the gate"
                 .to_owned(),
         ];
         if self.samples.is_empty() {

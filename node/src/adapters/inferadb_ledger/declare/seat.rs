@@ -1,7 +1,7 @@
-//! The seat's part: an empty voter under a dead member's id, and the others' ids taken out.
+//! The seat's part: starts an empty voter under a dead member's id and removes the other dead ids.
 //!
-//! The directory is marked under its re-admission before anything else is in it, so that the gate
-//! tells it from the old disk, which is refused for ever (*dead-stays-dead*).
+//! The directory is marked with its readmission while still empty, so that the gate can distinguish
+//! it from the old disk, which it refuses for ever (*dead-stays-dead*).
 
 use std::fs::{self, File};
 use std::io::{self, Write as _};

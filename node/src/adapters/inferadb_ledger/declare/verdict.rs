@@ -1,4 +1,4 @@
-//! What a declaration came to: each executor measures its own part against its own witness.
+//! Verifies a declaration: each executor measures its own part against its own witness.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! The test write: a ledger that answers reads may take none.
+//! The test write, because a ledger that answers reads may still reject writes.
 
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::Digest;
