@@ -40,11 +40,11 @@ use crate::adapters::AdapterConfigError;
 use crate::config::Config;
 use crate::execute::Executor;
 use crate::execute::preflight::Preflighter;
-use crate::execute::record::{self, Courier, Records};
+use crate::execute::record::{self, Records, Uploader};
 use crate::execute::report::Reporter;
 use crate::execute::work::Worker;
 use crate::gate::stopper::Stopper;
-use crate::gate::{Desk, Gatekeeper, Holding, Who};
+use crate::gate::{Gatekeeper, GatekeeperContext, Holding, Who};
 use crate::host::clock::Clock;
 use crate::host::hold::Standstill;
 use crate::journal::{Journal, JournalFault, JournalHandle, Owner};
@@ -204,8 +204,12 @@ impl Agent {
             member: config.member.clone(),
             agent: config.name.clone(),
         };
-        let desk =
-            Desk { who, journal: journal.clone(), permits: permits.clone(), clock: clock.clone() };
+        let context = GatekeeperContext {
+            who,
+            journal: journal.clone(),
+            permits: permits.clone(),
+            clock: clock.clone(),
+        };
         let (says, standstill) = watch::channel(Standstill::default());
         let (tells, told) = watch::channel(None);
         let stopper = stopper(&config, &adapters, &journal, says, told.clone());
@@ -216,7 +220,7 @@ impl Agent {
             can_hold: can_hold(&config, &stopper.brake),
         };
         checks::files(&config, &parts::guard(&config, &signer), holding.can_hold)?;
-        let gate = Gatekeeper::bind(desk, config.data_dir.clone(), view.clone())
+        let gate = Gatekeeper::bind(context, config.data_dir.clone(), view.clone())
             .map_err(|source| AgentError::Gate { path: config.data_dir.clone(), source })?
             .holding(Some(holding));
 
@@ -246,13 +250,13 @@ impl Agent {
         let records = Records::new(&config.data_dir);
         let shared = Shared { signer, journal, adapters, quorum, view, clock, permits, records };
         running.work(shared.executor(&config, nonce), stopper, link);
-        let watchman = {
+        let monitor = {
             let fenced = running.fences(&config);
             offline.start(&mut running, &shared, fenced.clone());
-            shared.watchman(config, shelf, standstill, tells, fenced)
+            shared.monitor(config, shelf, standstill, tells, fenced)
         };
         let stop = running.stop.clone();
-        running.spawn("watchman", async move { watchman.run(readings, stop).await.map_err(text) });
+        running.spawn("monitor", async move { monitor.run(readings, stop).await.map_err(text) });
         Ok(running)
     }
 }
@@ -382,7 +386,7 @@ impl Running {
             Arc::clone(&executor.quorum),
             executor.view.clone(),
         );
-        let courier = Courier::new(
+        let uploader = Uploader::new(
             executor.name.clone(),
             executor.records.clone(),
             executor.journal.clone(),
@@ -391,7 +395,7 @@ impl Running {
         let (done, wake) = mpsc::channel(1);
         let worker = Worker { executor, stopper, done };
         let stop = self.stop.clone();
-        self.spawn("courier", async move { record::carry(courier, stop).await.map_err(text) });
+        self.spawn("uploader", async move { record::carry(uploader, stop).await.map_err(text) });
         let stop = self.stop.clone();
         self.spawn("executor", async move { worker.run(stop).await.map_err(text) });
         let stop = self.stop.clone();

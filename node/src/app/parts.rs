@@ -22,7 +22,7 @@ use crate::gate::stopper::{Brake, Means, Stopper};
 use crate::host::clock::Clock;
 use crate::host::hold::{Standstill, Told};
 use crate::journal::JournalHandle;
-use crate::playbook::{Playbook, Shelf};
+use crate::playbook::{Playbook, Registry};
 use crate::voter::vote::Guard;
 
 impl Gate {
@@ -108,8 +108,8 @@ pub(super) fn shelf(
     directory: Option<&Path>,
     system: Option<&AdapterName>,
     adapters: &Adapters,
-) -> Result<Shelf, AgentError> {
-    let Some(directory) = directory else { return Ok(Shelf::default()) };
+) -> Result<Registry, AgentError> {
+    let Some(directory) = directory else { return Ok(Registry::default()) };
     let carrier = |kind| adapters.carrier(kind);
     let is_ours = |of: &AdapterName| of.as_str() == "any" || Some(of) == system;
     let failed = |path: &Path| {
@@ -137,7 +137,7 @@ pub(super) fn shelf(
         });
         playbooks.push(playbook.map_err(refused)?);
     }
-    Ok(Shelf::new(playbooks))
+    Ok(Registry::new(playbooks))
 }
 
 /// What keeps the member stopped.

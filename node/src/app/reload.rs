@@ -12,7 +12,7 @@ use crate::action::Permits;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::journal::JournalFault;
-use crate::playbook::Shelf;
+use crate::playbook::Registry;
 
 /// The reason why a check or a reload fails.
 #[derive(Debug, Error)]
@@ -77,7 +77,7 @@ pub struct Reloader {
     pub(super) tls: TlsMaterial,
     pub(super) system: Option<AdapterName>,
     pub(super) adapters: Adapters,
-    pub(super) playbooks: watch::Sender<Shelf>,
+    pub(super) playbooks: watch::Sender<Registry>,
 }
 
 impl Reloader {

@@ -23,9 +23,9 @@ use crate::host::hold::{Standstill, Told};
 use crate::journal::{Journal, JournalHandle};
 use crate::log::quorum::Quorum;
 use crate::log::trust::{Anchor, Trust, View};
-use crate::playbook::Shelf;
+use crate::playbook::Registry;
 use crate::probe::detect::Settings;
-use crate::voter::monitor::Watchman;
+use crate::voter::monitor::Monitor;
 
 /// Handles, cheap to clone: whoever holds one sees what the others do.
 pub(super) struct Shared {
@@ -63,17 +63,17 @@ impl Shared {
     }
 
     /// The one that looks, tells and votes.
-    pub(super) fn watchman(
+    pub(super) fn monitor(
         self,
         config: Config,
-        shelf: Shelf,
+        shelf: Registry,
         standstill: watch::Receiver<Standstill>,
         told: watch::Sender<Option<Told>>,
         fenced: watch::Receiver<BTreeMap<MemberId, Digest>>,
-    ) -> Watchman {
+    ) -> Monitor {
         let Self { signer, journal, adapters, quorum, view, clock, permits: _, records: _ } = self;
         let guard = guard(&config, &signer);
-        Watchman {
+        Monitor {
             name: config.name,
             cluster: config.cluster,
             member: config.member,

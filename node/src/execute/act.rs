@@ -19,7 +19,7 @@ use crate::action::plan::undo_of;
 use crate::action::{self, Armed, Carried, Execution, PrepareRefused, Prepared, Verdict, plan_of};
 use crate::adapters::kill_orphans;
 use crate::journal::{ArmedUndo, Phase};
-use crate::log::trust::{Ordered, Standing};
+use crate::log::trust::{DecisionStatus, Ordered};
 
 /// How long an abandoned or overdue action has to come to rest before it is dropped.
 const REST: Duration = Duration::from_secs(5);
@@ -299,7 +299,7 @@ impl Executor {
                 leaf: order.certificate.leaf,
             };
             let held = view.borrow_and_update().held(&ordered, &self.name);
-            if held == Standing::Ended {
+            if held == DecisionStatus::Ended {
                 return;
             }
             if view.changed().await.is_err() {

@@ -15,7 +15,7 @@ use super::{Executor, Order, Settled, orders_of};
 use crate::action::plan;
 use crate::action::{Prepared, plan_of};
 use crate::journal::Entry;
-use crate::log::trust::Standing;
+use crate::log::trust::DecisionStatus;
 
 /// The time after a decision's not-before for which an agent tries to take its witness.
 const PREPARE_WITHIN: Span = Span::from_secs(15);
@@ -186,30 +186,32 @@ impl Executor {
 }
 
 /// What the log alone settles; `None` if the window and the plan have to be asked too.
-fn by_standing(standing: &Standing, expired: Expired, resumes: Resumes) -> Option<May> {
+fn by_standing(standing: &DecisionStatus, expired: Expired, resumes: Resumes) -> Option<May> {
     let says = || format!("the log says {standing:?}");
     match (standing, resumes) {
         // What has started is probed, which needs no permission to start.
-        (Standing::InForce | Standing::Stale | Standing::OtherEpoch, Resumes::Yes) => {
-            Some(May::Start)
-        }
-        (Standing::InForce, Resumes::No) => None,
-        (Standing::OtherEpoch, Resumes::No) => {
+        (
+            DecisionStatus::InForce | DecisionStatus::Stale | DecisionStatus::OtherEpoch,
+            Resumes::Yes,
+        ) => Some(May::Start),
+        (DecisionStatus::InForce, Resumes::No) => None,
+        (DecisionStatus::OtherEpoch, Resumes::No) => {
             Some(May::Never(Answer::RefusedPrecondition, says()))
         }
         // What waits until its expiry is refused then, or the slot would never be free again.
-        (Standing::Paused { .. }, _) if expired == Expired::Yes => {
+        (DecisionStatus::Paused { .. }, _) if expired == Expired::Yes => {
             Some(May::Never(Answer::RefusedPrecondition, says()))
         }
-        (Standing::Stale, Resumes::No) | (Standing::Paused { .. } | Standing::NothingKnown, _) => {
+        (DecisionStatus::Stale, Resumes::No)
+        | (DecisionStatus::Paused { .. } | DecisionStatus::NothingKnown, _) => {
             Some(May::NotNow(Settled::Waits(says())))
         }
         (
-            Standing::Answered
-            | Standing::Continued(_)
-            | Standing::Ended
-            | Standing::OtherLeaf
-            | Standing::SplitView,
+            DecisionStatus::Answered
+            | DecisionStatus::Continued(_)
+            | DecisionStatus::Ended
+            | DecisionStatus::OtherLeaf
+            | DecisionStatus::SplitView,
             _,
         ) => Some(May::NotNow(Settled::NotTaken(says()))),
     }

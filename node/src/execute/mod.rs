@@ -14,7 +14,6 @@
 
 mod act;
 mod claim;
-mod ended;
 mod judge;
 mod loss;
 pub mod preflight;

@@ -17,7 +17,7 @@ use tokio::sync::watch;
 use crate::action::{Execution, Verdict, Witness};
 use crate::journal::{Delivery, Entry, JournalClosed, JournalError, JournalHandle, Phase};
 use crate::log::quorum::{Asked, Quorum};
-use crate::log::trust::{Standing, View};
+use crate::log::trust::{DecisionStatus, View};
 
 /// The outcome of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -206,14 +206,16 @@ impl Reporter {
     /// Whether anybody still waits for the outcome of this decision.
     fn is_awaited(&self, entry: &Entry) -> bool {
         match self.view.borrow().held(&entry.into(), &self.name) {
-            Standing::Ended | Standing::Answered | Standing::Continued(_) => false,
-            Standing::InForce
-            | Standing::Paused { .. }
-            | Standing::Stale
-            | Standing::OtherEpoch
-            | Standing::OtherLeaf
-            | Standing::SplitView
-            | Standing::NothingKnown => true,
+            DecisionStatus::Ended | DecisionStatus::Answered | DecisionStatus::Continued(_) => {
+                false
+            }
+            DecisionStatus::InForce
+            | DecisionStatus::Paused { .. }
+            | DecisionStatus::Stale
+            | DecisionStatus::OtherEpoch
+            | DecisionStatus::OtherLeaf
+            | DecisionStatus::SplitView
+            | DecisionStatus::NothingKnown => true,
         }
     }
 
@@ -275,7 +277,7 @@ impl Reporter {
             .await?;
         for entry in told {
             let standing = self.view.borrow().held(&(&entry).into(), &self.name);
-            let Some(report) = entry.report.filter(|_| standing == Standing::InForce) else {
+            let Some(report) = entry.report.filter(|_| standing == DecisionStatus::InForce) else {
                 continue;
             };
             tracing::warn!(token = %entry.token, "a report was accepted but is not in the log");

@@ -1,4 +1,4 @@
-//! Resumes after a crash, and handles continuations, from the journal and a probe.
+//! Resumes after a crash, handles continuations, and closes decisions that ended without this agent.
 //!
 //! No effect is repeated. The only thing executed here is a rollback that a continuation orders,
 //! which is a separate action with its own `started`.
@@ -15,6 +15,7 @@ use super::{Executor, Granted, Halt, Order, Settled};
 use crate::action::{Execution, Prepared, Verdict, Witness};
 use crate::adapters::kill_orphans;
 use crate::journal::{Entry, Phase};
+use crate::log::trust::DecisionStatus;
 
 /// The cause of an outcome that stays unknown for good.
 const LOST_TRACK: &str = "this agent's journal has no witness of an action that may have started; \
@@ -248,5 +249,44 @@ impl Goes {
                 Self::Nowhere
             }
         }
+    }
+}
+
+impl Executor {
+    /// Kills what the action left running, then writes `abandoned`: it is never resumed.
+    pub(super) async fn abandon(&self, order: &Order) -> Result<Settled, Halt> {
+        kill_orphans(&order.decision().proposal.id());
+        let (cluster, token) = (self.cluster.clone(), order.token());
+        self.journal.with(move |journal| journal.abandon(&cluster, token)).await??;
+        tracing::warn!(token = %order.token(), "abandoned by operators");
+        Ok(Settled::Abandoned)
+    }
+
+    /// Closes the entries whose decision no longer holds its slot: after a start, and whenever the
+    /// log has grown. Returns how many.
+    ///
+    /// # Errors
+    /// [`Halt`] if the journal fails.
+    pub async fn close_ended(&self) -> Result<usize, Halt> {
+        let open: Vec<Entry> = self
+            .journal
+            .with(|journal| {
+                journal.entries().filter(|entry| !entry.phase.is_final()).cloned().collect()
+            })
+            .await?;
+        let mut closed = 0;
+        for entry in open {
+            // An own outcome in the log of which this journal knows nothing is as final.
+            let held = self.view.borrow().held(&(&entry).into(), &self.name);
+            if !matches!(held, DecisionStatus::Ended | DecisionStatus::Answered) {
+                continue;
+            }
+            kill_orphans(&entry.proposal);
+            let (cluster, token) = (entry.cluster, entry.token);
+            self.journal.with(move |journal| journal.abandon(&cluster, token)).await??;
+            tracing::warn!(%token, "the decision ended without this agent and will not be resumed");
+            closed += 1;
+        }
+        Ok(closed)
     }
 }

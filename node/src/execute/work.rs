@@ -21,7 +21,7 @@ use crate::execute::{Executor, Halt, Settled};
 use crate::gate::stopper::{Stopper, StopperHalt};
 use crate::journal::{Entry, JournalError, Phase};
 use crate::log::quorum::{Offered, Quorum};
-use crate::log::trust::Standing;
+use crate::log::trust::DecisionStatus;
 use crate::offline::Statements;
 
 /// How often it looks again at what waits for time.
@@ -235,7 +235,8 @@ impl Worker {
         let (view, name) = (self.executor.view.borrow().clone(), self.executor.name.clone());
         // A clock that is ahead must not make this agent forget early.
         let now = view.head().map_or(now, |head| now.min(head.as_of().to_log_time()));
-        let has_ended = move |entry: &Entry| view.held(&entry.into(), &name) == Standing::Ended;
+        let has_ended =
+            move |entry: &Entry| view.held(&entry.into(), &name) == DecisionStatus::Ended;
         let swept = self.executor.journal.with(move |journal| journal.forget(now, has_ended));
         swept.await.map_err(Halt::from)?.map_err(JournalError::from).map_err(Halt::from)?;
         Ok(())

@@ -17,7 +17,7 @@ use quorate_attest::signed::Signed;
 
 use super::ask::Agent;
 use super::judge::{Who, judge_alone, judge_start};
-use super::offline::{Grounds, Offline, Outdated, draw_nonce};
+use super::offline::{Authorization, Offline, Outdated, draw_nonce};
 use super::refusal::{AloneRefused, Refusal};
 use super::state::{GateState, Known, NotKnown};
 use super::used;
@@ -162,7 +162,8 @@ impl Gate {
                 Start::Ordinary
             }
         };
-        let grounds = outdated.map(|outdated| self.grounds(outdated, &view)).transpose()?;
+        let authorization =
+            outdated.map(|outdated| self.authorization(outdated, &view)).transpose()?;
         let readmission = self.readmission(&view);
         match place.mark(readmission) {
             Ok(()) => {}
@@ -171,8 +172,10 @@ impl Gate {
             Err(source) => warnings.push(format!("cannot mark the data directory: {source}")),
         }
         let marked = Place::look(&self.place).ok();
-        if let Some((grounds, outdated)) = grounds {
-            warnings.push(self.offline.spend(&grounds).map_err(|why| outdated.refusal(vec![why]))?);
+        if let Some((authorization, outdated)) = authorization {
+            warnings.push(
+                self.offline.spend(&authorization).map_err(|why| outdated.refusal(vec![why]))?,
+            );
         }
         Ok(Allowed {
             start,
@@ -218,10 +221,14 @@ impl Gate {
     }
 
     /// Finds the statements or the permit that lift `outdated`.
-    fn grounds(&self, outdated: Outdated, view: &View) -> Result<(Grounds, Outdated), Refusal> {
+    fn authorization(
+        &self,
+        outdated: Outdated,
+        view: &View,
+    ) -> Result<(Authorization, Outdated), Refusal> {
         let Some(history) = view.history() else { return Err(outdated.cause) };
-        match self.offline.grounds(&self.who, history)? {
-            Ok(grounds) => Ok((grounds, outdated)),
+        match self.offline.authorization(&self.who, history)? {
+            Ok(authorization) => Ok((authorization, outdated)),
             Err(missing) => Err(outdated.refusal(missing)),
         }
     }

@@ -48,7 +48,7 @@ pub enum Progress {
 }
 
 /// All that an answer needs.
-pub(super) struct Counter<'a> {
+pub(super) struct HoldRequests<'a> {
     pub(super) who: &'a Who,
     pub(super) journal: &'a JournalHandle,
     pub(super) clock: &'a Clock,
@@ -56,7 +56,7 @@ pub(super) struct Counter<'a> {
     pub(super) holding: Option<&'a Holding>,
 }
 
-impl Counter<'_> {
+impl HoldRequests<'_> {
     /// Holds the member: in the journal, then for the gates, before anything is stopped.
     pub(super) async fn hold(&self, reason: &str) -> Result<Answer, GatekeeperHalt> {
         let Some(holding) = self.holding.filter(|holding| holding.can_hold) else {

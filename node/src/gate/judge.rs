@@ -17,7 +17,7 @@ use super::refusal::{AloneRefused, Refusal};
 use super::state::{Known, NotKnown};
 use crate::host::place::digest_of;
 use crate::host::{Contents, Place};
-use crate::log::trust::{Standing, View};
+use crate::log::trust::{DecisionStatus, View};
 
 /// The member that wants to start, and its agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -190,17 +190,17 @@ pub fn judge_alone(
         view.check_outdated(history, &found, now)?;
     }
     match view.standing(decision, found.leaf, &who.agent, now) {
-        Standing::InForce if is_survivor(history, who, token) => Ok(token),
-        standing @ (Standing::InForce
-        | Standing::Answered
-        | Standing::Continued(_)
-        | Standing::Ended
-        | Standing::Paused { .. }
-        | Standing::Stale
-        | Standing::OtherEpoch
-        | Standing::OtherLeaf
-        | Standing::SplitView
-        | Standing::NothingKnown) => Err(AloneRefused::Standing { token, standing }),
+        DecisionStatus::InForce if is_survivor(history, who, token) => Ok(token),
+        standing @ (DecisionStatus::InForce
+        | DecisionStatus::Answered
+        | DecisionStatus::Continued(_)
+        | DecisionStatus::Ended
+        | DecisionStatus::Paused { .. }
+        | DecisionStatus::Stale
+        | DecisionStatus::OtherEpoch
+        | DecisionStatus::OtherLeaf
+        | DecisionStatus::SplitView
+        | DecisionStatus::NothingKnown) => Err(AloneRefused::Standing { token, standing }),
     }
 }
 

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::hold_requests::{Counter, Holding};
+use super::hold_requests::{HoldRequests, Holding};
 use super::judge::Who;
 use super::state::GateState;
 use super::wire::{Answer, CONVERSATION, QUESTION_BYTES_MAX, Question, short_path, socket_path};
@@ -46,7 +46,7 @@ pub enum GatekeeperHalt {
 
 /// The state that a gatekeeper shares with the rest of its agent.
 #[derive(Debug, Clone)]
-pub struct Desk {
+pub struct GatekeeperContext {
     /// Whose gate it serves.
     pub who: Who,
     /// The journal, in which a permission is consumed.
@@ -60,7 +60,7 @@ pub struct Desk {
 /// Serves the gates of one member.
 #[derive(Debug)]
 pub struct Gatekeeper {
-    desk: Desk,
+    context: GatekeeperContext,
     data_dir: PathBuf,
     listener: UnixListener,
     view: watch::Receiver<View>,
@@ -88,7 +88,11 @@ impl Gatekeeper {
     ///
     /// # Errors
     /// The directory cannot be written.
-    pub fn bind(desk: Desk, data_dir: PathBuf, view: watch::Receiver<View>) -> io::Result<Self> {
+    pub fn bind(
+        context: GatekeeperContext,
+        data_dir: PathBuf,
+        view: watch::Receiver<View>,
+    ) -> io::Result<Self> {
         let path = socket_path(&data_dir);
         match std::fs::remove_file(&path) {
             Ok(()) => {}
@@ -99,12 +103,12 @@ impl Gatekeeper {
         let listener = UnixListener::bind(short_path(&directory))?;
         std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o600))?;
         let before =
-            GateState::read(&GateState::path(&data_dir), &desk.who.cluster, &desk.who.member);
+            GateState::read(&GateState::path(&data_dir), &context.who.cluster, &context.who.member);
         let before = before.ok();
         let dead_since = before.as_ref().and_then(|state| state.dead_since);
         let heard = before.and_then(|state| state.heard);
         let written = None;
-        Ok(Self { desk, data_dir, listener, view, dead_since, heard, written, holding: None })
+        Ok(Self { context, data_dir, listener, view, dead_since, heard, written, holding: None })
     }
 
     /// Enables holds, for an agent that can stop its member and confirm the stop.
@@ -138,7 +142,7 @@ impl Gatekeeper {
                     Ok(_) if talks.len() >= GATES_MAX => {}
                     Ok((stream, _)) => {
                         let place = Place {
-                            desk: self.desk.clone(),
+                            context: self.context.clone(),
                             view: self.view.clone(),
                             holding: self.holding.clone(),
                         };
@@ -169,7 +173,7 @@ impl Gatekeeper {
         };
         if view.is_heard() {
             self.heard = Boot::current();
-        } else if view.is_dated_ahead(self.desk.clock.now()) {
+        } else if view.is_dated_ahead(self.context.clock.now()) {
             self.heard = None;
         }
         let now = Written {
@@ -181,7 +185,7 @@ impl Gatekeeper {
         if self.written.as_ref() == Some(&now) {
             return Ok(());
         }
-        let who = &self.desk.who;
+        let who = &self.context.who;
         let is_dead = history.tombstoned(&who.cluster).contains(&who.member);
         self.dead_since = is_dead.then(|| self.dead_since.unwrap_or(history.time()));
         let state = GateState {
@@ -209,17 +213,17 @@ impl Gatekeeper {
 
 /// What one conversation has at hand.
 struct Place {
-    desk: Desk,
+    context: GatekeeperContext,
     view: watch::Receiver<View>,
     holding: Option<Holding>,
 }
 
 impl Place {
-    fn counter(&self) -> Counter<'_> {
-        Counter {
-            who: &self.desk.who,
-            journal: &self.desk.journal,
-            clock: &self.desk.clock,
+    fn hold_requests(&self) -> HoldRequests<'_> {
+        HoldRequests {
+            who: &self.context.who,
+            journal: &self.context.journal,
+            clock: &self.context.clock,
             view: &self.view,
             holding: self.holding.as_ref(),
         }
@@ -257,7 +261,7 @@ impl From<io::Error> for Hung {
 }
 
 async fn talk(stream: UnixStream, place: &Place, flush: &mpsc::Sender<Flush>) -> Result<(), Hung> {
-    let desk = &place.desk;
+    let context = &place.context;
     let peer = stream.peer_cred()?.uid();
     if peer != 0 && peer != rustix::process::geteuid().as_raw() {
         return Err(io::Error::from(io::ErrorKind::PermissionDenied).into());
@@ -273,14 +277,14 @@ async fn talk(stream: UnixStream, place: &Place, flush: &mpsc::Sender<Flush>) ->
         }
         let answer = match serde_json::from_slice(&line) {
             Ok(Question::Start { cluster, member }) => {
-                start(desk, flush, &cluster, &member).await.map_err(Hung::Halt)?
+                start(context, flush, &cluster, &member).await.map_err(Hung::Halt)?
             }
             Ok(Question::Hold { reason }) => {
-                place.counter().hold(&reason).await.map_err(Hung::Halt)?
+                place.hold_requests().hold(&reason).await.map_err(Hung::Halt)?
             }
-            Ok(Question::Release) => place.counter().release().await.map_err(Hung::Halt)?,
-            Ok(Question::Standing) => place.counter().standing().await.map_err(Hung::Halt)?,
-            Ok(Question::Take { token }) => take(desk, &token).await.map_err(Hung::Halt)?,
+            Ok(Question::Release) => place.hold_requests().release().await.map_err(Hung::Halt)?,
+            Ok(Question::Standing) => place.hold_requests().standing().await.map_err(Hung::Halt)?,
+            Ok(Question::Take { token }) => take(context, &token).await.map_err(Hung::Halt)?,
             Err(failure) => Answer::Failed { why: failure.to_string() },
         };
         let mut line = serde_json::to_vec(&answer).map_err(io::Error::other)?;
@@ -292,13 +296,13 @@ async fn talk(stream: UnixStream, place: &Place, flush: &mpsc::Sender<Flush>) ->
 
 /// How the member may start, once all that is believed is in the state.
 async fn start(
-    desk: &Desk,
+    context: &GatekeeperContext,
     flush: &mpsc::Sender<Flush>,
     cluster: &str,
     member: &str,
 ) -> Result<Answer, GatekeeperHalt> {
     let failed = |why: String| Ok(Answer::Failed { why });
-    let who = &desk.who;
+    let who = &context.who;
     if cluster != who.cluster.as_str() || member != who.member.as_str() {
         let why = format!("this agent is beside {}/{}", who.cluster, who.member);
         return failed(why);
@@ -312,10 +316,10 @@ async fn start(
         Ok(Err(why)) => return failed(why),
         Err(_) => return failed("the agent is shutting down".into()),
     }
-    if let Some(hold) = desk.journal.with(|journal| journal.held().cloned()).await? {
+    if let Some(hold) = context.journal.with(|journal| journal.held().cloned()).await? {
         return Ok(Answer::Held { hold: hold.text() });
     }
-    Ok(match desk.permits.pending() {
+    Ok(match context.permits.pending() {
         Pending::Nothing => Answer::Ordinary,
         Pending::Reserved(carried) => Answer::Reserved { token: carried.token.to_string() },
         Pending::Offered(carried) => match String::from_utf8(carried.certificate.clone()) {
@@ -326,17 +330,17 @@ async fn start(
 }
 
 /// Gives the permission away: gone from memory first, then durable, then told.
-async fn take(desk: &Desk, token: &str) -> Result<Answer, GatekeeperHalt> {
+async fn take(context: &GatekeeperContext, token: &str) -> Result<Answer, GatekeeperHalt> {
     let gone = |why: String| Ok(Answer::Gone { why });
     let Ok(token) = token.parse::<FencingToken>() else {
         return gone("the token cannot be read".into());
     };
-    let Some(carried) = desk.permits.take(token) else {
+    let Some(carried) = context.permits.take(token) else {
         return gone("it is not offered, has expired, or was taken by another gate".into());
     };
     // A crash here has given it to nobody, and nobody is given it again.
-    let (cluster, now) = (carried.cluster.clone(), desk.clock.now());
-    match desk.journal.with(move |journal| journal.consume(&cluster, token, now)).await? {
+    let (cluster, now) = (carried.cluster.clone(), context.clock.now());
+    match context.journal.with(move |journal| journal.consume(&cluster, token, now)).await? {
         Ok(()) => {
             tracing::warn!(%token, "a gate took the permission to start alone");
             Ok(Answer::Taken)

@@ -30,11 +30,12 @@ pub use self::decide::{Allowed, Gate, Means, Start};
 pub use self::hold_requests::{Holding, Progress};
 pub use self::join::join_only;
 pub use self::judge::{Warning, Who, judge_alone, judge_start};
-pub use self::keeper::{Desk, Gatekeeper, GatekeeperHalt};
+pub use self::keeper::{Gatekeeper, GatekeeperContext, GatekeeperHalt};
 pub use self::refusal::{AloneRefused, Refusal};
 pub use self::state::{GateState, Known, NotKnown};
 
 // Released paths.
+pub use self::keeper::GatekeeperContext as Desk;
 pub use crate::action::{Armed, Carried, NotOffered, Permission, Permits};
 pub use crate::adapters::ReadmitAdapter;
 pub use crate::host::{Boot, Contents, GateConfig, Place, Starting};

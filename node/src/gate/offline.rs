@@ -33,7 +33,7 @@ impl Outdated {
 
 /// The grounds for one start without a fresh head.
 #[derive(Debug)]
-pub(super) enum Grounds {
+pub(super) enum Authorization {
     /// All statements, for the nonce drawn at this uptime.
     Statements { drawn: Duration, count: usize },
     /// A verified permit.
@@ -65,17 +65,17 @@ impl Offline {
     /// Collects statements, and looks for a permit if some are missing.
     ///
     /// The peers are asked also when a permit is there: one of them may know a tombstone.
-    pub(super) fn grounds(
+    pub(super) fn authorization(
         &self,
         who: &Who,
         history: &History,
-    ) -> Result<Result<Grounds, Missing>, Refusal> {
+    ) -> Result<Result<Authorization, Missing>, Refusal> {
         let mut missing = match self.statements(who, history)? {
-            Ok(grounds) => return Ok(Ok(grounds)),
+            Ok(authorization) => return Ok(Ok(authorization)),
             Err(missing) => missing,
         };
         match self.permit(history) {
-            Ok(Some(grounds)) => return Ok(Ok(grounds)),
+            Ok(Some(authorization)) => return Ok(Ok(authorization)),
             Ok(None) => {}
             Err(why) => missing.push(format!("the permit is refused: {why}")),
         }
@@ -83,9 +83,9 @@ impl Offline {
     }
 
     /// Uses the grounds up, as the gate's last step. Returns the words for the member's log.
-    pub(super) fn spend(&self, grounds: &Grounds) -> Result<String, String> {
-        match grounds {
-            Grounds::Statements { drawn, count } => {
+    pub(super) fn spend(&self, authorization: &Authorization) -> Result<String, String> {
+        match authorization {
+            Authorization::Statements { drawn, count } => {
                 let age = self.uptime.now().map_err(|why| why.to_string())?.checked_sub(*drawn);
                 let lifetime = Duration::from_millis(STATEMENT_LIFETIME.get());
                 if age.is_none_or(|age| age >= lifetime) && !mutant::is("statements-never-expire") {
@@ -93,7 +93,7 @@ impl Offline {
                 }
                 Ok(format!("no fresh head; starting on the statements of {count} other agents"))
             }
-            Grounds::Permit { nonce, operators } => {
+            Authorization::Permit { nonce, operators } => {
                 let used = self.permits.mark_used(*nonce);
                 used.map_err(|why| format!("cannot record the use of the permit: {why}"))?;
                 Ok(format!("no fresh head; starting on the permit of {}", operators.join(" and ")))
@@ -105,7 +105,7 @@ impl Offline {
         &self,
         who: &Who,
         history: &History,
-    ) -> Result<Result<Grounds, Missing>, Refusal> {
+    ) -> Result<Result<Authorization, Missing>, Refusal> {
         let Some(peers) = &self.peers else {
             return Ok(Err(vec!["the agent's configuration has no [peer_statements]".to_owned()]));
         };
@@ -140,11 +140,11 @@ impl Offline {
                 missing.push(format!("no statement from {}: {}", giver.member, printable(&why)));
             }
         }
-        let grounds = Grounds::Statements { drawn, count: givers.len() };
-        Ok(if missing.is_empty() { Ok(grounds) } else { Err(missing) })
+        let authorization = Authorization::Statements { drawn, count: givers.len() };
+        Ok(if missing.is_empty() { Ok(authorization) } else { Err(missing) })
     }
 
-    fn permit(&self, history: &History) -> Result<Option<Grounds>, String> {
+    fn permit(&self, history: &History) -> Result<Option<Authorization>, String> {
         let Some(request) = &self.request else { return Ok(None) };
         let offered = self.permits.offered(request.nonce).map_err(|why| why.to_string())?;
         let Some(permit) = offered else { return Ok(None) };
@@ -159,7 +159,7 @@ impl Offline {
         let signers = request.verify_permit(&permit, history.charter());
         let signers = signers.map_err(|why| why.to_string())?;
         let operators = signers.iter().map(ToString::to_string).collect();
-        Ok(Some(Grounds::Permit { nonce: request.nonce, operators }))
+        Ok(Some(Authorization::Permit { nonce: request.nonce, operators }))
     }
 }
 

@@ -10,7 +10,7 @@ use thiserror::Error;
 
 use super::state::NotKnown;
 use crate::host::hold::Hold;
-use crate::log::trust::Standing;
+use crate::log::trust::DecisionStatus;
 
 /// The reason why the gate is closed. Nothing was started or changed.
 #[derive(Debug, Error)]
@@ -228,7 +228,7 @@ pub enum AloneRefused {
         /// The decision.
         token: FencingToken,
         /// Its status in the log.
-        standing: Standing,
+        standing: DecisionStatus,
     },
     /// The agent withdrew the permission, or another gate took it.
     #[error("the permission of decision {token} is gone: {why}")]

@@ -19,7 +19,6 @@ mod hold;
 mod permit;
 mod read;
 mod seen;
-mod simulated;
 mod state;
 mod table;
 
@@ -29,6 +28,7 @@ use std::path::Path;
 use quorate_attest::id::{ClusterId, JournalInstance, Nonce};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::{FencingToken, Sequence};
+use redb::StorageBackend;
 
 pub use self::entry::{Claiming, Delivery, Entry, Phase, SentReport, StepRefused};
 use self::fence::is_stale;
@@ -405,5 +405,25 @@ impl Journal {
         rows.extend(self.state.stamp(&rows, self.file.path())?);
         self.file.commit(&rows)?;
         self.state.take(&rows, self.file.path())
+    }
+
+    /// Like [`Journal::create`], on a simulated disk.
+    ///
+    /// # Errors
+    /// [`JournalFault`] if it cannot be written.
+    pub fn create_on(
+        disk: impl StorageBackend,
+        owner: &Owner,
+        instance: JournalInstance,
+    ) -> Result<Self, JournalFault> {
+        Self::begin(File::create_on(disk)?, owner, instance)
+    }
+
+    /// Like [`Journal::open`], on a simulated disk.
+    ///
+    /// # Errors
+    /// As [`Journal::open`].
+    pub fn open_on(disk: impl StorageBackend, owner: &Owner) -> Result<Self, JournalFault> {
+        Self::load(File::open_on(disk)?, owner)
     }
 }

@@ -330,7 +330,7 @@ async fn hear(source: u64, client: &Client, inbox: &TrustInbox, heard: Heard) ->
     judged.size.err().map(Ended::Refused)
 }
 
-/// The proof that a head in doubt follows from what is believed, if this coordinator has one.
+/// The proof that a head in doubt follows from what is verified, if this coordinator has one.
 async fn account(client: &Client, doubted: Doubted) -> Option<Vec<Hash>> {
     let request = pb::GetConsistencyProofRequest {
         from_size: doubted.from.get(),

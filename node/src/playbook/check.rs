@@ -1,9 +1,10 @@
-//! Checks that a charter pins a playbook and that a cluster can follow it.
+//! Checks that a charter pins a playbook and that a cluster can follow it, and finds settings
+//! that automation does not act on.
 
 use quorate_attest::charter::{Charter, PlaybookLine};
 use quorate_attest::id::{AdapterName, ClusterId};
 
-use super::{Place, Playbook, PlaybookRefused, Why};
+use super::{Beginning, Matching, Place, Playbook, PlaybookRefused, Why};
 
 impl Playbook {
     /// Returns whether it is written for clusters of that adapter.
@@ -60,5 +61,33 @@ impl Playbook {
 
     fn whole(&self) -> Place {
         Place { line: 1, key: "id".to_owned(), value: format!("{:?}", self.id.as_str()) }
+    }
+
+    /// Returns a warning for each such setting, naming who acts instead. `playbook check` prints
+    /// them.
+    #[must_use]
+    pub fn left_to_people(&self) -> Vec<String> {
+        let mut left = Vec::new();
+        if self.detect.matching == Matching::All {
+            left.push(
+                "detect.match = all: no agent waits for all signals, operators begin it".to_owned(),
+            );
+        }
+        if self.beginning() == Beginning::People {
+            let steps = self.steps.iter().filter(|step| step.automatic);
+            left.extend(steps.map(|step| {
+                format!(
+                    "step {}: automatic, but no agent begins this playbook by its signals, \
+                         operators do",
+                    step.name
+                )
+            }));
+        }
+        let facts =
+            self.urgency.rise.iter().filter_map(|rise| Some((rise.to, rise.when.as_ref()?)));
+        left.extend(facts.map(|(to, when)| {
+            format!("severity.rise.when = {when}: nothing measures it, so operators must set {to}")
+        }));
+        left
     }
 }

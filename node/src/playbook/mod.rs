@@ -15,7 +15,6 @@
 
 mod check;
 mod due;
-mod idle;
 mod needs;
 mod part;
 mod person;
@@ -33,7 +32,10 @@ pub use part::{
 };
 pub use person::{Newest, NotOpen};
 pub use refused::{Place, PlaybookRefused, Why};
-pub use registry::{Answer, Beginning, Lookup, Shelf};
+pub use registry::{Answer, Beginning, Lookup, Registry};
+
+// Released names.
+pub use registry::Registry as Shelf;
 
 /// The schema this program reads.
 pub const SCHEMA: u32 = 1;

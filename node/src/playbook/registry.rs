@@ -20,9 +20,9 @@ pub(super) const MEMBER_SIGNAL: &str = "member";
 /// The playbooks that were last read. Which of them count is the charter's to say, and may
 /// change with it.
 #[derive(Debug, Clone, Default)]
-pub struct Shelf {
+pub struct Registry {
     playbooks: Arc<[Playbook]>,
-    reloaded: Option<watch::Receiver<Shelf>>,
+    reloaded: Option<watch::Receiver<Registry>>,
 }
 
 /// A playbook that answers a suspicion, and how many observers must share it.
@@ -59,7 +59,7 @@ pub enum Lookup<'s> {
     Unknown(PlaybookId),
 }
 
-impl Shelf {
+impl Registry {
     /// Creates a registry. Playbooks with the same id and digest are the same file.
     #[must_use]
     pub fn new(mut playbooks: Vec<Playbook>) -> Self {
@@ -67,7 +67,7 @@ impl Shelf {
         Self { playbooks: playbooks.into(), reloaded: None }
     }
 
-    /// Returns a sender whose playbooks replace these at the next [`Shelf::refresh`].
+    /// Returns a sender whose playbooks replace these at the next [`Registry::refresh`].
     pub(crate) fn reloadable(self) -> (watch::Sender<Self>, Self) {
         let (sender, receiver) = watch::channel(self.clone());
         (sender, Self { reloaded: Some(receiver), ..self })

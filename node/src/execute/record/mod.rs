@@ -28,8 +28,11 @@ use thiserror::Error;
 use tokio::sync::Notify;
 
 pub(crate) use self::make::record_of;
-pub use self::uploader::{Courier, CourierHalt, carry};
+pub use self::uploader::{Uploader, UploaderHalt, carry};
 use crate::host::durable;
+
+// Released names.
+pub use self::uploader::{Uploader as Courier, UploaderHalt as CourierHalt};
 
 /// The folder inside the data directory.
 const FOLDER: &str = "evidence";
@@ -122,7 +125,7 @@ impl Records {
         Record::from_bytes(&read.ok()??).ok()
     }
 
-    /// Tells the courier that a report is durable that names a new record.
+    /// Tells the uploader that a report is durable that names a new record.
     pub(crate) fn named(&self) {
         self.named.notify_one();
     }

@@ -33,7 +33,7 @@ const AGAIN_MAX: Duration = Duration::from_secs(60);
 
 /// The uploader of records. One task owns it.
 #[derive(Debug)]
-pub struct Courier {
+pub struct Uploader {
     name: KeyName,
     records: Records,
     journal: JournalHandle,
@@ -47,7 +47,7 @@ pub struct Courier {
 
 /// The reason why the uploader stopped.
 #[derive(Debug, Error)]
-pub enum CourierHalt {
+pub enum UploaderHalt {
     /// The journal is closed.
     #[error(transparent)]
     Closed(#[from] JournalClosed),
@@ -61,7 +61,7 @@ struct Pending {
     bytes: Vec<u8>,
 }
 
-impl Courier {
+impl Uploader {
     /// Creates an uploader of these records.
     #[must_use]
     pub fn new(
@@ -78,7 +78,7 @@ impl Courier {
     ///
     /// # Errors
     /// The journal is closed.
-    pub async fn send_pending(&mut self) -> Result<Round, CourierHalt> {
+    pub async fn send_pending(&mut self) -> Result<Round, UploaderHalt> {
         let folder = Arc::clone(&self.records.folder);
         let listed = spawn_blocking(move || pending(&folder)).await;
         let paths = match listed.map_err(io::Error::other).and_then(|listed| listed) {
@@ -119,7 +119,7 @@ impl Courier {
     }
 
     /// Whether a report that names it is durable. One that a crash left behind is nobody's.
-    async fn is_named(&self, pending: &Pending) -> Result<bool, CourierHalt> {
+    async fn is_named(&self, pending: &Pending) -> Result<bool, UploaderHalt> {
         let (cluster, token) = (pending.record.cluster.clone(), pending.record.token);
         let entry = self.journal.with(move |journal| journal.entry(&cluster, token).cloned());
         Ok(match entry.await? {
@@ -189,14 +189,14 @@ impl Courier {
 /// Uploads records until `stop`.
 ///
 /// # Errors
-/// [`CourierHalt`] if the journal is closed.
-pub async fn carry(mut courier: Courier, stop: CancellationToken) -> Result<(), CourierHalt> {
-    let named = Arc::clone(&courier.records.named);
+/// [`UploaderHalt`] if the journal is closed.
+pub async fn carry(mut uploader: Uploader, stop: CancellationToken) -> Result<(), UploaderHalt> {
+    let named = Arc::clone(&uploader.records.named);
     let mut pause = AGAIN_MIN;
     loop {
         let round = tokio::select! {
             () = stop.cancelled() => return Ok(()),
-            round = courier.send_pending() => round?,
+            round = uploader.send_pending() => round?,
         };
         let again = async {
             match round {

@@ -24,7 +24,7 @@ pub(super) const ACCOUNT_WITHIN: Span = Span::from_secs(60);
 const UNTIL_ACCOUNTED: &str = "no action starts until a coordinator proves it consistent with the verified log; after a \
      minute this becomes an alarm";
 
-/// A cosigned head that does not follow from what was sent, beside the head that was believed.
+/// A cosigned head that does not follow from what was sent, beside the head that was verified.
 #[derive(Debug, Clone)]
 pub(super) struct Doubt {
     pub(super) alarm: Alarm,
@@ -45,8 +45,8 @@ impl Trust {
     /// Returns the sizes to ask a consistency proof for, while a head is in doubt.
     #[must_use]
     pub fn doubted(&self) -> Option<Doubted> {
-        let (doubted, believed) = (self.doubt.as_ref()?.head.size, self.size());
-        Some(Doubted { from: believed.min(doubted), to: believed.max(doubted) })
+        let (doubted, trusted) = (self.doubt.as_ref()?.head.size, self.size());
+        Some(Doubted { from: trusted.min(doubted), to: trusted.max(doubted) })
     }
 
     /// Returns the two heads of a doubt, which must be journalled before any reply.
@@ -74,13 +74,13 @@ impl Trust {
     /// Applies a consistency proof between the verified head and the head in doubt. A valid proof
     /// from any sender ends the doubt. An invalid one is ignored, because anyone can make one.
     pub fn account(&mut self, proof: &[Hash]) {
-        let (Some(doubt), Some(believed)) = (&self.doubt, &self.believed) else { return };
-        let believed = believed.history.head();
+        let (Some(doubt), Some(trusted)) = (&self.doubt, &self.trusted) else { return };
+        let trusted = trusted.history.head();
         // The belief may have outgrown the doubt by more than the roots that are remembered.
-        let (from, to) = if believed.size <= doubt.head.size {
-            (&believed, &doubt.head)
+        let (from, to) = if trusted.size <= doubt.head.size {
+            (&trusted, &doubt.head)
         } else {
-            (&doubt.head, &believed)
+            (&doubt.head, &trusted)
         };
         if verify_consistency(from, to, proof).is_ok() {
             self.doubt = None;
@@ -101,13 +101,13 @@ impl Trust {
     /// Doubts a head that the keys in `history` cosigned. What is in doubt already stays: a second
     /// head cannot push the first one out.
     pub(super) fn doubt(&mut self, history: &History, head: &CosignedHead, now: LogTime) {
-        let Some(believed) = &self.believed else { return };
-        let of_this_log = head.checkpoint.origin == *believed.history.origin();
+        let Some(trusted) = &self.trusted else { return };
+        let of_this_log = head.checkpoint.origin == *trusted.history.origin();
         let signed = verify(history, head, latest(history, now), 0).is_ok();
         if !of_this_log || !signed || self.doubt.is_some() || self.alarm.is_some() {
             return;
         }
-        let alarm = Alarm::new([believed.head.to_bytes(), head.to_bytes()]);
+        let alarm = Alarm::new([trusted.head.to_bytes(), head.to_bytes()]);
         tracing::error!(%alarm, "a cosigned head does not match the leaves sent with it; {}", UNTIL_ACCOUNTED);
         let (size, root) = (head.checkpoint.size, head.checkpoint.root);
         self.doubt = Some(Doubt { alarm, head: Head { size, root }, since: now });

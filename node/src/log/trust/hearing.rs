@@ -10,7 +10,7 @@ use quorate_attest::charter::Charter;
 
 use crate::host::hold::enough;
 
-/// Those whose newest head is what is believed here, or became it.
+/// Those whose newest head is what is verified here, or became it.
 #[derive(Debug, Default)]
 pub(super) struct Hearing {
     sources: BTreeSet<u64>,

@@ -46,9 +46,12 @@ use self::hearing::Hearing;
 pub use self::refused::TrustRefused;
 use self::refused::refused_head;
 use self::source::Source;
-pub use self::view::{Alarm, Ordered, Standing, View};
+pub use self::view::{Alarm, DecisionStatus, Ordered, View};
 use crate::host::clock::Step;
 use crate::journal::Pinned;
+
+// Released names.
+pub use self::view::DecisionStatus as Standing;
 
 /// Sizes whose roots are remembered to compare late heads with.
 const ROOTS_MAX: usize = 4_096;
@@ -78,7 +81,7 @@ pub enum Growth {
 #[derive(Debug)]
 pub struct Trust {
     anchor: Anchor,
-    believed: Option<Believed>,
+    trusted: Option<VerifiedLog>,
     sources: BTreeMap<u64, Source>,
     roots: VecDeque<(TreeSize, Hash)>,
     doubt: Option<Doubt>,
@@ -88,7 +91,7 @@ pub struct Trust {
 }
 
 #[derive(Debug, Clone)]
-pub(super) struct Believed {
+pub(super) struct VerifiedLog {
     pub(super) history: History,
     pub(super) head: CosignedHead,
     pub(super) verified: VerifiedHead,
@@ -101,7 +104,7 @@ impl Trust {
     pub fn new(anchor: Anchor) -> Self {
         Self {
             anchor,
-            believed: None,
+            trusted: None,
             sources: BTreeMap::new(),
             roots: VecDeque::new(),
             doubt: None,
@@ -133,7 +136,7 @@ impl Trust {
         check_root(&history, &head, OWN)?;
         let mut trust = Self { amendments, ..Self::new(anchor) };
         trust.check_anchor(&history)?;
-        trust.adopt(Believed { history, head, verified, bans });
+        trust.adopt(VerifiedLog { history, head, verified, bans });
         Ok(trust)
     }
 
@@ -147,7 +150,7 @@ impl Trust {
     /// Returns the number of verified leaves, where a watch starts.
     #[must_use]
     pub fn size(&self) -> TreeSize {
-        self.believed.as_ref().map_or(TreeSize::MIN, |believed| believed.history.size())
+        self.trusted.as_ref().map_or(TreeSize::MIN, |trusted| trusted.history.size())
     }
 
     /// Returns the verified state. A doubt blocks the same actions as an alarm.
@@ -155,7 +158,7 @@ impl Trust {
     pub fn view(&self) -> View {
         let doubted = || self.doubt.as_ref().map(|doubt| doubt.alarm.clone());
         let alarm = self.alarm.clone().or_else(doubted);
-        View::new(self.believed.as_ref(), alarm, self.hearing.is_enough(), &self.amendments)
+        View::new(self.trusted.as_ref(), alarm, self.hearing.is_enough(), &self.amendments)
     }
 
     /// Returns the state to journal, if any is verified.
@@ -213,50 +216,50 @@ impl Trust {
         if let Some((doubt, step)) = self.doubt.as_mut().zip(step) {
             step.apply(&mut doubt.since);
         }
-        let believed = self.believed.as_ref();
-        if believed.is_some_and(|it| is_dated_ahead(&it.history, &it.verified, now)) {
+        let trusted = self.trusted.as_ref();
+        if trusted.is_some_and(|it| is_dated_ahead(&it.history, &it.verified, now)) {
             self.hearing = Hearing::default();
         }
     }
 
-    /// A head no larger than what is believed: the same root, or a split view.
+    /// A head no larger than what is verified: the same root, or a split view.
     fn compare(
         &mut self,
         source: u64,
         head: CosignedHead,
         now: LogTime,
     ) -> Result<Advance, TrustRefused> {
-        let Some(believed) = &mut self.believed else { return Ok(Advance::default()) };
+        let Some(trusted) = &mut self.trusted else { return Ok(Advance::default()) };
         let size = head.checkpoint.size;
         let known = self.roots.iter().find(|(known, _)| *known == size).map(|(_, root)| *root);
         // A head from before all that is remembered says nothing new.
         let Some(root) = known else { return Ok(Advance::default()) };
-        if head.checkpoint.origin != *believed.history.origin() {
+        if head.checkpoint.origin != *trusted.history.origin() {
             return Ok(Advance::default());
         }
-        let latest = latest(&believed.history, now);
+        let latest = latest(&trusted.history, now);
         // Every coordinator shows the same one; it is verified once.
-        let is_ahead = is_dated_ahead(&believed.history, &believed.verified, now);
-        let verified = if head == believed.head && !is_ahead {
-            believed.verified.clone()
+        let is_ahead = is_dated_ahead(&trusted.history, &trusted.verified, now);
+        let verified = if head == trusted.head && !is_ahead {
+            trusted.verified.clone()
         } else {
-            verify(&believed.history, &head, latest, source)?
+            verify(&trusted.history, &head, latest, source)?
         };
         if root != head.checkpoint.root {
-            let alarm = Alarm::new([believed.head.to_bytes(), head.to_bytes()]);
+            let alarm = Alarm::new([trusted.head.to_bytes(), head.to_bytes()]);
             self.alarm.get_or_insert(alarm.clone());
             return Err(TrustRefused::Alarm(alarm));
         }
-        if size < believed.history.size() {
+        if size < trusted.history.size() {
             return Ok(Advance::default());
         }
         let mut grew = Growth::None;
-        if self.hearing.note(source, believed.history.charter()) {
+        if self.hearing.note(source, trusted.history.charter()) {
             grew = Growth::Fresher;
         }
-        if is_ahead || verified.as_of() > believed.verified.as_of() {
-            believed.head = head;
-            believed.verified = verified;
+        if is_ahead || verified.as_of() > trusted.verified.as_of() {
+            trusted.head = head;
+            trusted.verified = verified;
             grew = Growth::Fresher;
         }
         Ok(Advance { grew, ..Advance::default() })
@@ -264,9 +267,9 @@ impl Trust {
 
     /// Judges what a source has sent up to the head it aims at; believes it if all of it holds.
     fn pump(&mut self, id: u64, now: LogTime) -> Result<Advance, TrustRefused> {
-        let base = self.believed.as_ref().map(|believed| &believed.history);
+        let base = self.trusted.as_ref().map(|trusted| &trusted.history);
         let Some(source) = self.sources.get_mut(&id) else { return Ok(Advance::default()) };
-        let reached = match source.judge(id, self.believed.as_ref()) {
+        let reached = match source.judge(id, self.trusted.as_ref()) {
             Ok(Some(reached)) => reached,
             Ok(None) => return Ok(Advance::default()),
             // The leaves of a fork seldom follow from these: its head may be cosigned all the same.
@@ -290,21 +293,21 @@ impl Trust {
         self.roots.extend(reached.roots);
         self.hearing.note(id, reached.history.charter());
         let (history, head, bans) = (reached.history, reached.head, reached.bans);
-        self.adopt(Believed { history, head, verified, bans });
+        self.adopt(VerifiedLog { history, head, verified, bans });
         self.judge_doubt()?;
         Ok(Advance { evidence: reached.evidence, grew: Growth::Larger })
     }
 
-    fn adopt(&mut self, believed: Believed) {
-        let head = believed.history.head();
+    fn adopt(&mut self, trusted: VerifiedLog) {
+        let head = trusted.history.head();
         if self.roots.back() != Some(&(head.size, head.root)) {
             self.roots.push_back((head.size, head.root));
         }
         while self.roots.len() > ROOTS_MAX {
             self.roots.pop_front();
         }
-        self.amendments.note(&believed.history, &believed.verified);
-        self.believed = Some(believed);
+        self.amendments.note(&trusted.history, &trusted.verified);
+        self.trusted = Some(trusted);
         for source in self.sources.values_mut() {
             source.overtaken(head.size);
         }

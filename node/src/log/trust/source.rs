@@ -11,7 +11,7 @@ use quorate_attest::merkle::Hash;
 use quorate_attest::number::{LeafIndex, TreeSize};
 use quorate_attest::signed::Signatures;
 
-use super::{Bans, Believed, ROOTS_MAX, TrustRefused};
+use super::{Bans, ROOTS_MAX, TrustRefused, VerifiedLog};
 
 /// Most bytes of leaves that no head covers yet.
 const PENDING_BYTES_MAX: usize = 8 << 20;
@@ -30,7 +30,7 @@ pub(super) struct Source {
     ahead: Option<Ahead>,
 }
 
-/// What was judged above what is believed. Provisional until its head is verified.
+/// What was judged above what is verified. Provisional until its head is verified.
 #[derive(Debug)]
 struct Ahead {
     history: History,
@@ -61,21 +61,21 @@ impl Source {
         }
     }
 
-    /// Takes a leaf; one that is believed already is skipped. Only the next one is taken, whatever is
-    /// believed: a source that goes back could make this agent lose count of what it holds.
+    /// Takes a leaf; one that is verified already is skipped. Only the next one is taken, whatever is
+    /// verified: a source that goes back could make this agent lose count of what it holds.
     pub(super) fn push(
         &mut self,
         source_id: u64,
         index: u64,
         bytes: &[u8],
-        believed: TreeSize,
+        trusted: TreeSize,
     ) -> Result<(), TrustRefused> {
         let expected = self.next;
         if index != expected {
             return Err(TrustRefused::Gap { source_id, expected, found: index });
         }
         self.next = index.saturating_add(1);
-        if index < believed.get() {
+        if index < trusted.get() {
             return Ok(());
         }
         self.pending_bytes = self.pending_bytes.saturating_add(bytes.len());
@@ -105,7 +105,7 @@ impl Source {
     pub(super) fn judge(
         &mut self,
         source_id: u64,
-        base: Option<&Believed>,
+        base: Option<&VerifiedLog>,
     ) -> Result<Option<Reached>, TrustRefused> {
         let Some(target) = &self.target else { return Ok(None) };
         let size = target.checkpoint.size;
@@ -129,7 +129,7 @@ impl Source {
         }))
     }
 
-    fn judged(&self, base: Option<&Believed>) -> TreeSize {
+    fn judged(&self, base: Option<&VerifiedLog>) -> TreeSize {
         let ahead = self.ahead.as_ref().map(|ahead| &ahead.history);
         ahead.or(base.map(|base| &base.history)).map_or(TreeSize::MIN, History::size)
     }
@@ -143,7 +143,11 @@ impl Source {
         Some(entries)
     }
 
-    fn record(&mut self, base: Option<&Believed>, entries: &[Vec<u8>]) -> Result<(), LeafRefused> {
+    fn record(
+        &mut self,
+        base: Option<&VerifiedLog>,
+        entries: &[Vec<u8>],
+    ) -> Result<(), LeafRefused> {
         let mut assembler = Assembler::default();
         for entry in entries {
             if let Some(leaf) = assembler.push(entry)? {
@@ -153,7 +157,11 @@ impl Source {
         if assembler.pending() > 0 { Err(LeafError::NotCanonical.into()) } else { Ok(()) }
     }
 
-    fn append(&mut self, base: Option<&Believed>, leaf: &CanonicalLeaf) -> Result<(), LeafRefused> {
+    fn append(
+        &mut self,
+        base: Option<&VerifiedLog>,
+        leaf: &CanonicalLeaf,
+    ) -> Result<(), LeafRefused> {
         let ahead = match (&mut self.ahead, base) {
             (Some(ahead), _) => ahead,
             (none, Some(base)) => none.insert(Ahead::on(base.history.clone(), base.bans.clone())),
@@ -179,7 +187,7 @@ impl Source {
         Ok(())
     }
 
-    /// Another source was believed up to `size`: what this one sent below is not needed.
+    /// Another source was verified up to `size`: what this one sent below is not needed.
     pub(super) fn overtaken(&mut self, size: TreeSize) {
         let first = self.next.saturating_sub(self.pending.len() as u64);
         let old = size.get().saturating_sub(first);
@@ -187,7 +195,7 @@ impl Source {
             let Some(bytes) = self.pending.pop_front() else { break };
             self.pending_bytes = self.pending_bytes.saturating_sub(bytes.len());
         }
-        // What it judged ahead started from less than is believed now: its leaves in between are
+        // What it judged ahead started from less than is verified now: its leaves in between are
         // gone, so it begins again where the belief ends.
         if self.ahead.take().is_some() && first > size.get() {
             self.pending.clear();

@@ -14,7 +14,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::merkle::Hash;
 use quorate_attest::number::FencingToken;
 
-use super::{Amendments, Bans, Believed, is_dated_ahead};
+use super::{Amendments, Bans, VerifiedLog, is_dated_ahead};
 use crate::journal::{Entry, Pinned};
 
 /// The rule that operators can lift for one proposal.
@@ -59,7 +59,7 @@ impl fmt::Display for Alarm {
 
 /// A decision's status in the verified log.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Standing {
+pub enum DecisionStatus {
     /// It holds its cluster's slot and this agent's answer is awaited.
     InForce,
     /// It holds the slot, and the log has this agent's outcome already.
@@ -99,18 +99,18 @@ pub struct View {
 
 impl View {
     pub(super) fn new(
-        believed: Option<&Believed>,
+        trusted: Option<&VerifiedLog>,
         alarm: Option<Alarm>,
         is_heard: bool,
         amendments: &Amendments,
     ) -> Self {
         Self {
             amendments: amendments.clone(),
-            bans: believed.map(|believed| believed.bans.clone()).unwrap_or_default(),
+            bans: trusted.map(|trusted| trusted.bans.clone()).unwrap_or_default(),
             is_heard,
-            history: believed.map(|believed| Arc::new(believed.history.clone())),
-            head: believed.map(|believed| Arc::new(believed.verified.clone())),
-            note: believed.map(|believed| believed.head.to_bytes().into()),
+            history: trusted.map(|trusted| Arc::new(trusted.history.clone())),
+            head: trusted.map(|trusted| Arc::new(trusted.verified.clone())),
+            note: trusted.map(|trusted| trusted.head.to_bytes().into()),
             alarm: alarm.map(Arc::new),
         }
     }
@@ -197,7 +197,7 @@ impl View {
         leaf: Hash,
         agent: &KeyName,
         now: LogTime,
-    ) -> Standing {
+    ) -> DecisionStatus {
         let order = Ordered {
             cluster: &decision.cluster,
             token: decision.token(),
@@ -205,15 +205,15 @@ impl View {
             leaf,
         };
         let held = self.held(&order, agent);
-        if held != Standing::InForce {
+        if held != DecisionStatus::InForce {
             return held;
         }
-        let Some(history) = &self.history else { return Standing::NothingKnown };
+        let Some(history) = &self.history else { return DecisionStatus::NothingKnown };
         if decision.epoch != history.epoch() || decision.origin != *history.origin() {
-            return Standing::OtherEpoch;
+            return DecisionStatus::OtherEpoch;
         }
         if !self.is_fresh(now) {
-            return Standing::Stale;
+            return DecisionStatus::Stale;
         }
         let overridden = history
             .overrides_for(&order.proposal, now)
@@ -221,33 +221,33 @@ impl View {
         match history.paused(&decision.cluster, now) {
             // A pause never stops a continuation.
             Some(pause) if decision.continues.is_none() && !overridden => {
-                Standing::Paused { until: pause.until }
+                DecisionStatus::Paused { until: pause.until }
             }
-            Some(_) | None => Standing::InForce,
+            Some(_) | None => DecisionStatus::InForce,
         }
     }
 
     /// Returns whether a decision still holds its slot, whatever may start now.
     #[must_use]
-    pub fn held(&self, order: &Ordered<'_>, agent: &KeyName) -> Standing {
+    pub fn held(&self, order: &Ordered<'_>, agent: &KeyName) -> DecisionStatus {
         if self.alarm.is_some() {
-            return Standing::SplitView;
+            return DecisionStatus::SplitView;
         }
         if self.history.is_none() {
-            return Standing::NothingKnown;
+            return DecisionStatus::NothingKnown;
         }
         match self.slot(order.cluster) {
             Some(slot) if slot.token == order.token && slot.hash != order.leaf => {
-                Standing::OtherLeaf
+                DecisionStatus::OtherLeaf
             }
             Some(slot) if slot.token == order.token && slot.awaited.contains(agent) => {
-                Standing::InForce
+                DecisionStatus::InForce
             }
-            Some(slot) if slot.token == order.token => Standing::Answered,
+            Some(slot) if slot.token == order.token => DecisionStatus::Answered,
             Some(slot) if slot.proposal == order.proposal && slot.token > order.token => {
-                Standing::Continued(slot.token)
+                DecisionStatus::Continued(slot.token)
             }
-            Some(_) | None => Standing::Ended,
+            Some(_) | None => DecisionStatus::Ended,
         }
     }
 

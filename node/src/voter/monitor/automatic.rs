@@ -14,7 +14,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
 use tokio::sync::mpsc;
 
-use super::{Beliefs, News, Question, Watchman, beside};
+use super::{Monitor, MonitorState, News, Question, beside};
 use crate::action::plan::{ROLLBACK_PARAM, plan};
 use crate::config::Automation;
 use crate::log::trust::View;
@@ -47,11 +47,11 @@ pub(super) struct Wish {
     pub(super) evidence: Vec<Digest>,
 }
 
-impl Watchman {
+impl Monitor {
     /// Says once which pinned playbook does not lie here.
-    fn tell_missing(&self, beliefs: &mut Beliefs, charter: &Charter) {
+    fn tell_missing(&self, state: &mut MonitorState, charter: &Charter) {
         let missing = self.shelf.missing(charter);
-        if missing == beliefs.missing {
+        if missing == state.missing {
             return;
         }
         if let Some(playbook) = &missing {
@@ -59,7 +59,7 @@ impl Watchman {
                  no proposal for anything that it might cover";
             tracing::warn!(%playbook, what);
         }
-        beliefs.missing = missing;
+        state.missing = missing;
     }
 
     /// The verified log, unless nothing may be opened by itself now.
@@ -72,17 +72,17 @@ impl Watchman {
     }
 
     /// Opens what is due for each suspicion that others share and nobody has proposed yet.
-    pub(super) fn open_what_is_agreed(&self, beliefs: &mut Beliefs, tell: &mpsc::Sender<News>) {
+    pub(super) fn open_what_is_agreed(&self, state: &mut MonitorState, tell: &mpsc::Sender<News>) {
         let now = self.clock.now();
         let view = self.view.borrow().clone();
         let Some(history) = self.may_open(&view, now) else { return };
-        self.tell_missing(beliefs, history.charter());
-        beliefs.opening.retain(|_, until| now < *until);
-        for suspicion in beliefs.liveness.suspicions(now) {
+        self.tell_missing(state, history.charter());
+        state.opening.retain(|_, until| now < *until);
+        for suspicion in state.liveness.suspicions(now) {
             let Some(target) = target_of(&suspicion.member) else { continue };
             let Some(wish) = self.wish(history, &suspicion, &target, now) else { continue };
-            if self.is_wanted(beliefs, history, &suspicion, (&target, &wish), now) {
-                self.open(beliefs, history, (&target, wish), tell);
+            if self.is_wanted(state, history, &suspicion, (&target, &wish), now) {
+                self.open(state, history, (&target, wish), tell);
             }
         }
     }
@@ -90,25 +90,25 @@ impl Watchman {
     /// Opens a wish, unless this agent asked the same a while ago.
     pub(super) fn open(
         &self,
-        beliefs: &mut Beliefs,
+        state: &mut MonitorState,
         history: &History,
         (target, wish): (&Word, Wish),
         tell: &mpsc::Sender<News>,
     ) {
         let place = wish.rung.as_ref().map(|rung| (rung.step, rung.attempt));
         let question: Question = (target.clone(), place);
-        if beliefs.opening.contains_key(&question)
+        if state.opening.contains_key(&question)
             || history.left_alone(&self.cluster, target, &wish.incident).is_some()
         {
             return;
         }
-        let Some(executor) = self.executors(beliefs, history, (target, &wish)) else {
+        let Some(executor) = self.executors(state, history, (target, &wish)) else {
             tracing::debug!(kind = %wish.kind, %target, "not proposed: its executor is silent");
             return;
         };
         let Some(proposal) = self.proposal(history, (target, wish), executor) else { return };
         // Until the answer is here; it sets the time after which it may be asked again.
-        beliefs.opening.insert(question.clone(), LogTime::MAX);
+        state.opening.insert(question.clone(), LogTime::MAX);
         let (quorum, tell, target) = (Arc::clone(&self.quorum), tell.clone(), target.clone());
         beside(async move {
             let kind = proposal.kind;
@@ -137,7 +137,7 @@ impl Watchman {
     /// Whether the same is proposed already, or the target is acted on, or dead.
     pub(super) fn is_under_way(
         &self,
-        beliefs: &Beliefs,
+        state: &MonitorState,
         history: &History,
         (kind, target): (Kind, &Word),
     ) -> bool {
@@ -147,7 +147,7 @@ impl Watchman {
             Target::Member(member) => Some(member),
             Target::Key(_) | Target::Decision(_) | Target::Other => None,
         };
-        beliefs.open.iter().any(|open| is_it(&open.proposal))
+        state.open.iter().any(|open| is_it(&open.proposal))
             || slot.is_some_and(|slot| slot.target == *target)
             || member.is_some_and(|it| history.tombstoned(&self.cluster).contains(&it))
     }
@@ -218,7 +218,7 @@ impl Watchman {
     /// Whether a wish is agreed on and not under way in any form.
     fn is_wanted(
         &self,
-        beliefs: &Beliefs,
+        state: &MonitorState,
         history: &History,
         suspicion: &Suspicion,
         (target, wish): (&Word, &Wish),
@@ -226,28 +226,28 @@ impl Watchman {
     ) -> bool {
         let member = &suspicion.member;
         let freshness = self.settings.freshness;
-        let against = beliefs.agreement.against(member, &self.name, now, freshness);
-        let for_it = beliefs.agreement.for_it(member, &self.name, now, freshness);
+        let against = state.agreement.against(member, &self.name, now, freshness);
+        let for_it = state.agreement.for_it(member, &self.name, now, freshness);
         if against + 1 < wish.observers || for_it > against {
             return false;
         }
-        let others = beliefs.liveness.readings(now).filter(|(other, _)| *other != member);
+        let others = state.liveness.readings(now).filter(|(other, _)| *other != member);
         let around = surroundings(others.map(|(_, reading)| reading));
         if suspicion.reading == Reading::Unreachable && around == Surroundings::CutOff {
             return false;
         }
-        !self.is_under_way(beliefs, history, (wish.kind, target))
+        !self.is_under_way(state, history, (wish.kind, target))
     }
 
     /// Chooses the executors; `None` if an agent that is needed is silent.
     fn executors(
         &self,
-        beliefs: &Beliefs,
+        state: &MonitorState,
         history: &History,
         (target, wish): (&Word, &Wish),
     ) -> Option<Vec<KeyName>> {
         let (charter, tombstoned) = (history.charter(), &history.tombstoned(&self.cluster));
-        let (cluster, facts, now) = (&self.cluster, &beliefs.agreement, self.clock.now());
+        let (cluster, facts, now) = (&self.cluster, &state.agreement, self.clock.now());
         let roster = Roster { charter, cluster, tombstoned, facts, now };
         // Trouble that concerns no single member is handled by each agent on its own member.
         let each = || roster.running().map(|line| line.key.name().clone()).collect();

@@ -10,10 +10,10 @@ use quorate_attest::vote::{Verdict, Vote};
 use tokio::sync::mpsc;
 
 use super::inquiry::Inquiry;
-use super::{Asking, Beliefs, Done, Judged, News, Watchman, WatchmanHalt, beside};
+use super::{Asking, Done, Judged, Monitor, MonitorHalt, MonitorState, News, beside};
 use crate::action::Action;
 use crate::log::quorum::{Asked, Stage};
-use crate::voter::vote::{Abstains, Ballot, BanCase, Bench, GuardError};
+use crate::voter::vote::{Abstains, Ballot, BanCase, GuardError, VoteContext};
 
 /// The pause after a vote could not be recorded.
 const RETRY: Duration = Duration::from_secs(1);
@@ -30,13 +30,13 @@ enum Evidence {
     Ask(Box<Action>, AdapterName),
 }
 
-impl Watchman {
+impl Monitor {
     pub(super) async fn vote_on_all(
         &self,
-        beliefs: &mut Beliefs,
+        state: &mut MonitorState,
         tell: &mpsc::Sender<News>,
-    ) -> Result<(), WatchmanHalt> {
-        let voting: Vec<Proposal> = beliefs
+    ) -> Result<(), MonitorHalt> {
+        let voting: Vec<Proposal> = state
             .open
             .iter()
             // Oldest first: of two bans for one offence, every observer approves the same.
@@ -47,25 +47,25 @@ impl Watchman {
         let mut waiting = false;
         for proposal in voting {
             let id = proposal.id();
-            if beliefs.voted.contains(&id) || beliefs.voting.contains(&id) {
+            if state.voted.contains(&id) || state.voting.contains(&id) {
                 continue;
             }
-            match self.evidence(beliefs, &proposal).await? {
-                Evidence::For => self.cast(beliefs, &proposal, tell),
-                Evidence::Missing(why) => beliefs.abstentions.note(id, why, self.clock.now()),
+            match self.evidence(state, &proposal).await? {
+                Evidence::For => self.cast(state, &proposal, tell),
+                Evidence::Missing(why) => state.abstentions.note(id, why, self.clock.now()),
                 Evidence::NoVoice => {}
-                Evidence::Ask(..) if beliefs.judged.contains(&id) => {}
-                Evidence::Ask(..) if beliefs.judging == Asking::Yes => waiting = true,
+                Evidence::Ask(..) if state.judged.contains(&id) => {}
+                Evidence::Ask(..) if state.judging == Asking::Yes => waiting = true,
                 Evidence::Ask(action, charter) => {
-                    beliefs.judging = Asking::Yes;
-                    beliefs.judged.insert(id);
+                    state.judging = Asking::Yes;
+                    state.judged.insert(id);
                     self.ask_adapter(&proposal, *action, charter, tell);
                 }
             }
         }
-        if !waiting && beliefs.judging == Asking::No {
+        if !waiting && state.judging == Asking::No {
             // Each was asked once: the next round begins.
-            beliefs.judged.clear();
+            state.judged.clear();
         }
         Ok(())
     }
@@ -73,19 +73,19 @@ impl Watchman {
     /// What this observer's own evidence says of it.
     async fn evidence(
         &self,
-        beliefs: &Beliefs,
+        state: &MonitorState,
         proposal: &Proposal,
-    ) -> Result<Evidence, WatchmanHalt> {
+    ) -> Result<Evidence, MonitorHalt> {
         let view = self.view.borrow().clone();
         let Some(history) = view.history().filter(|_| view.alarm().is_none()) else {
             return Ok(Evidence::Missing("this agent has no verified log to judge by".into()));
         };
         let ballot = {
             let (name, cluster) = (&self.name, &self.cluster);
-            let (liveness, agreement) = (&beliefs.liveness, &beliefs.agreement);
+            let (liveness, agreement) = (&state.liveness, &state.agreement);
             let (freshness, shelf) = (self.settings.freshness, &self.shelf);
             let now = self.clock.now();
-            Bench { history, name, cluster, liveness, agreement, freshness, shelf, now }
+            VoteContext { history, name, cluster, liveness, agreement, freshness, shelf, now }
                 .judge(proposal)
         };
         let ask = |action| {
@@ -121,7 +121,7 @@ impl Watchman {
     }
 
     /// Kinds that only an adapter can judge: its own `prepare`, its own preconditions, now. One at a
-    /// time and beside the watchman: a system that hangs stops no probe and no observation.
+    /// time and beside the monitor: a system that hangs stops no probe and no observation.
     fn ask_adapter(
         &self,
         proposal: &Proposal,
@@ -160,28 +160,28 @@ impl Watchman {
     /// An adapter has judged: it is voted on at once, if it is open still.
     pub(super) fn take_verdict(
         &self,
-        beliefs: &mut Beliefs,
+        state: &mut MonitorState,
         id: ProposalId,
         verdict: Judged,
         tell: &mpsc::Sender<News>,
     ) {
-        beliefs.judging = Asking::No;
-        let mut open = beliefs.open.iter().filter(|open| open.stage == Stage::Voting);
+        state.judging = Asking::No;
+        let mut open = state.open.iter().filter(|open| open.stage == Stage::Voting);
         let Some(open) = open.find(|open| open.proposal.id() == id) else { return };
         let proposal = open.proposal.clone();
-        let new = !beliefs.voted.contains(&id) && !beliefs.voting.contains(&id);
+        let new = !state.voted.contains(&id) && !state.voting.contains(&id);
         if !new || self.clock.now() >= proposal.expires {
             return;
         }
         match verdict {
-            Judged::Holds => self.cast(beliefs, &proposal, tell),
-            Judged::Fails(why) => beliefs.abstentions.note(id, why, self.clock.now()),
+            Judged::Holds => self.cast(state, &proposal, tell),
+            Judged::Fails(why) => state.abstentions.note(id, why, self.clock.now()),
         }
     }
 
     /// Signs through the guard, durably, then submits. The same bytes again after a crash.
-    fn cast(&self, beliefs: &mut Beliefs, proposal: &Proposal, tell: &mpsc::Sender<News>) {
-        beliefs.voting.insert(proposal.id());
+    fn cast(&self, state: &mut MonitorState, proposal: &Proposal, tell: &mpsc::Sender<News>) {
+        state.voting.insert(proposal.id());
         let vote = Vote::on(proposal, Verdict::Approve);
         let (guard, signer) = (self.guard.clone(), Arc::clone(&self.signer));
         let (quorum, tell, id) = (Arc::clone(&self.quorum), tell.clone(), proposal.id());

@@ -13,35 +13,35 @@ use tokio::sync::mpsc;
 
 use super::automatic::Wish;
 use super::found::Found;
-use super::{Beliefs, News, Watchman};
+use super::{Monitor, MonitorState, News};
 
 const KIND: Kind = Kind::ForceViewChange;
 /// The time that a candidate's agent has to propose before the next one may. It is just under two
 /// default rounds, so that jitter does not add a third.
 const TURN: Span = Span::from_millis(1_900);
 
-impl Watchman {
+impl Monitor {
     /// Opens a view change if it is this agent's turn.
-    pub(super) fn open_view_change(&self, beliefs: &mut Beliefs, tell: &mpsc::Sender<News>) {
+    pub(super) fn open_view_change(&self, state: &mut MonitorState, tell: &mpsc::Sender<News>) {
         let now = self.clock.now();
         let view = self.view.borrow().clone();
         let Some(history) = self.may_open(&view, now) else { return };
-        beliefs.opening.retain(|_, until| now < *until);
-        if let Some((target, wish)) = self.next_candidate(beliefs, history, now) {
-            self.open(beliefs, history, (&target, wish), tell);
+        state.opening.retain(|_, until| now < *until);
+        if let Some((target, wish)) = self.next_candidate(state, history, now) {
+            self.open(state, history, (&target, wish), tell);
         }
     }
 
     /// Returns the view change that this agent should propose now, with its target.
     fn next_candidate(
         &self,
-        beliefs: &Beliefs,
+        state: &MonitorState,
         history: &History,
         now: LogTime,
     ) -> Option<(Word, Wish)> {
-        let found = beliefs.found.iter().filter(|((kind, _), _)| *kind == KIND);
+        let found = state.found.iter().filter(|((kind, _), _)| *kind == KIND);
         let candidates: Vec<&Found> = found.map(|(_, found)| found).collect();
-        if candidates.iter().any(|found| self.is_proposed(beliefs, history, found)) {
+        if candidates.iter().any(|found| self.is_proposed(state, history, found)) {
             return None;
         }
         let own = format!("member:{}", self.member);
@@ -68,9 +68,9 @@ impl Watchman {
     }
 
     /// Returns whether a view change runs, or one is open for this candidate and this stall.
-    fn is_proposed(&self, beliefs: &Beliefs, history: &History, found: &Found) -> bool {
+    fn is_proposed(&self, state: &MonitorState, history: &History, found: &Found) -> bool {
         let slot = history.cluster(&self.cluster).and_then(|cluster| cluster.slot());
-        let mut open = beliefs.open.iter().map(|open| &open.proposal);
+        let mut open = state.open.iter().map(|open| &open.proposal);
         slot.is_some_and(|slot| slot.kind == KIND)
             || open.any(|proposal| {
                 proposal.kind == KIND

@@ -12,7 +12,7 @@ use quorate_attest::remediation::Kind;
 use tokio::sync::mpsc;
 
 use super::automatic::Wish;
-use super::{Asking, Beliefs, News, Watchman, beside};
+use super::{Asking, Monitor, MonitorState, News, beside};
 use crate::action::{Adapter, Finding};
 use crate::config::Automation;
 use crate::playbook::Due;
@@ -60,29 +60,29 @@ async fn look(adapter: &dyn Adapter, kind: Kind) -> Look {
 /// By the remedy and whom it concerns.
 pub(super) type AllFound = BTreeMap<(Kind, Word), Found>;
 
-impl Watchman {
+impl Monitor {
     /// Has the adapters look, if it is time and a playbook answers what they could find.
-    pub(super) fn look_around(&self, beliefs: &mut Beliefs, tell: &mpsc::Sender<News>) {
+    pub(super) fn look_around(&self, state: &mut MonitorState, tell: &mpsc::Sender<News>) {
         let now = self.clock.now();
         let view = self.view.borrow().clone();
         let Some(history) = view.history().filter(|_| self.automation != Automation::Off) else {
             return;
         };
-        if beliefs.looking == Asking::Yes {
+        if state.looking == Asking::Yes {
             return;
         }
         let charter = history.charter();
         let mut sought = self.shelf.sought(charter, &self.cluster);
-        beliefs.found.retain(|(kind, _), _| sought.contains(kind));
-        sought.retain(|kind| beliefs.look_at.get(kind).is_none_or(|at| now >= *at));
+        state.found.retain(|(kind, _), _| sought.contains(kind));
+        sought.retain(|kind| state.look_at.get(kind).is_none_or(|at| now >= *at));
         let Some(line) = charter.cluster(&self.cluster).filter(|_| !sought.is_empty()) else {
             return;
         };
-        beliefs.looking = Asking::Yes;
+        state.looking = Asking::Yes;
         for kind in &sought {
             let is_stall = *kind == Kind::ForceViewChange;
             let pause = if is_stall { LOOK_FOR_STALL_EVERY } else { LOOK_EVERY };
-            beliefs.look_at.insert(*kind, now.saturating_add(pause));
+            state.look_at.insert(*kind, now.saturating_add(pause));
         }
         let named = |kind: Kind| Some((kind, self.adapters.named_by(&line.adapter, kind).ok()?));
         let adapters: Vec<_> = sought.into_iter().filter_map(named).collect();
@@ -97,13 +97,13 @@ impl Watchman {
     }
 
     /// What is found now; what has changed begins anew.
-    pub(super) fn take_found(&self, beliefs: &mut Beliefs, looks: Vec<Look>) {
+    pub(super) fn take_found(&self, state: &mut MonitorState, looks: Vec<Look>) {
         let now = self.clock.now();
-        beliefs.looking = Asking::No;
+        state.looking = Asking::No;
         for Look { kind, findings, takes_part } in looks {
-            let all = std::mem::take(&mut beliefs.found).into_iter();
+            let all = std::mem::take(&mut state.found).into_iter();
             let (before, others): (AllFound, AllFound) = all.partition(|((of, _), _)| *of == kind);
-            beliefs.found = others;
+            state.found = others;
             for (rank, finding) in findings.into_iter().enumerate() {
                 let place = (kind, finding.target.clone());
                 let known = before.get(&place).filter(|known| known.finding == finding);
@@ -111,28 +111,28 @@ impl Watchman {
                     tracing::info!(%kind, target = %finding.target, signal = finding.signal, "found");
                 }
                 let since = known.map_or(now, |known| known.since);
-                beliefs.found.insert(place, Found { finding, rank, takes_part, since });
+                state.found.insert(place, Found { finding, rank, takes_part, since });
             }
         }
     }
 
     /// Opens what is due for each finding that has no proposal yet, except for view changes.
-    pub(super) fn open_what_is_found(&self, beliefs: &mut Beliefs, tell: &mpsc::Sender<News>) {
+    pub(super) fn open_what_is_found(&self, state: &mut MonitorState, tell: &mpsc::Sender<News>) {
         let now = self.clock.now();
         let view = self.view.borrow().clone();
         let Some(history) = self.may_open(&view, now) else { return };
-        let places: Vec<(Kind, Word)> = beliefs.found.keys().cloned().collect();
+        let places: Vec<(Kind, Word)> = state.found.keys().cloned().collect();
         let staggered = now.saturating_sub(self.stagger(history.charter()));
         for (kind, target) in places.into_iter().filter(|(kind, _)| *kind != Kind::ForceViewChange)
         {
-            let Some(found) = beliefs.found.get(&(kind, target.clone())) else { continue };
+            let Some(found) = state.found.get(&(kind, target.clone())) else { continue };
             let Some(wish) = self.wish_for(history, (kind, found), (now, staggered)) else {
                 continue;
             };
-            if self.is_under_way(beliefs, history, (kind, &target)) {
+            if self.is_under_way(state, history, (kind, &target)) {
                 continue;
             }
-            self.open(beliefs, history, (&target, wish), tell);
+            self.open(state, history, (&target, wish), tell);
         }
     }
 

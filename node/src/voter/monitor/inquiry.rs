@@ -1,4 +1,4 @@
-//! The checks before a vote that call an adapter or verify evidence. They run beside the watchman.
+//! The checks before a vote that call an adapter or verify evidence. They run beside the monitor.
 
 use std::sync::Arc;
 use std::time::Duration;

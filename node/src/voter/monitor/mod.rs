@@ -12,7 +12,6 @@ mod found;
 mod guard_health;
 mod inquiry;
 mod own;
-mod steps;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,17 +33,20 @@ use super::observe::{Attention, Observer};
 use super::vote::Guard;
 use crate::adapters::Adapters;
 use crate::config::Automation;
-use crate::host::clock::{Clock, Steps};
+use crate::host::clock::{Clock, Step, Steps};
 use crate::host::hold::{Standstill, Told};
 use crate::journal::{Journal, JournalClosed, JournalFault, JournalHandle};
 use crate::log::quorum::{Asked, OpenProposal, Quorum, Taken};
 use crate::log::trust::View;
-use crate::playbook::Shelf;
+use crate::playbook::Registry;
 use crate::probe::Reading;
 use crate::probe::detect::{Agreement, Change, Liveness, PeerFact, Settings};
 
+// Released names.
+pub use self::{Monitor as Watchman, MonitorHalt as WatchmanHalt};
+
 /// The health monitor and voter.
-pub struct Watchman {
+pub struct Monitor {
     /// Key name of this agent.
     pub name: KeyName,
     /// Its cluster.
@@ -76,7 +78,7 @@ pub struct Watchman {
     /// The interval between checks.
     pub interval: Duration,
     /// The playbooks it has.
-    pub shelf: Shelf,
+    pub shelf: Registry,
     /// Whether it opens proposals.
     pub automation: Automation,
 }
@@ -94,7 +96,7 @@ pub struct Seen {
 
 /// The monitor must stop: the journal failed.
 #[derive(Debug, thiserror::Error)]
-pub enum WatchmanHalt {
+pub enum MonitorHalt {
     /// The journal failed.
     #[error(transparent)]
     Journal(#[from] JournalFault),
@@ -154,8 +156,8 @@ enum Done {
     AskAgain,
 }
 
-/// What the watchman believes and has under way.
-struct Beliefs {
+/// What the monitor believes and has under way.
+struct MonitorState {
     liveness: Liveness,
     agreement: Agreement,
     observer: Observer,
@@ -192,18 +194,18 @@ enum Asking {
     Yes,
 }
 
-impl Watchman {
+impl Monitor {
     /// Monitors until `stop`. `readings` come from the probes.
     ///
     /// # Errors
-    /// [`WatchmanHalt`] if the journal fails.
+    /// [`MonitorHalt`] if the journal fails.
     pub async fn run(
         mut self,
         mut readings: mpsc::Receiver<Seen>,
         stop: CancellationToken,
-    ) -> Result<(), WatchmanHalt> {
+    ) -> Result<(), MonitorHalt> {
         let (tell, mut news) = mpsc::channel(64);
-        let mut beliefs = Beliefs {
+        let mut state = MonitorState {
             liveness: Liveness::new(self.settings),
             agreement: Agreement::default(),
             observer: Observer::new(self.settings.freshness),
@@ -234,44 +236,44 @@ impl Watchman {
         loop {
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
-                _ = guard_check.tick() => beliefs.guard.check(&self.guard, &tell),
+                _ = guard_check.tick() => state.guard.check(&self.guard, &tell),
                 _ = round.tick() => {
                     self.shelf.refresh();
-                    self.follow_clock(&mut beliefs);
-                    self.ask(&mut beliefs, &tell);
-                    self.read_voters(&mut beliefs.voters, &tell);
-                    self.look_around(&mut beliefs, &tell);
-                    self.publish(&mut beliefs, &tell).await?;
+                    self.follow_clock(&mut state);
+                    self.ask(&mut state, &tell);
+                    self.read_voters(&mut state.voters, &tell);
+                    self.look_around(&mut state, &tell);
+                    self.publish(&mut state, &tell).await?;
                 }
                 Some(Seen { member, reading, at }) = readings.recv() => {
-                    self.follow_clock(&mut beliefs);
+                    self.follow_clock(&mut state);
                     // The reading may be from before a step backward.
                     let at = at.min(self.clock.now());
-                    let change = beliefs.liveness.observe(&member, reading, at);
+                    let change = state.liveness.observe(&member, reading, at);
                     if member == self.member {
-                        self.follow_startup(&mut beliefs, reading, &tell);
+                        self.follow_startup(&mut state, reading, &tell);
                     }
                     if change == Change::New {
                         tracing::info!(%member, reading = reading.word(), "seen");
-                        self.publish(&mut beliefs, &tell).await?;
+                        self.publish(&mut state, &tell).await?;
                     }
                 }
                 Some(news) = news.recv() => {
-                    self.follow_clock(&mut beliefs);
-                    self.take(&mut beliefs, news, &tell).await?;
+                    self.follow_clock(&mut state);
+                    self.take(&mut state, news, &tell).await?;
                 }
             }
         }
     }
 
     /// Asks for the open proposals, and for the others' facts if there is something to agree on.
-    fn ask(&self, beliefs: &mut Beliefs, tell: &mpsc::Sender<News>) {
-        if beliefs.asking == Asking::Yes {
+    fn ask(&self, state: &mut MonitorState, tell: &mpsc::Sender<News>) {
+        if state.asking == Asking::Yes {
             return;
         }
-        beliefs.asking = Asking::Yes;
+        state.asking = Asking::Yes;
         let (quorum, cluster) = (Arc::clone(&self.quorum), self.cluster.clone());
-        let suspicions = beliefs.liveness.suspicions(self.clock.now());
+        let suspicions = state.liveness.suspicions(self.clock.now());
         let suspects: Vec<MemberId> = suspicions.into_iter().map(|it| it.member).collect();
         let tell = tell.clone();
         beside(async move {
@@ -286,66 +288,66 @@ impl Watchman {
 
     async fn take(
         &self,
-        beliefs: &mut Beliefs,
+        state: &mut MonitorState,
         news: News,
         tell: &mpsc::Sender<News>,
-    ) -> Result<(), WatchmanHalt> {
+    ) -> Result<(), MonitorHalt> {
         match news {
             News::Facts(Ok(facts)) => {
                 let latest = self.clock.now().saturating_add(self.settings.freshness);
-                beliefs.agreement.forget_after(latest);
+                state.agreement.forget_after(latest);
                 let current = facts.into_iter().filter(|fact| fact.observed <= latest);
-                current.for_each(|fact| beliefs.agreement.take(fact));
+                current.for_each(|fact| state.agreement.take(fact));
             }
             News::Facts(Err(asked)) => tracing::debug!(%asked, "no facts"),
             News::Proposals(answered) => {
-                beliefs.asking = Asking::No;
+                state.asking = Asking::No;
                 match answered {
                     Ok(open) => {
                         let known: BTreeSet<_> =
                             open.iter().map(|open| open.proposal.id()).collect();
-                        beliefs.voted.retain(|id| known.contains(id));
-                        let voted = &beliefs.voted;
-                        beliefs.abstentions.retain(|id| known.contains(id) && !voted.contains(id));
-                        beliefs.open = open;
-                        self.vote_on_all(beliefs, tell).await?;
-                        self.open_what_is_agreed(beliefs, tell);
-                        self.open_what_is_found(beliefs, tell);
+                        state.voted.retain(|id| known.contains(id));
+                        let voted = &state.voted;
+                        state.abstentions.retain(|id| known.contains(id) && !voted.contains(id));
+                        state.open = open;
+                        self.vote_on_all(state, tell).await?;
+                        self.open_what_is_agreed(state, tell);
+                        self.open_what_is_found(state, tell);
                     }
                     Err(asked) => tracing::debug!(%asked, "no proposals"),
                 }
             }
             News::Published { said, taken } => {
-                beliefs.publishing = Asking::No;
-                self.published(beliefs, said, taken);
+                state.publishing = Asking::No;
+                self.published(state, said, taken);
             }
             News::Judged { proposal, verdict } => {
-                self.take_verdict(beliefs, proposal, verdict, tell);
-                self.vote_on_all(beliefs, tell).await?;
+                self.take_verdict(state, proposal, verdict, tell);
+                self.vote_on_all(state, tell).await?;
             }
             News::Voted { proposal, done } => {
-                beliefs.voting.remove(&proposal);
+                state.voting.remove(&proposal);
                 if done == Done::Yes {
-                    beliefs.voted.insert(proposal);
+                    state.voted.insert(proposal);
                 }
             }
-            News::Voters(works) => beliefs.voters.take(works),
-            News::GuardChecked(result) => beliefs.guard.checked(result),
+            News::Voters(works) => state.voters.take(works),
+            News::GuardChecked(result) => state.guard.checked(result),
             News::Recorded(proposal, result) => {
                 if let Err(why) = &result {
-                    beliefs.abstentions.note(proposal, why.clone(), self.clock.now());
+                    state.abstentions.note(proposal, why.clone(), self.clock.now());
                 }
-                beliefs.guard.note(result);
+                state.guard.note(result);
             }
-            News::Starting(is_starting) => beliefs.is_starting = is_starting,
+            News::Starting(is_starting) => state.is_starting = is_starting,
             News::Found(found) => {
-                self.take_found(beliefs, found);
-                self.open_view_change(beliefs, tell);
+                self.take_found(state, found);
+                self.open_view_change(state, tell);
             }
             News::Opened { question } => {
                 // Not again at once, whatever came of it: the machine has its reasons.
                 let pause = Span::from_secs(automatic::REOPEN_SECONDS);
-                beliefs.opening.insert(question, self.clock.now().saturating_add(pause));
+                state.opening.insert(question, self.clock.now().saturating_add(pause));
             }
         }
         Ok(())
@@ -370,22 +372,22 @@ impl Watchman {
     /// Signs the facts that are due and hands them to every coordinator.
     async fn publish(
         &self,
-        beliefs: &mut Beliefs,
+        state: &mut MonitorState,
         tell: &mpsc::Sender<News>,
-    ) -> Result<(), WatchmanHalt> {
+    ) -> Result<(), MonitorHalt> {
         let now = self.clock.now();
         let own = *self.standstill.borrow();
         // While somebody is suspected the others' agreement rests on fresh facts too, and while an
         // incident goes on its closing checks. What says nothing new is held, and not replicated.
-        let calm = beliefs.open.is_empty()
-            && beliefs.liveness.suspicions(now).is_empty()
+        let calm = state.open.is_empty()
+            && state.liveness.suspicions(now).is_empty()
             && !matches!(own, Standstill::Releasing(_))
             && !self.has_incident(now)
             && !self.may_be_cancelled();
         let attention = if calm { Attention::Idle } else { Attention::Open };
-        let (said, facts) = self.own_facts(beliefs, own, now);
-        let due = beliefs.observer.is_due(&facts, attention, now);
-        if !due || beliefs.publishing == Asking::Yes {
+        let (said, facts) = self.own_facts(state, own, now);
+        let due = state.observer.is_due(&facts, attention, now);
+        if !due || state.publishing == Asking::Yes {
             return Ok(());
         }
         let view = self.view.borrow().clone();
@@ -409,8 +411,8 @@ impl Watchman {
             observed: now,
             fact: facts.clone(),
         });
-        beliefs.observer.sent(facts, now);
-        beliefs.publishing = Asking::Yes;
+        state.observer.sent(facts, now);
+        state.publishing = Asking::Yes;
         let (quorum, tell) = (Arc::clone(&self.quorum), tell.clone());
         beside(async move {
             let taken = quorum.observe(&observe).await;
@@ -420,7 +422,25 @@ impl Watchman {
     }
 }
 
-/// Runs a call beside the watchman; its result comes back as news.
+/// Runs a call beside the monitor; its result comes back as news.
 fn beside(call: impl Future<Output = ()> + Send + 'static) {
     drop(tokio::spawn(call));
+}
+
+impl Monitor {
+    /// Moves the start of every running interval by the wall clock's step, if it made one.
+    fn follow_clock(&self, state: &mut MonitorState) {
+        let Some(step) = state.steps.next(&self.clock) else { return };
+        tracing::warn!(?step, "the wall clock stepped; the step is in milliseconds");
+        // A forward step may be a suspension, after which the old readings must be stale.
+        if matches!(step, Step::Back(_)) {
+            state.liveness.times_mut().for_each(|time| step.apply(time));
+        }
+        let found = state.found.values_mut().map(|found| &mut found.since);
+        let times = state.opening.values_mut().chain(found).chain(state.abstentions.times_mut());
+        times.chain(state.look_at.values_mut()).for_each(|time| step.apply(time));
+        self.told.send_modify(|told| told.iter_mut().for_each(|told| step.apply(&mut told.heard)));
+        // The coordinators may have refused the last observation for its date.
+        state.observer = Observer::new(self.settings.freshness);
+    }
 }

@@ -6,25 +6,25 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
 use tokio::sync::mpsc;
 
-use super::{Beliefs, News, Watchman, beside};
+use super::{Monitor, MonitorState, News, beside};
 use crate::host::hold::{Standstill, Told, enough};
 use crate::log::quorum::Taken;
 use crate::offline::report_roster;
 use crate::probe::Reading;
 use crate::voter::observe::{Observer, add_place, facts, fit};
 
-impl Watchman {
+impl Monitor {
     /// Passes an answer of the own member to its adapter, or asks the adapter whether it is starting.
     pub(super) fn follow_startup(
         &self,
-        beliefs: &mut Beliefs,
+        state: &mut MonitorState,
         reading: Reading,
         tell: &mpsc::Sender<News>,
     ) {
         let Ok(adapter) = self.adapters.of(Kind::Restart) else { return };
         if reading == Reading::Up {
             adapter.note_answer();
-            beliefs.is_starting = false;
+            state.is_starting = false;
             return;
         }
         let tell = tell.clone();
@@ -36,23 +36,23 @@ impl Watchman {
     /// The facts to sign now. A standstill that the own probe contradicts is not among them.
     pub(super) fn own_facts(
         &self,
-        beliefs: &Beliefs,
+        state: &MonitorState,
         own: Standstill,
         now: LogTime,
     ) -> (Standstill, Vec<Fact>) {
-        let mut readings = beliefs.liveness.readings(now);
+        let mut readings = state.liveness.readings(now);
         let runs = readings.any(|(of, seen)| *of == self.member && seen == Reading::Up);
         let said = own.unless_seen(runs);
         let fenced = self.fenced.borrow();
-        let mut facts = facts(beliefs.liveness.readings(now), (&self.member, said), &fenced);
-        facts.extend(beliefs.guard.fact());
-        facts.extend(beliefs.voters.facts());
+        let mut facts = facts(state.liveness.readings(now), (&self.member, said), &fenced);
+        facts.extend(state.guard.fact());
+        facts.extend(state.voters.facts());
         let view = self.view.borrow();
         if let Some(history) = view.history() {
             if let Some(place) = self.adapters.place().filter(|_| history.charter().is_v2()) {
                 add_place(&mut facts, place);
             }
-            if beliefs.is_starting && !runs && history.charter().is_v2() {
+            if state.is_starting && !runs && history.charter().is_v2() {
                 facts.extend(format!("starting {}", self.member).parse::<Fact>().ok());
             }
             // Nothing is decided for a silent agent, so one without probes still reports.
@@ -60,7 +60,7 @@ impl Watchman {
                 facts.extend(format!("agent {} running", self.member).parse::<Fact>().ok());
             }
             report_roster(&view, &self.cluster, &mut facts);
-            let abstentions = beliefs.abstentions.facts().filter(|_| history.charter().is_v2());
+            let abstentions = state.abstentions.facts().filter(|_| history.charter().is_v2());
             let addresses = self.adapters.addresses().filter(|_| history.charter().is_v2());
             let optional = addresses.cloned().chain(abstentions);
             facts = fit(facts, optional, &self.member, history.charter().version());
@@ -71,7 +71,7 @@ impl Watchman {
     /// Takes note of who has it; what too few have is due again. A withdrawal counts where it is durable
     /// alone: a coordinator that starts anew has forgotten what it only held, and would cosign what rests
     /// on the stop (*dead-stays-dead*).
-    pub(super) fn published(&self, beliefs: &mut Beliefs, said: Standstill, taken: Taken) {
+    pub(super) fn published(&self, state: &mut MonitorState, said: Standstill, taken: Taken) {
         let (by, wanted) = match said {
             Standstill::Free | Standstill::Stopped(_) => (taken.held, 1),
             Standstill::Releasing(_) => {
@@ -82,7 +82,7 @@ impl Watchman {
         };
         self.tell(Told { said, heard: self.clock.now(), by });
         if by < wanted {
-            beliefs.observer = Observer::new(self.settings.freshness);
+            state.observer = Observer::new(self.settings.freshness);
         }
     }
 

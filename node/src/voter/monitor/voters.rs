@@ -10,7 +10,7 @@ use quorate_proto::resolve;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
-use super::{News, Watchman, beside};
+use super::{Monitor, News, beside};
 use crate::probe::Reading;
 
 /// The pause between two readings.
@@ -49,7 +49,7 @@ impl OutsideVoters {
     }
 }
 
-impl Watchman {
+impl Monitor {
     /// Starts a reading if one is due.
     pub(super) fn read_voters(&self, voters: &mut OutsideVoters, tell: &mpsc::Sender<News>) {
         if voters.next.is_none_or(|next| Instant::now() < next) {

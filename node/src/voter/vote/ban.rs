@@ -6,9 +6,11 @@ use std::time::Duration;
 use quorate_attest::history::History;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
 use quorate_proto::blocking;
 
 use super::offences::Offences;
+use crate::action::{Action, Adapter, Held};
 use crate::adapters::{EvidenceCheck, Offence};
 use crate::log::quorum::Quorum;
 
@@ -69,4 +71,23 @@ async fn on_disk<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, String> + Send + 'static,
 ) -> Result<T, String> {
     blocking::run(work).await.map_err(|why| why.to_string())?
+}
+
+/// Whether `proposal` may be judged by an adapter's preconditions alone, or, if it is a ban, whether
+/// the adapter has verified evidence that the proposal names. One accuser is never enough.
+pub(crate) async fn is_evident(
+    adapter: &dyn Adapter,
+    proposal: &Proposal,
+    action: &Action,
+    within: Duration,
+) -> bool {
+    if action.kind != Kind::BanPeer {
+        return true;
+    }
+    let verifying = adapter.evidence(action, &proposal.evidence, within);
+    let Ok(evidence) = quorate_proto::resolve::timeout(within, verifying).await else {
+        return false;
+    };
+    tracing::debug!(proposal = %proposal.id(), held = ?evidence.held, fact = evidence.fact, "evidence");
+    evidence.held == Held::Yes
 }

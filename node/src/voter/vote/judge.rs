@@ -16,7 +16,7 @@ use thiserror::Error;
 use crate::action::plan::{self, PlanDiffers};
 use crate::action::{Action, plan_of};
 use crate::journal::Accused;
-use crate::playbook::{Answer, Due, Lookup, Playbook, Shelf};
+use crate::playbook::{Answer, Due, Lookup, Playbook, Registry};
 use crate::probe::Reading;
 use crate::probe::detect::{
     Agreement, Liveness, MemberView, Surroundings, Suspicion, surroundings,
@@ -86,7 +86,7 @@ pub enum Abstains {
 
 /// The inputs for evaluating a proposal.
 #[derive(Debug)]
-pub struct Bench<'a> {
+pub struct VoteContext<'a> {
     /// The verified log.
     pub history: &'a History,
     /// Key name of this agent.
@@ -100,7 +100,7 @@ pub struct Bench<'a> {
     /// How old a fact may be and still count.
     pub freshness: Span,
     /// The playbooks it has.
-    pub shelf: &'a Shelf,
+    pub shelf: &'a Registry,
     /// The current time.
     pub now: LogTime,
 }
@@ -118,7 +118,7 @@ pub enum Ballot {
     ByAdapter(Box<Action>),
 }
 
-impl Bench<'_> {
+impl VoteContext<'_> {
     /// Evaluates one proposal.
     ///
     /// # Errors

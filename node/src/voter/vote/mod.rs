@@ -2,14 +2,15 @@
 
 mod abstention;
 mod ban;
-mod evidence;
 mod guard;
 mod guard_file;
 mod judge;
 mod offences;
 
 pub use self::abstention::Abstention;
-pub(crate) use self::ban::BanCase;
-pub(crate) use self::evidence::is_evident;
+pub(crate) use self::ban::{BanCase, is_evident};
 pub use self::guard::{GUARD_DIR, Guard, GuardError};
-pub use self::judge::{Abstains, Ballot, Bench};
+pub use self::judge::{Abstains, Ballot, VoteContext};
+
+// Released names.
+pub use self::judge::VoteContext as Bench;
