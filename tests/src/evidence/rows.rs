@@ -42,7 +42,7 @@ pub const MEASURES: &[(&str, &str)] = &[
         "overload",
         "cargo build --release -p quorate && cargo run --release -p quorate-bench -- overload --assert",
     ),
-    ("changed-bytes", "cargo test --workspace --test cli offline:: -- --ignored --nocapture"),
+    ("changed-bytes", "cargo test --workspace --test offline -- --ignored --nocapture"),
 ];
 
 /// The thirteen safety guarantees, in the order of the guarantees page.
