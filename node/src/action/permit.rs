@@ -77,8 +77,7 @@ impl State {
 pub(crate) enum Pending {
     /// No declaration is carried out, or its permission was taken or forgone: a start is an ordinary one.
     Nothing,
-    /// A declaration is carried out and its permission is not offered yet: nothing starts beside
-    /// it.
+    /// A declaration is being executed and has not offered its permission: nothing may start.
     Reserved(Arc<Carried>),
     /// The permission may be taken.
     Offered(Arc<Carried>),

@@ -123,8 +123,7 @@ impl Adapters {
         self
     }
 
-    /// Returns the adapter for `kind` regardless of the charter, for actions that have already
-    /// started.
+    /// Returns the adapter for `kind` regardless of the charter, for actions already started.
     ///
     /// # Errors
     /// [`PrepareRefused::KindUnknown`] if there is none.

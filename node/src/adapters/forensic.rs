@@ -235,8 +235,7 @@ fn put_back_inside(
     Ok(found)
 }
 
-/// Whether `directory` is what the copy `<into>/<name>` holds, byte for byte. One that is not there
-/// is not.
+/// Returns whether `directory` exists and equals the copy `<into>/<name>` byte for byte.
 ///
 /// # Errors
 /// [`ForensicError`] if one of them cannot be read.

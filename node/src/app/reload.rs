@@ -54,8 +54,7 @@ impl Agent {
         Ok(warning.into_iter().collect())
     }
 
-    /// Checks, without writing, that the journal exists and that this user can write where the
-    /// agent will.
+    /// Checks, without writing, that the journal exists and the agent's paths are writable.
     ///
     /// # Errors
     /// The first problem found.

@@ -26,8 +26,7 @@ pub struct Holding {
     pub standstill: watch::Receiver<Standstill>,
     /// Its delivery to the coordinators.
     pub told: watch::Receiver<Option<Told>>,
-    /// Whether this agent can stop its member and confirm the stop. Releasing a hold does not need
-    /// it.
+    /// Whether this agent can stop its member and confirm it. A release does not need that.
     pub can_hold: bool,
 }
 

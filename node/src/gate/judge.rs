@@ -33,8 +33,7 @@ pub struct Who {
 /// A refusal that a fail-open gate reports only as a warning.
 pub type Warning = Refusal;
 
-/// Decides whether the member may start. `pinned` supplies the gate's settings if no state is
-/// known.
+/// Decides whether the member may start. `pinned` has the settings if no state is known.
 ///
 /// # Errors
 /// [`Refusal`]. Every gate refuses a member that is known to be dead. If the state is unknown, a

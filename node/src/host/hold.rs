@@ -45,8 +45,7 @@ pub struct Hold {
     pub cluster: ClusterId,
     /// The member.
     pub member: MemberId,
-    /// The member's newest readmission at the time of the request. A later one, by token, ends the
-    /// hold.
+    /// The member's newest readmission when the hold began. A higher token ends the hold.
     pub readmission: Option<FencingToken>,
     /// The time of the request, by this host's clock.
     pub since: LogTime,

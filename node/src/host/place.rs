@@ -72,8 +72,7 @@ pub enum Contents {
     NotNamed,
     /// It is missing, or holds nothing but an empty `lost+found`.
     Empty,
-    /// It is not empty and no gate has marked it. With files of the system's own it has an
-    /// identity.
+    /// It is not empty and has no marker. The system's own id files give it an identity.
     Unmarked {
         /// Of the system's own ids, if any file of them is there.
         ids: Option<Digest>,

@@ -37,8 +37,7 @@ const FORKING: Duration = Duration::from_millis(200);
 
 /// Returns the variable and the value that mark the process of `member`, written `cluster/member`.
 ///
-/// The value includes the pid file, because two deployments on one host may have members of the same
-/// name.
+/// The value includes the pid file, because two deployments on a host may share member names.
 #[must_use]
 pub fn process_marker(member: &str, pid_file: &Path) -> (&'static str, String) {
     let path = std::path::absolute(pid_file).unwrap_or_else(|_| pid_file.to_owned());

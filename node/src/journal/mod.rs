@@ -106,8 +106,7 @@ impl Journal {
 
     /// Step 12, first half: the token becomes the highest and the proposal is used, in one commit.
     ///
-    /// The caller has checked the order with [`fence::admit`]. A crash after this has touched
-    /// nothing.
+    /// The caller must have called [`fence::admit`]. A crash after this has touched nothing.
     ///
     /// # Errors
     /// [`StepRefused`] if the token is not above the highest.
@@ -204,8 +203,7 @@ impl Journal {
         Ok(())
     }
 
-    /// Marks the outcome as unknown, after a crash, a hang, or a claim of this agent without an
-    /// entry.
+    /// Marks the outcome as unknown, after a crash, a hang, or an own claim without an entry.
     ///
     /// # Errors
     /// [`StepRefused`] if its outcome is known.
@@ -310,8 +308,7 @@ impl Journal {
         self.write(vec![Row::delete(Table::Undo, &undo.key())])
     }
 
-    /// The next number of an observation, `from` or above. Numbers rise through restarts; some are
-    /// skipped.
+    /// Returns the next observation number, at least `from`. It rises across restarts, with gaps.
     ///
     /// # Errors
     /// [`JournalFault`] if the disk fails.

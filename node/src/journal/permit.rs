@@ -20,8 +20,7 @@ pub struct Consumed {
 }
 
 impl Journal {
-    /// Durably records that a gate takes a running decision's permission, before the gate is
-    /// answered.
+    /// Durably consumes a running decision's permission, before the gate is answered.
     ///
     /// # Errors
     /// [`StepRefused`] unless this agent process `Started` it and the permission was never taken.

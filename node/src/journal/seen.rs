@@ -25,8 +25,7 @@ impl Journal {
         self.write(vec![Row::put(Table::Meta, state::ALARM, encode(heads))])
     }
 
-    /// Stores the two heads of a doubt until it is resolved, so that it also blocks actions after a
-    /// restart.
+    /// Stores a doubt's two heads until it is resolved, so that it survives restarts.
     ///
     /// # Errors
     /// [`JournalFault`] if the disk fails.

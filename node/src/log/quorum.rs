@@ -50,8 +50,7 @@ pub enum Asked {
 pub enum Claimed {
     /// This process holds it, and may start.
     Fresh,
-    /// The action was claimed before, perhaps by an earlier process of this journal: probe, never
-    /// execute.
+    /// It was claimed before, perhaps by an earlier process of this journal: probe, never execute.
     Held {
         /// The process that claimed it first. No other can have started it.
         by: Nonce,

@@ -63,8 +63,7 @@ impl Playbook {
         Place { line: 1, key: "id".to_owned(), value: format!("{:?}", self.id.as_str()) }
     }
 
-    /// Returns a warning for each such setting, naming who acts instead. `playbook check` prints
-    /// them.
+    /// Returns `playbook check`'s warnings about settings that only operators can act on.
     #[must_use]
     pub fn left_to_people(&self) -> Vec<String> {
         let mut left = Vec::new();

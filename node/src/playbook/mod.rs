@@ -1,5 +1,4 @@
-//! Playbooks: which remediations answer an incident, in which order, and who is notified if they
-//! fail.
+//! Playbooks: the ordered remediations for an incident, and whom to notify if they fail.
 //!
 //! A playbook is a TOML file. This module only parses and validates it, without I/O: the result is
 //! a [`Playbook`], or a [`PlaybookRefused`] with key, value and line. It is not in `attest`, which

@@ -98,8 +98,7 @@ impl Playbook {
         })
     }
 
-    /// Returns the attempt with which an operator opens the step at `at`, after the incident's
-    /// newest.
+    /// Returns an operator's attempt of the step at `at`, following the incident's newest.
     ///
     /// # Errors
     /// [`NotOpen`] if that step is not due.
@@ -162,8 +161,7 @@ impl Playbook {
         }
     }
 
-    /// Checks that an operator's proposal is the step that its rung names, and that the step is
-    /// due.
+    /// Checks that an operator's proposal is the step that its rung names, and is due.
     ///
     /// # Errors
     /// [`NotOpen`], also where the rung is not the one computed from this file.

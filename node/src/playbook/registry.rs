@@ -17,8 +17,7 @@ use crate::probe::detect::Suspicion;
 /// The signal that is an agent's own reading of a member.
 pub(super) const MEMBER_SIGNAL: &str = "member";
 
-/// The playbooks that were last read. Which of them count is the charter's to say, and may
-/// change with it.
+/// The playbooks that were last read. Only those that the charter in force pins count.
 #[derive(Debug, Clone, Default)]
 pub struct Registry {
     playbooks: Arc<[Playbook]>,

@@ -344,8 +344,7 @@ impl Probe {
         }
     }
 
-    /// Checks whether a process is there, healthy or not. Takes at most `deadline`, plus the name
-    /// lookup.
+    /// Checks for a process, healthy or not. Takes at most `deadline`, plus the name lookup.
     pub async fn presence(&self, deadline: Duration) -> Presence {
         let each: Vec<_> =
             self.parts().into_iter().map(|one| one.presence_of_one(deadline)).collect();

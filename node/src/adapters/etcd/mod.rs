@@ -90,8 +90,7 @@ impl EtcdAdapter {
     /// Creates the adapter for `member`. Without a `supervisor` it refuses `declare-dead`.
     ///
     /// # Errors
-    /// [`EtcdConfigInvalid`] if an address is invalid, or copies would be inside the data
-    /// directory.
+    /// [`EtcdConfigInvalid`] for an invalid address, or copies inside the data directory.
     pub fn new(
         member: &str,
         config: EtcdConfig,

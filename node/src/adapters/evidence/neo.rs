@@ -87,8 +87,7 @@ impl Protocol for Neo {
     }
 }
 
-/// Returns the candidates for `z·G`, where `z` is the hash that `signature` signs; none if it is no
-/// signature.
+/// Returns the candidates for `z·G`, where `z` is the signed hash; none if malformed.
 ///
 /// ECDSA verifies `s·R = z·G + r·Q`, and `r` determines `R` up to its sign. Two signatures of the same
 /// hash therefore have a candidate in common.

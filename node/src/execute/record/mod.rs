@@ -1,5 +1,4 @@
-//! Execution records: one JSON file for each executed decision, in `evidence/` in the data
-//! directory.
+//! Execution records: one JSON file for each executed decision, in `<data_dir>/evidence/`.
 //!
 //! A record is fsynced and read back *before* the report that names its digest is signed. If it
 //! cannot be written, the report is sent without it, so that the slot is still freed.

@@ -20,8 +20,7 @@ use crate::journal::{Entry, Pinned};
 /// The rule that operators can lift for one proposal.
 const PAUSE_RULE: &str = "pause";
 
-/// Two cosigned heads contradict each other. This agent starts nothing until an operator
-/// intervenes.
+/// Two contradicting cosigned heads. This agent starts nothing until an operator intervenes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Alarm {
     heads: [Vec<u8>; 2],

@@ -1,5 +1,4 @@
-//! The health monitor: one task that tracks the members' health and signs observations, votes and
-//! proposals.
+//! The health monitor: one task that tracks members and signs observations, votes and proposals.
 //!
 //! It never blocks on the network or an adapter: each call runs concurrently and returns as `News`.
 //! A dead coordinator or a hung system therefore does not delay the next probe.

@@ -1,5 +1,4 @@
-//! Publishes facts about this agent's stopped member and about fencing devices, and tracks their
-//! delivery.
+//! Publishes facts about the stopped member and fencing devices, and tracks their delivery.
 
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::log_time::LogTime;
