@@ -93,7 +93,7 @@ fn version_1_keeps_its_limits_and_names_the_upgrade() {
     let voters: Vec<&str> = voters.iter().map(String::as_str).collect();
     let facts: Vec<&str> = facts.iter().map(String::as_str).collect();
     for (body, limit) in [
-        (Body::Open(large.clone()), "more than 64 lines \"executor\""),
+        (Body::Open(large.clone()), "more than 64 \"executor\" lines"),
         (Body::Open(small), "77 approvals to collect, more than 64"),
         (world.vote("ban", Verdict::Approve, &voters), "110 signature lines, more than 64"),
         (world.observe("c", "a", 1, 0, &facts), "more than 8192"),
