@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_tests::binary;
-use quorate_tests::deployment::{Adapter, Deployment, Options};
+use quorate_tests::deployment::{Adapter, Deployment, Options, Pace};
 use quorate_tests::process::Process;
 use quorate_tests::scenario::carry_out;
 
@@ -85,6 +85,16 @@ fn talkative(process: &mut Process) {
     process.runs_as(binary::quorate(), &[("QUORATE_LOG", "trace".to_owned())]);
 }
 
+/// At level `trace` each heartbeat logs hundreds of lines. With the default timers a busy machine then
+/// misses the election timeout again and again.
+fn slow_raft_timers(process: &mut Process) {
+    process.runs_with(&[
+        ("QUORATE__RAFT__HEARTBEAT_MS", "1000".to_owned()),
+        ("QUORATE__RAFT__ELECTION_MIN_MS", "3000".to_owned()),
+        ("QUORATE__RAFT__ELECTION_MAX_MS", "4000".to_owned()),
+    ]);
+}
+
 /// Where a secret stands in what was written, if it does.
 fn leaks(secrets: &[(PathBuf, Vec<u8>)], text: &str) -> Vec<PathBuf> {
     let is_in = |secret: &[u8]| spellings(secret).iter().any(|spelling| text.contains(spelling));
@@ -122,7 +132,9 @@ async fn lives(deployment: &mut Deployment) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_log_of_a_whole_deployment_holds_a_secret() {
-    let mut deployment = Options { adapter: Adapter::Counted, ..Options::of(3) }.build();
+    let options = Options { adapter: Adapter::Counted, pace: Pace::AsInit, ..Options::of(3) };
+    let mut deployment = options.build();
+    deployment.coordinators.values_mut().for_each(|one| slow_raft_timers(&mut one.process));
     deployment.coordinators.values_mut().for_each(|one| talkative(&mut one.process));
     deployment.agents.values_mut().for_each(|one| talkative(&mut one.process));
     lives(&mut deployment).await;
