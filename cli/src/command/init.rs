@@ -346,8 +346,10 @@ fn next_steps(dir: &Path, deployment: &Deployment) -> Vec<String> {
         coordinators.map(|id| command("coordinator run", "coordinator", &id)).collect();
     steps.extend(deployment.members.iter().map(|one| command("agent run", "agent", &one.name)));
     steps.extend(deployment.members.iter().filter_map(|member| {
-        let include = member.include.as_ref()?;
         let start = command("agent start-member", "agent", &member.name);
+        let Some(include) = &member.include else {
+            return (!member.command.is_empty()).then_some(start);
+        };
         Some(match &include.unit {
             Some(unit) => {
                 format!("{}  # on {}", shell::command(["systemctl", "start", unit]), member.name)

@@ -84,6 +84,7 @@ fn probes_speak_the_members_protocol_and_there_may_be_several() {
     let several = ["--probe=redis://{address}", "--probe=command:///opt/{member}"];
     assert_eq!(probes(&several)[0], "redis://127.0.0.1:9002 and command:///opt/n2");
     let (said, _) = configured("process", &["--command=server"]);
+    assert_eq!(said["nextSteps"].to_string().matches("agent start-member").count(), 3, "{said}");
     assert!(said["warnings"].to_string().contains("hung member"), "{said}");
 }
 

@@ -173,7 +173,7 @@ impl Monitor {
             open_for: step.deadline,
             observers: answer.observers,
             failing_since: None,
-            reason: format!("{} for {}", finding.signal, now.since(*since).words()),
+            reason: format!("{}, detected {} ago", finding.signal, now.since(*since).words()),
             evidence: finding.evidence.clone(),
         })
     }
