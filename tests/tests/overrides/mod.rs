@@ -68,7 +68,9 @@ async fn an_observer_that_abstains_says_why() {
     let id = create(&deployment, "restart member:n2 --executor n1");
     wait::until_true("proposal show gives the reason", WITHIN, || {
         let shown = good(&deployment, "o1", &format!("proposal show {id}"));
-        shown.contains("n3 abstains: its executors are not the agents of member:n2")
+        shown.contains(
+            "n3 abstains: its executors are the wrong agents for this action on member:n2",
+        )
     })
     .await;
 }
