@@ -75,7 +75,7 @@ pub(crate) struct GetArgs {
 /// Runs the verb.
 pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     match verb {
-        Verb::Submit(args) => submit(&args, env).await,
+        Verb::Submit(args) => Box::pin(submit(&args, env)).await,
         Verb::Get(args) => get(&args, env).await,
     }
 }

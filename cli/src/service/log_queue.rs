@@ -3,6 +3,8 @@
 //! Only one thread writes to the destination, so a closed, full or stalled one costs log lines and
 //! nothing else. Dropped lines are counted, and reported in the log once it can be written again.
 
+#![expect(clippy::disallowed_types, reason = "every thread logs, also outside the runtime")]
+
 use std::collections::VecDeque;
 use std::io::{self, ErrorKind, Write};
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};

@@ -2,6 +2,8 @@
 //!
 //! The trusted authorities are never replaced: open connections would outlive the removal of one.
 
+#![expect(clippy::disallowed_types, reason = "rustls asks for the certificate synchronously")]
+
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
 

@@ -122,7 +122,9 @@ impl Message {
         let signed =
             [magic.to_le_bytes().as_slice(), &Sha256::digest(payload.unsigned)[..]].concat();
         let signature = Signature::from_slice(payload.signature);
-        if signature.and_then(|signature| key.verify(&signed, &signature)).is_err() {
+        #[expect(clippy::disallowed_methods, reason = "the rule is about Ed25519; this is ECDSA")]
+        let verified = signature.and_then(|signature| key.verify(&signed, &signature));
+        if verified.is_err() {
             return Err(format!(
                 "has no valid signature for network {magic}: it is forged or of another chain"
             ));
