@@ -39,7 +39,7 @@ fn every_command_of_the_tutorial_does_what_it_says() {
         "written before the loss\n",
         "Cluster kv runs with 1 of 3 members; missing: n2, n3",
         "✔ verified against the pinned charter",
-        "holds        3 decisions, 3 outcomes",
+        "contains     3 decisions, 3 outcomes",
         "VERIFICATION_FAILED",
     ];
     for expected in told {
