@@ -137,11 +137,20 @@ async fn a_cluster_of_seventeen_is_amended_to_version_2() {
     let amend = ["charter", "amend", "--note", &note];
     let refused = confirmed(&deployment, "o1", &amend).expect_err("no agent has reported");
     assert!(refused.contains(" more; upgrade and start them"), "{refused}");
+    // No member runs, and 17 agents that vote on 17 restarts would overload a small machine.
+    for agent in deployment.agents.values() {
+        settings::edit(&agent.folder.join("agent.toml"), |table| {
+            table.insert("automation".to_owned(), "off".into());
+        });
+    }
     deployment.start_agents();
-    let is_amended = || confirmed(&deployment, "o1", &amend).is_ok();
+    // An amendment whose answer timed out may be in force, and is then refused when it is repeated.
+    let is_amended = || {
+        drop(confirmed(&deployment, "o1", &amend));
+        let shown = deployment.quorate("o1", &["charter", "next"]).stdout;
+        String::from_utf8_lossy(&shown).contains("rule * version 2\n")
+    };
     wait::until_true("the amendment", WITHIN, is_amended).await;
-    let shown = deployment.stdout("o1", &["charter", "next"]);
-    assert!(String::from_utf8_lossy(&shown).contains("rule * version 2\n"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
