@@ -116,7 +116,7 @@ pub(crate) struct WatchArgs {
 pub(crate) struct AckArgs {
     /// NUMBER, CLUSTER/NUMBER, the fencing token INCARNATION.NUMBER, or a proposal id sha256:…
     decision: String,
-    /// What you found and did; it is signed and stored in the log
+    /// Your findings and actions; signed and stored in the log
     #[arg(long, value_name = "SENTENCE")]
     comment: String,
     /// The key to sign with [default: key.pem of the identity]

@@ -57,7 +57,7 @@ pub(crate) struct GenerateArgs {
     /// The file to create; never overwritten
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
-    /// What the key will sign
+    /// Type of signature
     #[arg(long, value_enum, default_value = "note", value_name = "PURPOSE")]
     purpose: Purpose,
 }

@@ -30,7 +30,7 @@ use super::toy::{read_blocks, read_settings, read_starts};
 use crate::output::time::{now_ms, rfc3339, span};
 use crate::view::{hex, last};
 
-/// What a check found: `Ok` if it holds.
+/// The result of a check: `Ok` if it holds.
 type Finding = Result<String, String>;
 
 fn ensure(holds: bool, otherwise: impl Into<String>) -> Result<(), String> {

@@ -35,7 +35,7 @@ pub(super) const SURVIVOR: &str = "n2";
 const STEP_MAX: Duration = Duration::from_secs(120);
 const POLL: Duration = Duration::from_millis(200);
 
-/// What the scenario did and saw, for the audit.
+/// The scenario's actions and observations, for the audit.
 #[derive(Debug)]
 pub(super) struct Record {
     /// The member that was banned.

@@ -121,7 +121,7 @@ pub struct Include {
     pub unit: Option<String>,
     /// The command that founds the cluster, if it differs from the configured one.
     pub first_start: Vec<String>,
-    /// What the operator should know about the result.
+    /// Warnings for the operator about the generated configuration.
     pub warnings: Vec<String>,
 }
 
@@ -148,7 +148,7 @@ pub struct SystemMember {
     pub scratch_vault: Option<(u64, u64)>,
     /// Its configuration, P2P address and key; neo-go only.
     pub neo: Option<Validator>,
-    /// What `init` could not find out about it.
+    /// Warnings about settings that `init` could not determine.
     pub warnings: Vec<String>,
 }
 
