@@ -10,7 +10,7 @@ use quorate_tests::scenario::WITHIN;
 use quorate_tests::{effects, settings, wait};
 use serde_json::Value;
 
-use super::all_up;
+use crate::end_to_end::all_up;
 
 /// The time within which an unclaimed decision ends: freshness, the leader's delay, and a margin.
 const ENDS_WITHIN: Duration = Duration::from_secs(90);

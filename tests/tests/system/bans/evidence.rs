@@ -177,7 +177,7 @@ async fn evidence_is_bounded_and_stored_only_with_a_proposal() {
 async fn a_double_signer_that_the_agents_find_and_verify_is_banned_without_operators() {
     let folder = tempfile::tempdir().expect("a directory");
     let playbook = folder.path().join("ban.toml");
-    let text = include_str!("../../../deploy/playbooks/s29-malicious-peer.toml")
+    let text = include_str!("../../../../deploy/playbooks/s29-malicious-peer.toml")
         .replace("\"nostream\"", "\"exec\"")
         .replace("\"pubkey\"", "\"peer\"")
         .replace("\"forged-event\"", "\"double-sign\"");

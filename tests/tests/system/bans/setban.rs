@@ -10,7 +10,7 @@ use quorate_tests::{ports, wait};
 use serde_json::Value;
 
 use super::{configure, execute, run};
-use crate::all_up;
+use crate::end_to_end::all_up;
 
 const PASSWORD: [&str; 2] = ["-rpcuser=quorate", "-rpcpassword=correct-horse"];
 

@@ -13,7 +13,7 @@ use quorate_tests::scenario::WITHIN;
 use quorate_tests::{ports, wait};
 
 use super::{configure, execute, run};
-use crate::all_up;
+use crate::end_to_end::all_up;
 
 /// The time after which a packet counts as dropped.
 const SILENCE: Duration = Duration::from_secs(1);

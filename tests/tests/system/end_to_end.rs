@@ -1,14 +1,6 @@
 //! The demo's story in miniature, with real processes: a member dies and is restarted once, a validator
 //! says two things, a person votes on a machine without a network, an executor is lost for a while.
 
-mod bans;
-mod fleet;
-mod large;
-mod preflight;
-mod slot;
-
-mod overrides;
-
 use std::time::Duration;
 
 use quorate_attest::certificate::verify_certificate;
@@ -27,7 +19,7 @@ use quorate_tests::scenario::{WITHIN, decide};
 use quorate_tests::{effects, journals, wait};
 
 /// Waits until the coordinators know that every member is up.
-async fn all_up(deployment: &Deployment) {
+pub(crate) async fn all_up(deployment: &Deployment) {
     let what = format!("every member is known to be up\n{}", deployment.logs());
     wait::until(&what, WITHIN, async || {
         let statuses = deployment.statuses().await;

@@ -8,8 +8,8 @@ use quorate_tests::client::now;
 use quorate_tests::process::Process;
 use quorate_tests::{binary, settings, wait};
 
-use crate::copy::WorkingCopy;
-use crate::program;
+use crate::released::copy::WorkingCopy;
+use crate::released::program;
 
 const WITHIN: Duration = Duration::from_secs(60);
 

@@ -93,7 +93,7 @@ fn a_budget_counts_each_class_and_no_clock_that_is_ahead_opens_it() {
 
 #[test]
 fn every_planted_bug_names_a_scene_that_there_is_and_its_guarantee_is_one() {
-    let guarantees = include_str!("../../docs/explanation/guarantees.md");
+    let guarantees = include_str!("../../../docs/explanation/guarantees.md");
     for planted in ALL {
         assert!(planted.scene.is_none_or(|name| Scene::named(name).is_some()), "{planted:?}");
         assert!(guarantees.contains(&format!("**{}**", planted.breaks)), "{planted:?}");

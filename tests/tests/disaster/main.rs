@@ -1,0 +1,2 @@
+//! Quorate's own disasters and maintenance, through the command line: lost quorums, backups, new
+//! members, certificates and charter changes.
