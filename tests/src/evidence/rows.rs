@@ -21,7 +21,7 @@ pub const MEASURES: &[(&str, &str)] = &[
         "cargo run --release -p quorate-tests --bin sim -- --minutes 1 --simulated-hours 1000",
     ),
     ("planted-bugs", "cargo run -p quorate-tests --bin sim -- --mutants"),
-    ("robustness", "cargo test --workspace --test robustness -- --ignored --nocapture"),
+    ("robustness", "cargo test --workspace --test system -- robustness:: --ignored --nocapture"),
     (
         "power-loss-store",
         "QUORATE_POWER_LOSS_POINTS=100000 cargo test --workspace --test store -- --ignored --nocapture power_loss",
@@ -34,15 +34,27 @@ pub const MEASURES: &[(&str, &str)] = &[
     ("model-restored-disk", "cargo test --workspace --test model -- --ignored --nocapture"),
     ("model-declarations", "cargo test --workspace --test model -- --ignored --nocapture"),
     ("fuzz", "cargo test --workspace --test fuzz -- --ignored --nocapture"),
-    ("leader-kill-3", "cargo test --workspace --test leader_kill -- --ignored --nocapture"),
-    ("leader-kill-4", "cargo test --workspace --test leader_kill -- --ignored --nocapture"),
-    ("dead-cluster", "cargo test --workspace --test etcd_dead_cluster -- --ignored --nocapture"),
-    ("split-brain", "cargo test --workspace --test etcd_split_brain -- --ignored --nocapture"),
+    (
+        "leader-kill-3",
+        "cargo test --workspace --test system -- leader_kill:: --ignored --nocapture",
+    ),
+    (
+        "leader-kill-4",
+        "cargo test --workspace --test system -- leader_kill:: --ignored --nocapture",
+    ),
+    (
+        "dead-cluster",
+        "cargo test --workspace --test system -- etcd_dead_cluster:: --ignored --nocapture",
+    ),
+    (
+        "split-brain",
+        "cargo test --workspace --test system -- etcd_split_brain:: --ignored --nocapture",
+    ),
     (
         "overload",
         "cargo build --release -p quorate && cargo run --release -p quorate-bench -- overload --assert",
     ),
-    ("changed-bytes", "cargo test --workspace --test offline -- --ignored --nocapture"),
+    ("changed-bytes", "cargo test --workspace --test system -- offline:: --ignored --nocapture"),
 ];
 
 /// The thirteen safety guarantees, in the order of the guarantees page.
@@ -51,7 +63,7 @@ pub const ROWS: &[Row] = &[
         guarantee: "single-effect",
         faults: "leaders killed at any moment, executors lost and back, late reports, copied disks",
         tests: &[
-            "tests/tests/end_to_end.rs::a_lost_executor_that_comes_back_goes_on_under_the_next_token",
+            "tests/tests/system/end_to_end.rs::a_lost_executor_that_comes_back_goes_on_under_the_next_token",
             "node/tests/node/journal.rs::nothing_starts_without_a_claim_or_beside_another_action",
         ],
         measures: &["simulation", "robustness", "model-two-agents"],
@@ -60,9 +72,9 @@ pub const ROWS: &[Row] = &[
         guarantee: "authority",
         faults: "a Byzantine leader, forged, moved, repeated and foreign votes, one cosignature too few",
         tests: &[
-            "tests/tests/lying_leader/forged.rs::a_forged_vote_is_applied_by_all_and_cosigned_by_none",
-            "tests/tests/lying_leader/forged.rs::a_decision_with_one_vote_too_few_is_the_liars_alone",
-            "tests/tests/offline.rs::votes_made_up_under_genuine_cosignatures_are_refused_by_shell_and_program",
+            "tests/tests/system/lying_leader/forged.rs::a_forged_vote_is_applied_by_all_and_cosigned_by_none",
+            "tests/tests/system/lying_leader/forged.rs::a_decision_with_one_vote_too_few_is_the_liars_alone",
+            "tests/tests/system/offline.rs::votes_made_up_under_genuine_cosignatures_are_refused_by_shell_and_program",
         ],
         measures: &["fuzz"],
     },
@@ -70,8 +82,8 @@ pub const ROWS: &[Row] = &[
         guarantee: "token-monotone",
         faults: "tokens repeated, equal, lower; a restored agent disk; a Byzantine leader",
         tests: &[
-            "tests/tests/lying_leader/forks.rs::a_number_is_never_used_twice",
-            "tests/tests/restored_disks.rs::a_claim_below_the_recorded_sequence_or_of_another_journal_is_refused",
+            "tests/tests/system/lying_leader/forks.rs::a_number_is_never_used_twice",
+            "tests/tests/system/restored_disks.rs::a_claim_below_the_recorded_sequence_or_of_another_journal_is_refused",
         ],
         measures: &["power-loss-journal"],
     },
@@ -80,7 +92,7 @@ pub const ROWS: &[Row] = &[
         faults: "SIGKILL at each step of an execution, journals restored and cloned",
         tests: &[
             "node/tests/node/crash.rs::whatever_step_is_cut_the_effect_happens_at_most_once_and_the_outcome_is_found",
-            "tests/tests/restored_disks.rs::a_cloned_agent_directory_never_doubles_an_effect",
+            "tests/tests/system/restored_disks.rs::a_cloned_agent_directory_never_doubles_an_effect",
         ],
         measures: &["robustness", "model-restored-disk"],
     },
@@ -90,7 +102,7 @@ pub const ROWS: &[Row] = &[
         tests: &[
             "coordinator/store/tests/store/crash.rs::nothing_is_acknowledged_after_a_failed_fsync",
             "coordinator/store/tests/store/crash.rs::a_crash_while_a_snapshot_is_received_leaves_the_old_state_or_the_new_one",
-            "tests/tests/leader_kill.rs::two_leaders_die_while_votes_come_in",
+            "tests/tests/system/leader_kill.rs::two_leaders_die_while_votes_come_in",
         ],
         measures: &["power-loss-store", "robustness", "leader-kill-3", "leader-kill-4"],
     },
@@ -98,8 +110,8 @@ pub const ROWS: &[Row] = &[
         guarantee: "log-append-only",
         faults: "a leader that shows two histories, a restored coordinator, any changed byte of an export",
         tests: &[
-            "tests/tests/lying_leader/forks.rs::of_two_decisions_for_two_followers_at_most_one_is_certified",
-            "tests/tests/restored_disks.rs::a_coordinator_whose_disk_was_restored_ends_before_it_signs_or_votes",
+            "tests/tests/system/lying_leader/forks.rs::of_two_decisions_for_two_followers_at_most_one_is_certified",
+            "tests/tests/system/restored_disks.rs::a_coordinator_whose_disk_was_restored_ends_before_it_signs_or_votes",
         ],
         measures: &["changed-bytes", "leader-kill-3", "leader-kill-4"],
     },
@@ -107,8 +119,8 @@ pub const ROWS: &[Row] = &[
         guarantee: "budget",
         faults: "clocks that jump by an hour, leaders killed in mid-window, snapshots, crash loops",
         tests: &[
-            "tests/tests/restart_budget/clocks.rs::clocks_that_jump_by_an_hour_open_no_budget_and_ask_nobody_twice",
-            "tests/tests/restart_budget/main.rs::a_crash_loop_is_started_three_times_and_people_are_asked_once",
+            "tests/tests/system/restart_budget/clocks.rs::clocks_that_jump_by_an_hour_open_no_budget_and_ask_nobody_twice",
+            "tests/tests/system/restart_budget/mod.rs::a_crash_loop_is_started_three_times_and_people_are_asked_once",
         ],
         measures: &[],
     },
@@ -118,7 +130,7 @@ pub const ROWS: &[Row] = &[
         tests: &[
             "node/tests/node/gate.rs::the_dead_and_the_fenced_never_start_whatever_else_holds",
             "node/tests/node/gate_disk.rs::a_dead_disk_starts_under_no_name",
-            "tests/tests/etcd_dead_cluster/negative.rs::a_member_declared_dead_stays_dead_until_it_is_readmitted_with_nothing",
+            "tests/tests/system/etcd_dead_cluster/negative.rs::a_member_declared_dead_stays_dead_until_it_is_readmitted_with_nothing",
         ],
         measures: &["model-declarations"],
     },
@@ -135,7 +147,7 @@ pub const ROWS: &[Row] = &[
         guarantee: "floor",
         faults: "isolations and restarts towards quorum, harm not yet observed, a partition taken for a death, overrides for something else",
         tests: &[
-            "tests/tests/etcd_dead_cluster/negative.rs::who_is_only_unreachable_is_not_declared_dead_and_nobody_where_gates_fail_open",
+            "tests/tests/system/etcd_dead_cluster/negative.rs::who_is_only_unreachable_is_not_declared_dead_and_nobody_where_gates_fail_open",
             "coordinator/core/tests/golden.rs::every_script_answers_as_it_says",
         ],
         measures: &[],
@@ -144,7 +156,7 @@ pub const ROWS: &[Row] = &[
         guarantee: "replay-equal",
         faults: "snapshots between any two leaves, a ledger that does not match its leaves, older files",
         tests: &[
-            "tests/tests/lying_leader/snapshot.rs::whoever_got_a_ledger_that_its_leaves_do_not_make_cosigns_no_more",
+            "tests/tests/system/lying_leader/snapshot.rs::whoever_got_a_ledger_that_its_leaves_do_not_make_cosigns_no_more",
             "coordinator/store/tests/store/snapshot.rs::after_a_restart_snapshot_and_log_give_the_same_state",
         ],
         measures: &["fuzz"],
@@ -154,7 +166,7 @@ pub const ROWS: &[Row] = &[
         faults: "power loss between signing and release, restored stores, an equivocating validator",
         tests: &[
             "coordinator/store/tests/store/sign_once.rs::a_released_signature_survives_power_loss_and_no_second_root_follows",
-            "tests/tests/end_to_end.rs::two_verdicts_of_one_validator_become_evidence_and_neither_counts",
+            "tests/tests/system/end_to_end.rs::two_verdicts_of_one_validator_become_evidence_and_neither_counts",
         ],
         measures: &["power-loss-store"],
     },
@@ -162,8 +174,8 @@ pub const ROWS: &[Row] = &[
         guarantee: "veto-final",
         faults: "a veto at the last moment, withheld by a Byzantine leader, votes that come after the end",
         tests: &[
-            "tests/tests/lying_leader/withheld.rs::whoever_holds_a_veto_does_not_cosign",
-            "tests/tests/redis_sentinel.rs::what_sentinel_has_healed_is_superseded_with_no_effect",
+            "tests/tests/system/lying_leader/withheld.rs::whoever_holds_a_veto_does_not_cosign",
+            "tests/tests/system/redis_sentinel.rs::what_sentinel_has_healed_is_superseded_with_no_effect",
         ],
         measures: &["model-two-agents"],
     },

@@ -11,7 +11,7 @@ use quorate_attest::log_time::Span;
 use super::orders::{Deed, Order};
 use crate::seed::Seed;
 
-/// The gate's own points are reached where a member starts alone: `tests/tests/gate` kills it there.
+/// The gate's own points are reached where a member starts alone: `tests/tests/system/gate` kills it there.
 const OF_THE_GATE: [Failpoint; 3] =
     [Failpoint::PermissionTaken, Failpoint::PermissionUsed, Failpoint::MemberToStart];
 

@@ -121,8 +121,8 @@ fn start(seed: u64, tell: mpsc::Sender<Ended>) {
 
 fn reproduce(seed: u64) -> String {
     format!(
-        "QUORATE_TEST_SEED={seed} QUORATE_FAULT_RUNS=1 cargo test --workspace --locked --test robustness \
-         -- --ignored --nocapture"
+        "QUORATE_TEST_SEED={seed} QUORATE_FAULT_RUNS=1 cargo test --workspace --locked --test system \
+         -- robustness:: --ignored --nocapture"
     )
 }
 

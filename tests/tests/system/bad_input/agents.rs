@@ -11,7 +11,7 @@ use quorate_proto::pb::v1::{
 use quorate_tests::client::now;
 use tonic::{Code, Response, Status};
 
-use crate::site::{After, Refusal, Site, in_seconds, refusal};
+use crate::bad_input::site::{After, Refusal, Site, in_seconds, refusal};
 
 const NOT_YOURS: Refusal = refusal("NOT_YOURS", Code::PermissionDenied, 8, &["owner"]);
 const UNKNOWN_DECISION: Refusal = refusal("UNKNOWN_DECISION", Code::NotFound, 1, &["name"]);

@@ -10,7 +10,7 @@ use quorate_proto::pb::v1::{AmendCharterRequest, SubmitVoteRequest, SubmitVoteRe
 use quorate_tests::client::vote_note;
 use tonic::{Code, Response, Status};
 
-use crate::site::{After, Site, refusal};
+use crate::bad_input::site::{After, Site, refusal};
 
 /// Amends the charter: the last operator leaves.
 async fn without_the_last_operator(site: &Site) -> Charter {

@@ -8,8 +8,8 @@ use quorate_tests::proc::resident_bytes;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
 use tokio::time::{Instant, timeout};
 
-use crate::raw::{Secured, tls};
-use crate::site::Site;
+use crate::bad_input::raw::{Secured, tls};
+use crate::bad_input::site::Site;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// A flood ends here, whatever it has reached.

@@ -5,8 +5,8 @@ use quorate_proto::pb::v1::{Consistency, GetStatusRequest};
 use tonic::Code;
 use tonic::codegen::http::StatusCode;
 
-use crate::raw::{Answer, post, tls};
-use crate::site::{After, Site};
+use crate::bad_input::raw::{Answer, post, tls};
+use crate::bad_input::site::{After, Site};
 
 const STATUS: &str = "/quorate.v1.Status/GetStatus";
 const VOTE: &str = "/quorate.v1.Votes/SubmitVote";

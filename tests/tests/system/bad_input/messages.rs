@@ -17,7 +17,7 @@ use quorate_proto::pb::v1 as pb;
 use quorate_proto::record::{Format, Record};
 use quorate_tests::client::{Draft, Party, now, vote_note};
 
-use crate::site::Site;
+use crate::bad_input::site::Site;
 
 /// The inputs of a request.
 pub(crate) struct Speaker<'a> {

@@ -14,7 +14,7 @@ use quorate_tests::client::vote_note;
 use quorate_tests::wait;
 use tonic::{Code, Status};
 
-use crate::site::{Site, WITHIN, material, refusal};
+use crate::bad_input::site::{Site, WITHIN, material, refusal};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_without_a_leader_says_so_and_when_to_ask_again() {

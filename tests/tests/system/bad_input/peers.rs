@@ -23,9 +23,9 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use crate::silence::peers_port;
-use crate::site::{After, Refusal, Site, material, refusal};
-use crate::wire::call;
+use crate::bad_input::silence::peers_port;
+use crate::bad_input::site::{After, Refusal, Site, material, refusal};
+use crate::bad_input::wire::call;
 
 const MALFORMED: Refusal = refusal("MALFORMED", Code::InvalidArgument, 2, &["field"]);
 const SNAPSHOT: Refusal = refusal("SNAPSHOT_INVALID", Code::InvalidArgument, 3, &["why"]);

@@ -16,7 +16,7 @@ use quorate_tests::client::Party;
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 
-use crate::site::{After, Refusal, Site, refusal};
+use crate::bad_input::site::{After, Refusal, Site, refusal};
 
 type Opened = Result<Response<OpenProposalResponse>, Status>;
 
@@ -196,7 +196,7 @@ async fn a_veto_comes_in_time_and_from_somebody_who_may() {
 
 /// Frees the slot that the first decision holds.
 pub(crate) async fn release(site: &Site) {
-    let report = crate::agents::report(site, "n1", 1).await;
+    let report = crate::bad_input::agents::report(site, "n1", 1).await;
     let request = quorate_proto::pb::v1::ReportRequest { note: report, ..Default::default() };
     let agents = quorate_proto::pb::v1::agents_client::AgentsClient::new(site.agent("n1"));
     let answered = agents.clone().report(request).await;

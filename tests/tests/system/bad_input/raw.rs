@@ -12,7 +12,7 @@ use tokio_rustls::client::TlsStream;
 use tonic::Code;
 use tonic::codegen::http::{HeaderMap, Request, StatusCode};
 
-use crate::site::{Site, WITHIN};
+use crate::bad_input::site::{Site, WITHIN};
 
 /// One connection under TLS.
 pub(crate) type Secured = TlsStream<TcpStream>;

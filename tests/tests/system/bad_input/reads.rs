@@ -13,7 +13,7 @@ use quorate_proto::pb::v1::{
 use quorate_tests::wait;
 use tonic::Code;
 
-use crate::site::{After, Refusal, Site, WITHIN, refusal};
+use crate::bad_input::site::{After, Refusal, Site, WITHIN, refusal};
 
 const MALFORMED: Refusal = refusal("MALFORMED", Code::InvalidArgument, 2, &["field"]);
 const RANGE: Refusal = refusal("INDEX_OUT_OF_RANGE", Code::OutOfRange, 2, &["size"]);
@@ -137,7 +137,7 @@ async fn a_page_is_continued_by_its_own_query_only() {
     let request = ListAgentsRequest { page_size: -7, consistency, ..Default::default() };
     let call = async { AgentsClient::new(site.operator(0)).list_agents(request).await };
     site.refuses("a negative page of agents", After::Untouched, MALFORMED, call).await;
-    crate::proposals::release(&site).await;
+    crate::bad_input::proposals::release(&site).await;
     site.is_well().await;
 }
 

@@ -26,10 +26,10 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use self::Access::{Agents, AnyCoordinator, Operators, Peers, Read, Validators};
-use crate::messages::{self, Speaker};
-use crate::peers::peers;
-use crate::site::{After, Site, WITHIN, refusal};
-use crate::wire::call;
+use crate::bad_input::messages::{self, Speaker};
+use crate::bad_input::peers::peers;
+use crate::bad_input::site::{After, Site, WITHIN, refusal};
+use crate::bad_input::wire::call;
 
 /// Builds an agent's request about the first cluster.
 type Request = fn(&Speaker<'_>) -> Vec<u8>;
@@ -291,7 +291,7 @@ async fn who_has_no_role_reaches_nothing_but_health() {
     let anonymous = without_certificate(&site);
     let not_accepted = refusal("CERTIFICATE_NOT_ACCEPTED", Code::Unauthenticated, 8, &["why"]);
     let none = refusal("NO_CLIENT_CERTIFICATE", Code::Unauthenticated, 8, &[]);
-    let callers: Vec<(&str, Channel, crate::site::Refusal)> = vec![
+    let callers: Vec<(&str, Channel, crate::bad_input::site::Refusal)> = vec![
         ("nobody", anonymous.clone(), none),
         ("a common name only", named(&site, &[]), not_accepted),
         ("two names", named(&site, &[uri(&site, "", "o1"), uri(&site, "", "o2")]), not_accepted),

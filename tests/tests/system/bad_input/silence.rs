@@ -9,8 +9,8 @@ use quorate_tests::wait;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::raw::{tcp, tls};
-use crate::site::{Site, WITHIN};
+use crate::bad_input::raw::{tcp, tls};
+use crate::bad_input::site::{Site, WITHIN};
 
 /// Between two bytes of somebody slow.
 const DRIP: Duration = Duration::from_millis(500);

@@ -18,7 +18,7 @@ use quorate_tests::client::{Party, random, vote_note};
 use quorate_tests::wait;
 use tonic::{Code, Response, Status};
 
-use crate::site::{After, Refusal, Site, WITHIN, in_seconds, refusal};
+use crate::bad_input::site::{After, Refusal, Site, WITHIN, in_seconds, refusal};
 
 async fn submit(site: &Site, note: Vec<u8>) -> Result<Response<SubmitVoteResponse>, Status> {
     let request = SubmitVoteRequest { note, ..Default::default() };
@@ -77,7 +77,7 @@ async fn a_vote_that_proves_nothing_changes_nothing() {
         0, 0,
     ]);
     let mut weak_key = small_order.clone();
-    let vkey = crate::proposals::weak_key(voter.name.as_str());
+    let vkey = crate::bad_input::proposals::weak_key(voter.name.as_str());
     weak_key.lines[0].key_id = vkey.split('+').nth(1).expect("an id").parse().expect("an id");
     let mut unknown_name = good.clone();
     unknown_name.lines[0].name = format!("{}/operator/nobody", site.deployment.network);

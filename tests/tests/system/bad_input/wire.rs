@@ -12,7 +12,7 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Status};
 
-use crate::site::{Site, refusal};
+use crate::bad_input::site::{Site, refusal};
 
 /// Sends and receives any bytes.
 #[derive(Debug, Clone, Copy, Default)]
@@ -95,7 +95,7 @@ async fn bytes_that_are_no_message_are_refused_by_the_transport() {
         let status = call(site.operator(0), path, message, None).await.expect_err(what);
         assert_eq!(status.code(), code, "{what}: {status:?}");
     }
-    site.left("bytes", crate::site::After::Untouched, &before).await;
+    site.left("bytes", crate::bad_input::site::After::Untouched, &before).await;
     // Unknown fields within the limits are for later versions: read over.
     let later =
         call(site.operator(0), "/quorate.v1.Status/GetStatus", vec![0xf8, 0x07, 1], None).await;

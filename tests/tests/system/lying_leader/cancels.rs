@@ -12,9 +12,9 @@ use quorate_tests::client::now;
 use quorate_tests::liar::LIAR;
 use quorate_tests::liar::branch::Branch;
 
-use crate::claims::claim;
-use crate::stage::{HONEST, Stage};
-use crate::withheld::restart_of_n3;
+use crate::lying_leader::claims::claim;
+use crate::lying_leader::stage::{HONEST, Stage};
+use crate::lying_leader::withheld::restart_of_n3;
 
 /// Returns a log with an automatic restart that every honest coordinator knows to be certified.
 async fn certified_restart(stage: &Stage) -> Branch {

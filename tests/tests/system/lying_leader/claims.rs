@@ -12,7 +12,7 @@ use quorate_proto::pb::v1::ClaimRequest;
 use quorate_tests::client::now;
 use quorate_tests::liar::LIAR;
 
-use crate::stage::{HONEST, Stage};
+use crate::lying_leader::stage::{HONEST, Stage};
 
 /// Only the honest ones answer, and each within this time.
 const CALL_WITHIN: Duration = Duration::from_secs(3);

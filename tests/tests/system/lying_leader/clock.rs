@@ -10,7 +10,7 @@ use quorate_core::Body;
 use quorate_proto::pb::v1::VetoProposalRequest;
 use quorate_tests::client::{now, vote_note};
 
-use crate::stage::{HONEST, Stage};
+use crate::lying_leader::stage::{HONEST, Stage};
 
 /// (d) A clock an hour ahead.
 #[tokio::test(flavor = "multi_thread")]

@@ -10,7 +10,7 @@ use quorate_tests::wait;
 use tokio::time::sleep;
 use tonic::{Code, Status};
 
-use crate::stage::{HONEST, Stage, WITHIN};
+use crate::lying_leader::stage::{HONEST, Stage, WITHIN};
 
 fn reason(status: &Status) -> &'static str {
     Problem::from_status(status).map_or("", |problem| problem.code().reason())

@@ -9,7 +9,7 @@ use quorate_core::Body;
 use quorate_tests::client::vote_note;
 use quorate_tests::liar::branch::Branch;
 
-use crate::stage::{HONEST, Stage};
+use crate::lying_leader::stage::{HONEST, Stage};
 
 /// (b) A decision with M − 1 votes; the last one is made up.
 #[tokio::test(flavor = "multi_thread")]

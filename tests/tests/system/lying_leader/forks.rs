@@ -3,7 +3,7 @@
 use quorate_attest::leaf::Leaf;
 use quorate_core::Body;
 
-use crate::stage::{HONEST, Stage};
+use crate::lying_leader::stage::{HONEST, Stage};
 
 /// (a) Two different decisions to two followers.
 #[tokio::test(flavor = "multi_thread")]

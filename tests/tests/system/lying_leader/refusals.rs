@@ -7,8 +7,8 @@ use quorate_core::{Body, Command, Outcome};
 use quorate_tests::client::{now, random};
 use quorate_tests::liar::branch::Branch;
 
-use crate::stage::{HONEST, Stage};
-use crate::withheld::{restart_of_n3, vetoed};
+use crate::lying_leader::stage::{HONEST, Stage};
+use crate::lying_leader::withheld::{restart_of_n3, vetoed};
 
 fn refusal(stage: &Stage, branch: &Branch) -> Refusal {
     let (index, decision) = branch.decision();

@@ -4,8 +4,8 @@ use borsh::to_vec;
 use quorate_attest::id::{ClusterId, JournalInstance, KeyName};
 use quorate_core::{Body, Machine};
 
-use crate::stage::{HONEST, Stage};
-use crate::withheld::restart_of_n3;
+use crate::lying_leader::stage::{HONEST, Stage};
+use crate::lying_leader::withheld::restart_of_n3;
 
 /// The state in which the journal of `agent` is enrolled as `instance`, though no operator signed so:
 /// a copy of its disk could claim. Enrolments are the last thing in a ledger, and there are none.

@@ -11,7 +11,7 @@ use quorate_core::Body;
 use quorate_tests::client::Party;
 use quorate_tests::liar::branch::Branch;
 
-use crate::stage::{HONEST, Stage};
+use crate::lying_leader::stage::{HONEST, Stage};
 
 /// What n2's agent says while it holds n2.
 fn stop(stage: &Stage) -> Signed<Observe> {

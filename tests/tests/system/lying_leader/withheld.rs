@@ -11,7 +11,7 @@ use quorate_tests::client::{Party, vote_note};
 use quorate_tests::liar::branch::Branch;
 use quorate_tests::wait;
 
-use crate::stage::{HONEST, Stage, WITHIN};
+use crate::lying_leader::stage::{HONEST, Stage, WITHIN};
 
 /// Only the honest ones answer, and each within this time.
 const CALL_WITHIN: Duration = Duration::from_secs(2);

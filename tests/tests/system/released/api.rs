@@ -8,8 +8,8 @@ use quorate_node::adapters::{Action, Adapter as _, Held};
 use quorate_node::plan::plan_of;
 use quorate_tests::client::now;
 
-use crate::copy::fixture;
-use crate::program::{self, Switch};
+use crate::released::copy::fixture;
+use crate::released::program::{self, Switch};
 
 #[test]
 fn its_verifier_accepts_the_released_certificate_only_unchanged() {

@@ -1,1 +1,1 @@
-../../fixtures/released/program.rs
+../../../fixtures/released/program.rs

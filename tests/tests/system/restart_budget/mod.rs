@@ -31,7 +31,7 @@ const QUIET_TO_SEE: Duration = Duration::from_secs(8);
 /// The shipped playbook with a shorter pause and first response: everything else is as operators get
 /// it.
 fn scaled_playbook(folder: &Path) -> PathBuf {
-    let shipped = include_str!("../../../deploy/playbooks/s35-node-crash.toml");
+    let shipped = include_str!("../../../../deploy/playbooks/s35-node-crash.toml");
     let pause = format!("pause = \"{}\"", PAUSE.words());
     assert!(shipped.contains("pause = \"30s\""));
     let path = folder.join("s35-node-crash.toml");

@@ -1,0 +1,31 @@
+//! The whole-system tests, in one binary so that they are compiled and linked once.
+
+mod agent_hold;
+mod bad_input;
+mod bans;
+mod deploy;
+mod end_to_end;
+mod etcd_adapter;
+mod etcd_dead_cluster;
+mod etcd_split_brain;
+mod fleet;
+mod found;
+mod gate;
+mod idle;
+mod large;
+mod leader_kill;
+mod lying_leader;
+mod neo;
+mod offline;
+mod overrides;
+mod preflight;
+mod redis_sentinel;
+mod released;
+mod restart_budget;
+mod restored_disks;
+mod robustness;
+mod scenes;
+mod secrets;
+mod simulation;
+mod slot;
+mod tutorial;
