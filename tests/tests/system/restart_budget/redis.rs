@@ -25,6 +25,11 @@ fn restart(guarded: &Guarded, words: &str) -> (Option<i32>, String) {
 fn a_rolling_restart_stops_at_a_failure_keeps_the_floor_and_continues_as_it_says() {
     let dir = tempfile::tempdir().expect("a directory");
     let guarded = start(&dir);
+    // `--all` begins with the members whose agents have not yet reported them up.
+    wait_until("all members are reported up", WITHIN, || {
+        let members = &guarded.deployment.json(&["status"])["clusters"][0]["members"];
+        (0..MEMBERS.len()).all(|at| members[at]["health"] == "MEMBER_STATE_UP")
+    });
     let pids = || MEMBERS.map(|member| guarded.deployment.pid(member));
     let first = pids();
     let (code, said) = restart(&guarded, "n1 n9 --reason typo");
@@ -34,7 +39,7 @@ fn a_rolling_restart_stops_at_a_failure_keeps_the_floor_and_continues_as_it_says
     std::fs::write(guarded.config("n2"), "no-such-directive\n").expect("a broken configuration");
     let (code, said) = restart(&guarded, "--all --reason upgrade");
     assert_eq!(code, Some(3), "{said}");
-    assert!(said.contains("stopped at n2; restarted before it: n1"), "{said}");
+    assert!(said.contains("stopped at n2; restarted before it: n1\n"), "{said}");
     assert!(guarded.serves("n1") && pids()[0] != first[0], "n1 was restarted");
     let (code, refused) = restart(&guarded, "n3 --reason upgrade --expires 3s");
     assert_eq!((code, pids()[2]), (Some(3), first[2]), "n2 is down, so n3 stays: {refused}");
