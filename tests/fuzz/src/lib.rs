@@ -1,33 +1,31 @@
-//! Random input for whatever reads what others wrote: on the wire, on the disk, by people.
+//! Fuzz targets for the decoders, the verifier and the state machine.
 //!
-//! [`engine`] changes the inputs of a corpus and keeps those with an outcome that it has not seen: no
-//! nightly compiler, no instrumentation. A refusal names its reason, and that tells of the path taken.
-//! [`decoders`], [`verifier`], [`export`], [`machine`] are the targets; [`reference`](mod@reference) checks a certificate a second
-//! time and shares with the product only Ed25519 and SHA-256.
+//! `tests/fuzz/run` drives them with libFuzzer, and `cargo test` replays the corpus. [`reference`](mod@reference)
+//! is a second certificate verifier, which shares only Ed25519 and SHA-256 with the product.
 
-pub mod decoders;
-pub mod engine;
-pub mod export;
-pub mod machine;
+mod decoders;
+mod export;
+mod machine;
 pub mod reference;
-pub mod verifier;
+mod verifier;
 
-use engine::{Target, lines};
+/// Runs one input and returns whether it was accepted. Panics if an invariant is violated.
+pub type Target = fn(&[u8]) -> bool;
 
 /// All targets. Each has a folder of its name in `corpus/`.
-pub const TARGETS: &[Target] = &[
-    Target { name: "apply", run: machine::apply, pieces: machine::entries },
-    Target { name: "authority", run: verifier::authority, pieces: lines },
-    Target { name: "certificate", run: verifier::certificate, pieces: lines },
-    Target { name: "codec", run: decoders::codec, pieces: lines },
-    Target { name: "export", run: export::export, pieces: lines },
-    Target { name: "inclusion", run: verifier::inclusion, pieces: lines },
-    Target { name: "kept", run: decoders::kept, pieces: lines },
-    Target { name: "leaf", run: decoders::leaf, pieces: lines },
-    Target { name: "note", run: verifier::note, pieces: lines },
-    Target { name: "playbook", run: decoders::playbook, pieces: lines },
-    Target { name: "record", run: decoders::record, pieces: lines },
-    Target { name: "snapshot", run: machine::snapshot, pieces: lines },
-    Target { name: "statement", run: decoders::statement, pieces: lines },
-    Target { name: "words", run: decoders::words, pieces: lines },
+pub const TARGETS: &[(&str, Target)] = &[
+    ("apply", machine::apply),
+    ("authority", verifier::authority),
+    ("certificate", verifier::certificate),
+    ("codec", decoders::codec),
+    ("export", export::export),
+    ("inclusion", verifier::inclusion),
+    ("kept", decoders::kept),
+    ("leaf", decoders::leaf),
+    ("note", verifier::note),
+    ("playbook", decoders::playbook),
+    ("record", decoders::record),
+    ("snapshot", machine::snapshot),
+    ("statement", decoders::statement),
+    ("words", decoders::words),
 ];

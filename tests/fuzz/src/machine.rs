@@ -1,59 +1,40 @@
-//! The decision machine takes any command that decodes: it does not panic, and the same entries give
-//! the same state, also with a snapshot between any two of them (*replay-equal*).
+//! The state machine takes any command that decodes without a panic, and the same entries give the
+//! same state, with or without a snapshot between them (*replay-equal*).
 
 use quorate_core::{Command, LogId, Machine};
 
-/// The entries of one input, each with the little-endian length of four bytes before it. What is cut off
-/// ends it.
-#[must_use]
-pub fn entries(mut bytes: &[u8]) -> Vec<&[u8]> {
-    let mut entries = Vec::new();
-    while let Some(length) = bytes.first_chunk::<4>() {
+/// Splits an input into entries, each preceded by its length as a little-endian `u32`.
+fn entries(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (length, rest) = bytes.split_first_chunk::<4>()?;
         let length = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
-        let (entry, rest) = bytes.split_at(length.saturating_add(4).min(bytes.len()));
-        entries.push(entry);
+        let (entry, rest) = rest.split_at(length.min(rest.len()));
         bytes = rest;
-    }
-    entries
+        Some(entry)
+    })
 }
 
-/// Applies a history twice.
-#[must_use]
-pub fn apply(bytes: &[u8]) -> String {
+/// Applies a history to two replicas, one of which is restored from snapshots.
+pub(crate) fn apply(bytes: &[u8]) -> bool {
     let (mut machine, mut other) = (Machine::new(), Machine::new());
-    let mut outcome = String::new();
+    let mut accepted = false;
     for (index, entry) in (0..).zip(entries(bytes)) {
-        let command = match Command::decode(&entry[4..]) {
-            Ok(command) => command,
-            Err(refused) => {
-                outcome = format!("{refused:?}");
-                continue;
-            }
-        };
+        let Ok(command) = Command::decode(entry) else { continue };
         let at = LogId { term: 1, index };
         let applied = machine.apply(at, command.clone());
-        // The second one is a replica that was restored from a snapshot now and then.
         if index % 16 == bytes.len() as u64 % 16 {
-            other = Machine::restore(&other.snapshot()).expect("a snapshot of our own");
+            other = Machine::restore(&other.snapshot()).expect("our own snapshot");
         }
         assert_eq!(other.apply(at, command), applied, "two replicas answer differently");
-        outcome = match applied.outcome {
-            Ok(done) => format!("{done:?}"),
-            Err(rejected) => format!("{rejected:?}"),
-        };
+        accepted |= applied.outcome.is_ok();
     }
     assert_eq!(machine.state_hash(), other.state_hash(), "two replicas differ");
-    outcome
+    accepted
 }
 
-/// A snapshot, as it comes from the disk or from another coordinator.
-#[must_use]
-pub fn snapshot(bytes: &[u8]) -> String {
-    match Machine::restore(bytes) {
-        Ok(machine) => {
-            assert_eq!(machine.snapshot(), bytes, "a second spelling of a snapshot");
-            "Restored".into()
-        }
-        Err(refused) => format!("{refused:?}"),
-    }
+/// A snapshot from the disk or from another coordinator.
+pub(crate) fn snapshot(bytes: &[u8]) -> bool {
+    let Ok(machine) = Machine::restore(bytes) else { return false };
+    assert_eq!(machine.snapshot(), bytes, "a second encoding of a snapshot");
+    true
 }

@@ -21,30 +21,22 @@ static PINNED: LazyLock<Charter> = LazyLock::new(|| {
     Signed::parse(reference::CHARTER.as_bytes()).expect("the example charter").statement
 });
 
-fn judge(bytes: &[u8]) -> String {
+/// A certificate file.
+pub(crate) fn certificate(bytes: &[u8]) -> bool {
     let now = LogTime::new(1_790_000_040_000).expect("a time");
-    match verify_certificate(bytes, &Trusted::pin(PINNED.clone()), now) {
-        Ok(_) => {
-            assert!(reference::authorises(bytes).is_some(), "accepted, and the reference refuses");
-            "Accepted".into()
-        }
-        Err(refused) => format!("{refused:?}"),
-    }
+    let accepted = verify_certificate(bytes, &Trusted::pin(PINNED.clone()), now).is_ok();
+    assert!(
+        !accepted || reference::authorises(bytes).is_some(),
+        "the reference verifier refuses it"
+    );
+    accepted
 }
 
-/// A certificate as a file.
-#[must_use]
-pub fn certificate(bytes: &[u8]) -> String {
-    judge(bytes)
-}
-
-/// Any leaf that all coordinators cosigned: they lie together, and still nobody without the validators'
-/// votes is believed.
-#[must_use]
-pub fn authority(leaf: &[u8]) -> String {
+/// A leaf that all coordinators have cosigned. Without the validators' votes it must authorise nothing.
+pub(crate) fn authority(leaf: &[u8]) -> bool {
     let head = cosigned_by_all(1, &leaf_hash(leaf));
     let leaf = Base64::encode_string(leaf);
-    judge(format!("c2sp.org/tlog-proof@v1\nextra {leaf}\nindex 0\n\n{head}").as_bytes())
+    certificate(format!("c2sp.org/tlog-proof@v1\nextra {leaf}\nindex 0\n\n{head}").as_bytes())
 }
 
 /// A head of the examples' log with the cosignature of every coordinator, whatever it says.
@@ -69,21 +61,14 @@ pub(crate) fn cosigned_by_all(size: u64, root: &Hash) -> String {
 }
 
 /// A signed note, against the C2SP implementation.
-#[must_use]
-pub fn note(bytes: &[u8]) -> String {
+pub(crate) fn note(bytes: &[u8]) -> bool {
     let validators = PINNED.operator.iter().map(|line| line.key.clone());
     let validators: Vec<_> =
         validators.chain(PINNED.agent.iter().map(|line| line.key.clone())).collect();
     let ring = KeyRing::new(validators.clone()).expect("distinct keys");
-    let ours = match Note::parse(bytes) {
-        Ok(note) => note,
-        Err(refused) => return format!("{refused:?}"),
-    };
-    assert_eq!(ours.to_bytes(), bytes, "a second spelling of a note");
-    let opened = match ours.open(&ring) {
-        Ok(opened) => opened,
-        Err(refused) => return format!("{refused:?}"),
-    };
+    let Ok(ours) = Note::parse(bytes) else { return false };
+    assert_eq!(ours.to_bytes(), bytes, "a second encoding of a note");
+    let Ok(opened) = ours.open(&ring) else { return false };
     let verifiers = validators.iter().map(|key| {
         let verifier = StandardVerifier::new(&key.to_string()).expect("a key");
         Box::new(verifier) as Box<dyn Verifier>
@@ -93,17 +78,16 @@ pub fn note(bytes: &[u8]) -> String {
         theirs.verify(&VerifierList::new(verifiers.collect())).expect("the reference opens it");
     let names: Vec<&str> = opened.iter().map(|key| key.name().as_str()).collect();
     assert_eq!(names, verified.iter().map(signed_note::Signature::name).collect::<Vec<_>>());
-    format!("Opened {}", "S ".repeat(names.len()))
+    true
 }
 
 /// Index and size (a byte each), the root, a leaf of 8 bytes, and a path: against `ct-merkle`.
-#[must_use]
-pub fn inclusion(bytes: &[u8]) -> String {
+pub(crate) fn inclusion(bytes: &[u8]) -> bool {
     let Some((&[index, size], rest)) = bytes.split_first_chunk::<2>() else {
-        return "Short".into();
+        return false;
     };
-    let Some((root, rest)) = rest.split_first_chunk::<32>() else { return "Short".into() };
-    let Some((leaf, path)) = rest.split_first_chunk::<8>() else { return "Short".into() };
+    let Some((root, rest)) = rest.split_first_chunk::<32>() else { return false };
+    let Some((leaf, path)) = rest.split_first_chunk::<8>() else { return false };
     let hashes: Vec<Hash> =
         path.as_chunks::<32>().0.iter().map(|hash| Hash::from_bytes(*hash)).collect();
     let (at, of) = (LeafIndex::new(index.into()), TreeSize::new(size.into()));
@@ -116,5 +100,5 @@ pub fn inclusion(bytes: &[u8]) -> String {
         index < size && root.verify_inclusion(&leaf.to_vec(), index.into(), &proof).is_ok()
     });
     assert_eq!(ours.is_ok(), theirs, "leaf {index} of {size}: {ours:?}");
-    ours.map_or_else(|refused| format!("{refused:?}"), |()| "Included".into())
+    theirs
 }

@@ -33,7 +33,7 @@ pub const MEASURES: &[(&str, &str)] = &[
     ("model-two-agents", "cargo test --workspace --test model -- --ignored --nocapture"),
     ("model-restored-disk", "cargo test --workspace --test model -- --ignored --nocapture"),
     ("model-declarations", "cargo test --workspace --test model -- --ignored --nocapture"),
-    ("fuzz", "cargo test --workspace --test fuzz -- --ignored --nocapture"),
+    ("fuzz", "tests/fuzz/run 60"),
     (
         "leader-kill-3",
         "cargo test --workspace --test system -- leader_kill:: --ignored --nocapture",
