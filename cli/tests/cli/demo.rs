@@ -66,7 +66,7 @@ fn named<'a>(events: &'a [Value], name: &str) -> Vec<&'a Value> {
 }
 
 #[test]
-#[ignore = "a minute; run by .ci/run"]
+#[ignore = "a minute"]
 fn four_coordinators_execute_the_three_decisions_in_order() {
     let directory = tempfile::tempdir().expect("a directory");
     let kept = directory.path().join("demo");
@@ -115,7 +115,7 @@ fn four_coordinators_execute_the_three_decisions_in_order() {
 }
 
 #[test]
-#[ignore = "a minute; run by .ci/run"]
+#[ignore = "a minute"]
 fn effects_that_the_members_do_not_show_fail_their_checks_with_exit_3() {
     let directory = tempfile::tempdir().expect("a directory");
     let kept = directory.path().join("demo");

@@ -250,7 +250,7 @@ fn accused() -> quorate_node::journal::Accused {
 }
 
 #[test]
-#[ignore = "half a minute and more; .ci/run says how"]
+#[ignore = "half a minute and more"]
 fn no_answer_is_forgotten_at_any_write() {
     let given = |name| std::env::var(name).ok().map(|text| text.parse().expect("a number"));
     let fresh = || u64::from(std::process::id()) << 20;

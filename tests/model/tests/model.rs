@@ -56,7 +56,7 @@ fn a_declaration_keeps_its_guarantees_in_every_order_of_events() {
 }
 
 #[test]
-#[ignore = "a minute or two; .ci/run has it"]
+#[ignore = "a minute or two"]
 fn all_of_it_at_the_stated_size() {
     explore("two-agents", remediation(Agents::Two, 3)).assert_properties();
     explore("restored-disk", remediation(Agents::Restored, 3)).assert_properties();

@@ -1,6 +1,6 @@
 //! `evidence`: writes the checks' results into the testing page.
 //!
-//!     .ci/run 2>&1 | tee log; cargo run -p quorate-tests --bin evidence < log
+//!     .ci/nightly 2>&1 | tee log; cargo run -p quorate-tests --bin evidence < log
 //!
 //! Stores the results on its standard input in `tests/evidence.txt`, with the current commit and its
 //! date, and regenerates the tables of `docs/explanation/testing.md`.

@@ -174,7 +174,7 @@ fn order(deadline: Duration) -> Order {
 
 /// Regression: on a busy host, `add-member` promoted an etcd member that was not running.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server; .ci/run installs it and runs this"]
+#[ignore = "needs etcd-server"]
 async fn members_and_leadership_change_only_where_a_quorum_stays_and_it_is_seen_after() {
     if !etcd::is_installed("etcd_adapter") {
         return;
@@ -257,7 +257,7 @@ async fn learner_is_listed(url: &str) {
 /// Two survivors, each forced into a cluster of its own, show one cluster id. A check by it would
 /// find nothing wrong.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server; .ci/run installs it and runs this"]
+#[ignore = "needs etcd-server"]
 async fn a_second_survivor_is_found_by_asking_it_and_never_by_the_cluster_id() {
     if !etcd::is_installed("etcd_adapter") {
         return;
@@ -302,7 +302,7 @@ async fn a_second_survivor_is_found_by_asking_it_and_never_by_the_cluster_id() {
 
 /// An emptied directory gives a healthy leader with nothing in it.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server; .ci/run installs it and runs this"]
+#[ignore = "needs etcd-server"]
 async fn a_healthy_leader_without_the_keys_is_harmful_and_the_copy_goes_back() {
     if !etcd::is_installed("etcd_adapter") {
         return;
@@ -341,7 +341,7 @@ fn etcdctl(url: &str, words: &[&str]) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server and etcd-client; .ci/run installs them and runs this"]
+#[ignore = "needs etcd-server and etcd-client"]
 async fn the_witness_from_disk_equals_etcds_own_and_outlasts_a_compaction() {
     if !etcd::is_installed("etcd_adapter") {
         return;
@@ -404,7 +404,7 @@ async fn the_witness_from_disk_equals_etcds_own_and_outlasts_a_compaction() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server and etcd-client; .ci/run installs them and runs this"]
+#[ignore = "needs etcd-server and etcd-client"]
 async fn a_learner_is_alive_and_has_a_witness() {
     if !etcd::is_installed("etcd_adapter") {
         return;

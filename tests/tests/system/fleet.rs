@@ -97,7 +97,7 @@ fn assert_names(refused: &Output, limit: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes a minute; run by .ci/nightly"]
+#[ignore = "takes a minute"]
 async fn a_fleet_of_100_clusters_and_1000_agents_starts_decides_and_is_amended() {
     let mut deployment = counted(Version::V2);
     refound(&mut deployment, |charter| {

@@ -367,13 +367,13 @@ async fn two_leaders_die_while_votes_come_in() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "50 kills take minutes; run by .ci/nightly"]
+#[ignore = "50 kills take minutes"]
 async fn fifty_leaders_of_three_die_while_votes_come_in() {
     leaders_die_and_nothing_is_lost(3, 50, "leader_kill of 3").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "50 kills take minutes; run by .ci/nightly"]
+#[ignore = "50 kills take minutes"]
 async fn fifty_leaders_of_four_die_while_votes_come_in() {
     leaders_die_and_nothing_is_lost(4, 50, "leader_kill of 4").await;
 }

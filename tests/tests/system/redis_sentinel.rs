@@ -183,7 +183,7 @@ async fn budgets(deployment: &Deployment) -> Vec<Budget> {
     client.list_budgets(ListBudgetsRequest::default()).await.expect("the budgets").budgets
 }
 
-#[ignore = "needs redis-server of Debian's packages; .ci/run installs and runs it"]
+#[ignore = "needs redis-server of Debian's packages"]
 #[tokio::test(flavor = "multi_thread")]
 async fn what_sentinel_has_healed_is_superseded_with_no_effect() {
     let directory = tempfile::tempdir().expect("a directory");
@@ -232,7 +232,7 @@ async fn what_sentinel_has_healed_is_superseded_with_no_effect() {
     assert_eq!(budgets(&deployment).await, before, "nothing was paid");
 }
 
-#[ignore = "needs redis-server of Debian's packages; .ci/run installs and runs it"]
+#[ignore = "needs redis-server of Debian's packages"]
 #[tokio::test(flavor = "multi_thread")]
 async fn with_the_sentinels_stopped_the_same_votes_have_it_carried_out_once() {
     let directory = tempfile::tempdir().expect("a directory");

@@ -21,7 +21,7 @@ fn given<T: std::str::FromStr>(variable: &str) -> Option<T> {
 }
 
 #[test]
-#[ignore = "20 runs take minutes; run by .ci/run"]
+#[ignore = "20 runs take minutes"]
 fn no_fault_breaks_a_promise() {
     if !cfg!(debug_assertions) {
         return eprintln!("robustness: LEFT OUT, an optimised build has no failpoints");
@@ -47,7 +47,7 @@ fn no_fault_breaks_a_promise() {
 }
 
 #[test]
-#[ignore = "looks into the optimised binary; run by .ci/nightly"]
+#[ignore = "looks into the optimised binary"]
 fn a_released_binary_knows_no_failpoint() {
     if !binary::is_optimised() {
         return eprintln!("robustness: LEFT OUT, {} names no optimised quorate", binary::VARIABLE);

@@ -102,7 +102,7 @@ fn every_planted_bug_names_a_scene_that_there_is_and_its_guarantee_is_one() {
 }
 
 #[test]
-#[ignore = "reads the optimised binary; run by .ci/nightly"]
+#[ignore = "reads the optimised binary"]
 fn no_release_holds_a_planted_bug() {
     assert!(binary::is_optimised(), "only there is a constant answer gone: see `mutant::is`");
     let program = std::fs::read(binary::quorate()).expect("the program");

@@ -25,7 +25,7 @@ const HONEST: [u64; 10] =
 const KEPT: [u64; 6] = [50_013, 60_000, 1_817_624_466, 1_185_698_328, 1_976_941_947, 2_164_086_867];
 
 #[test]
-#[ignore = "minutes: whole courses of events; run by .ci/run"]
+#[ignore = "minutes: whole courses of events"]
 fn the_kept_seeds_break_no_guarantee() {
     let honest = HONEST.map(|seed| (seed, Some("--honest")));
     let kept: Vec<_> = honest.into_iter().chain(KEPT.map(|seed| (seed, None))).collect();

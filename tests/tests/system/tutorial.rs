@@ -10,7 +10,7 @@ fn the_page_is_read_as_a_reader_reads_it() {
 }
 
 #[test]
-#[ignore = "four minutes, mostly the default charter's waits; needs etcd and etcdctl; run by .ci/run"]
+#[ignore = "four minutes, mostly the default charter's waits; needs etcd and etcdctl"]
 fn every_command_of_the_tutorial_does_what_it_says() {
     let page = manual::page("tutorial.md");
     // The build is this test's own, and its ports are free ones.

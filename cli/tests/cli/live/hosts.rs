@@ -63,7 +63,7 @@ fn watches_and_waits_end_when_their_output_is_closed() {
 }
 
 #[test]
-#[ignore = "suspends for 27 s; run by .ci/run"]
+#[ignore = "suspends for 27 s"]
 fn a_new_watch_survives_a_suspend() {
     let deployment = Deployment::start();
     let mut watch = Piped::start(&deployment, &["decision", "watch"]);
@@ -96,7 +96,7 @@ fn answer_queries(server: &UdpSocket) {
 }
 
 #[test]
-#[ignore = "needs `unshare`, `mount` and `ip`; run by .ci/run"]
+#[ignore = "needs `unshare`, `mount` and `ip`"]
 fn a_dead_first_name_server_delays_connections_and_prevents_none() {
     const INSIDE: &str = "TEST_HAS_OWN_NAMESPACES";
     if std::env::var_os(INSIDE).is_none() {

@@ -185,7 +185,7 @@ fn one_seed_is_one_course_of_events() {
 }
 
 #[test]
-#[ignore = "half a minute and more; .ci/run says how"]
+#[ignore = "half a minute and more"]
 fn nothing_acknowledged_is_lost_at_any_write() {
     let fresh = || u64::from(std::process::id()) << 20;
     let seed = given("QUORATE_POWER_LOSS_SEED").unwrap_or_else(fresh);

@@ -51,7 +51,7 @@ fn dials_out(host: &Namespaces, ip: &str, port: u16) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs root, nftables and redis-server; .ci/run runs this"]
+#[ignore = "needs root, nftables and redis-server"]
 async fn nftables_cuts_p2p_traffic_survives_a_reboot_and_expires_without_the_agent() {
     let host = Namespaces::new(1).expect("a network namespace");
     let mut deployment = Options { pace: Pace::AsInit, ..Options::of(3) }.build();

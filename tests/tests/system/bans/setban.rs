@@ -83,7 +83,7 @@ impl Node {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs litecoind; .ci/run installs it and runs this"]
+#[ignore = "needs litecoind"]
 async fn setban_disconnects_a_peer_and_an_absent_agent_catches_up() {
     let mut deployment = Options { pace: Pace::AsInit, ..Options::of(3) }.build();
     let root = deployment.root.clone();

@@ -9,7 +9,7 @@ use quorate_tests::process::{Process, Spec};
 use quorate_tests::wait;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server; .ci/run installs it and runs this"]
+#[ignore = "needs etcd-server"]
 async fn a_voter_that_was_added_by_hand_raises_the_quorum() {
     let stage = Stage::start(15_000).await;
     let seats: Vec<&Seat> = stage.deployment.seats.iter().take(4).collect();

@@ -178,7 +178,7 @@ async fn run(at: u64, number: u64) -> Times {
 }
 
 #[test]
-#[ignore = "needs etcd-server and some minutes; .ci/run installs it and runs this"]
+#[ignore = "needs etcd-server and some minutes"]
 fn a_dead_cluster_is_restarted_exactly_once_whenever_a_leader_dies() {
     if !etcd::is_installed("etcd_dead_cluster") {
         return;

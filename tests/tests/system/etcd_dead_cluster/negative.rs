@@ -17,7 +17,7 @@ const STOPPED: i32 = 128 + 15;
 
 /// Two members die and come back within the grace: the approved declaration decides nothing.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server; .ci/run installs it and runs this"]
+#[ignore = "needs etcd-server"]
 async fn members_that_come_back_within_the_grace_end_nothing() {
     if !etcd::is_installed("etcd_dead_cluster") {
         return;
@@ -57,7 +57,7 @@ async fn members_that_come_back_within_the_grace_end_nothing() {
 /// A member that comes back after the declaration is refused by its gate, until a decision re-admits it on
 /// an empty directory.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server; .ci/run installs it and runs this"]
+#[ignore = "needs etcd-server"]
 async fn a_member_declared_dead_stays_dead_until_it_is_readmitted_with_nothing() {
     if !etcd::is_installed("etcd_dead_cluster") {
         return;
@@ -180,7 +180,7 @@ async fn readmit(stage: &Stage, name: &str) {
 /// Unreachable is not dead: without a stop, a proof or an attestation nothing is even opened. And where
 /// gates fail open nobody is declared dead.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server; .ci/run installs it and runs this"]
+#[ignore = "needs etcd-server"]
 async fn who_is_only_unreachable_is_not_declared_dead_and_nobody_where_gates_fail_open() {
     if !etcd::is_installed("etcd_dead_cluster") {
         return;

@@ -88,7 +88,7 @@ async fn assert_full_size(stage: &Stage) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server; .ci/run installs it and runs this"]
+#[ignore = "needs etcd-server"]
 async fn a_failed_join_is_undone_and_a_new_host_replaces_the_lost_one() {
     if !etcd::is_installed("etcd_dead_cluster") {
         return;
@@ -149,7 +149,7 @@ async fn a_failed_join_is_undone_and_a_new_host_replaces_the_lost_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server; .ci/run installs it and runs this"]
+#[ignore = "needs etcd-server"]
 async fn two_members_rejoin_a_survivor_although_one_agent_crashes_half_way() {
     if !etcd::is_installed("etcd_dead_cluster") {
         return;

@@ -96,7 +96,7 @@ async fn recover(stage: &Stage, more: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server and etcd-client; .ci/run installs them and runs this"]
+#[ignore = "needs etcd-server and etcd-client"]
 async fn a_rebooted_survivor_with_a_configuration_file_tls_and_a_login_is_recovered() {
     if !etcd::is_installed("etcd_dead_cluster") {
         return;
@@ -172,7 +172,7 @@ async fn a_rebooted_survivor_with_a_configuration_file_tls_and_a_login_is_recove
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server and etcd-client; .ci/run installs them and runs this"]
+#[ignore = "needs etcd-server and etcd-client"]
 async fn a_stopped_survivor_at_its_quota_is_recovered() {
     if !etcd::is_installed("etcd_dead_cluster") {
         return;

@@ -65,7 +65,7 @@ impl Sampler {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server, iproute2 and root; .ci/run installs them and runs this"]
+#[ignore = "needs etcd-server, iproute2 and root"]
 async fn of_two_survivors_that_cannot_see_each_other_one_starts_alone() {
     let Some(machines) = machines("etcd_split_brain") else { return };
     let options = Options {
@@ -142,7 +142,7 @@ async fn of_two_survivors_that_cannot_see_each_other_one_starts_alone() {
 
 /// The same without Quorate: the split brain, which no cluster id shows.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs etcd-server, iproute2 and root; .ci/run installs them and runs this"]
+#[ignore = "needs etcd-server, iproute2 and root"]
 async fn without_quorate_both_survivors_lead_with_one_cluster_id() {
     let Some(machines) = machines("etcd_split_brain, control") else { return };
     let root = tempfile::tempdir().expect("a directory");

@@ -154,7 +154,7 @@ async fn a_cluster_of_seventeen_is_amended_to_version_2() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "runs 50 agents and 50 members; run by .ci/nightly"]
+#[ignore = "runs 50 agents and 50 members"]
 async fn the_last_member_of_fifty_is_restarted_by_real_agents() {
     let freshness = Some(Span::from_secs(60));
     let mut deployment = Options { freshness, ..options(50) }.build();

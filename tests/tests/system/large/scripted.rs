@@ -168,7 +168,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "takes minutes; run by .ci/nightly"]
+#[ignore = "takes minutes"]
 async fn a_ban_a_view_change_and_a_declaration_are_certified_at_200_members() {
     let start = Some(Span::from_secs(1_200));
     let site = Site::start(Options { start, ..options(200) }).await;

@@ -117,7 +117,7 @@ async fn a_released_deployment_decides_on_and_is_upgraded_by_amendment() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the released program in QUORATE_RELEASED_BINARY; .ci/nightly builds it"]
+#[ignore = "needs the released program in QUORATE_RELEASED_BINARY"]
 async fn released_agents_work_with_these_coordinators() {
     let released = PathBuf::from(std::env::var_os(RELEASED_BINARY).expect(RELEASED_BINARY));
     let copy = WorkingCopy::new();
