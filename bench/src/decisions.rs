@@ -73,7 +73,7 @@ pub async fn run(plan: &Plan) -> Result<Decisions> {
     // Some of the last audience may still be there when the next one comes.
     let connections = u32::try_from(2 * most + 64)?;
     let shape = Shape { connections, ..Shape::default() };
-    let mut deployment = Deployment::of(shape, &plan.binary, &root).await?;
+    let mut deployment = Deployment::of(shape, &plan.binary, &root)?;
     let world = World::of_directory(&root)?;
     deployment.start_all().await?;
     let mut chair = Chair::new(&deployment, world).await?;

@@ -8,6 +8,8 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
+use quorate_harness::process::{Daemon, Memory};
+use quorate_harness::{ports, wait};
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
 use quorate_proto::tls::{TlsMaterial, coordinator_server_name};
 use rustix::process::Signal;
@@ -18,8 +20,6 @@ use tokio_rustls::TlsConnector;
 
 use crate::fill::Replica;
 use crate::ground::Ground;
-use crate::place::free_ports;
-use crate::process::{LOOK_EVERY, Memory, Process};
 use crate::shape::Shape;
 use crate::world::{CLUSTER, NETWORK};
 
@@ -29,13 +29,19 @@ pub const COORDINATORS: u16 = 3;
 pub const WITHIN: Duration = Duration::from_secs(600);
 /// How long one question whether it is ready may take.
 const ASK_WITHIN: Duration = Duration::from_secs(1);
+/// The polling interval of a wait that is measured.
+pub(crate) const LOOK_EVERY: Duration = Duration::from_millis(2);
+/// The time that a coordinator may take to end after SIGTERM.
+const STOP_WITHIN: Duration = Duration::from_secs(60);
+/// Memory has settled when it has not grown for this long.
+const SETTLED_AFTER: Duration = Duration::from_secs(3);
 /// The first port of each machine where every coordinator has one of its own.
 const OWN_PORT: u16 = 7700;
 
 /// The directory, and the processes that run on it. Dropping it kills them.
 pub struct Deployment {
     /// First, so that nobody runs any more when its ground is removed.
-    running: BTreeMap<u64, Process>,
+    running: BTreeMap<u64, Daemon>,
     root: PathBuf,
     binary: PathBuf,
     port: u16,
@@ -48,19 +54,19 @@ impl Deployment {
     ///
     /// # Errors
     /// It fails, or no ports are free.
-    pub async fn init(binary: &Path, root: &Path) -> Result<Self> {
-        Self::of(Shape::default(), binary, root).await
+    pub fn init(binary: &Path, root: &Path) -> Result<Self> {
+        Self::of(Shape::default(), binary, root)
     }
 
     /// The same for a deployment of another shape.
     ///
     /// # Errors
     /// It fails, or no ports are free.
-    pub async fn of(shape: Shape, binary: &Path, root: &Path) -> Result<Self> {
+    pub fn of(shape: Shape, binary: &Path, root: &Path) -> Result<Self> {
         let (port, hosts) = match &shape.ground {
             Ground::Loopback => {
                 let agents = u16::try_from(shape.members.len())?;
-                (free_ports(2 * COORDINATORS + agents).await?, shape.ground.host(0))
+                (ports::block(2 * COORDINATORS + agents), shape.ground.host(0))
             }
             Ground::Machines(_) => {
                 let hosts = (0..usize::from(COORDINATORS)).map(|at| shape.ground.host(at));
@@ -190,7 +196,7 @@ impl Deployment {
             .args(["coordinator", "run", "--config"])
             .arg(self.folder(id).join("coordinator.toml"))
             .env("QUORATE_LOG", "warn");
-        self.running.insert(id, Process::spawn(name, command, &log)?);
+        self.running.insert(id, Daemon::spawn(&mut command, &log)?);
         Ok(())
     }
 
@@ -221,7 +227,7 @@ impl Deployment {
             if matches!(asked, Ok(Ok(true))) {
                 return Ok(running.age());
             }
-            if let Some(status) = running.ended()? {
+            if let Some(status) = running.ended() {
                 bail!(
                     "coordinator {id} ended with {status}; see its log in {}",
                     self.root.display()
@@ -236,7 +242,7 @@ impl Deployment {
     ///
     /// # Errors
     /// It does not run.
-    pub fn process(&self, id: u64) -> Result<&Process> {
+    pub fn process(&self, id: u64) -> Result<&Daemon> {
         self.running.get(&id).with_context(|| format!("{id} does not run"))
     }
 
@@ -252,7 +258,21 @@ impl Deployment {
     /// # Errors
     /// It does not run.
     pub fn memory_now(&self, id: u64) -> Result<Memory> {
-        self.process(id)?.memory_now()
+        Ok(Memory::of(self.process(id)?.pid())?)
+    }
+
+    /// Returns the memory of coordinator `id` once it has stopped growing.
+    pub async fn settled_memory(&self, id: u64) -> Result<Memory> {
+        let (begun, mut grown) = (Instant::now(), Instant::now());
+        let mut highest = self.memory_now(id)?.rss_bytes;
+        while grown.elapsed() < SETTLED_AFTER && begun.elapsed() < SETTLED_AFTER * 10 {
+            tokio::time::sleep(SETTLED_AFTER / 10).await;
+            let now = self.memory_now(id)?.rss_bytes;
+            if now > highest {
+                (highest, grown) = (now, Instant::now());
+            }
+        }
+        self.memory_now(id)
     }
 
     /// Sends coordinator `id` a signal.
@@ -260,7 +280,7 @@ impl Deployment {
     /// # Errors
     /// It does not run.
     pub fn signal(&self, id: u64, signal: Signal) -> Result<()> {
-        self.process(id)?.signal(signal)
+        Ok(self.process(id)?.signal(signal)?)
     }
 
     /// Stops a coordinator in order.
@@ -268,10 +288,12 @@ impl Deployment {
     /// # Errors
     /// It does not end in time, or not well.
     pub async fn stop(&mut self, id: u64) -> Result<()> {
-        match self.running.remove(&id) {
-            Some(running) => running.stop().await,
-            None => Ok(()),
-        }
+        let Some(mut running) = self.running.remove(&id) else { return Ok(()) };
+        running.signal(Signal::TERM)?;
+        let status = wait::until_or(STOP_WITHIN, async || running.ended()).await;
+        let status = status.with_context(|| format!("{id} did not end in {STOP_WITHIN:?}"))?;
+        ensure!(status.success(), "coordinator {id} ended with {status}");
+        Ok(())
     }
 
     /// Stops every coordinator that runs, in order.
@@ -290,7 +312,7 @@ impl Deployment {
     /// # Errors
     /// It does not run.
     pub fn kill(&mut self, id: u64) -> Result<()> {
-        self.running.remove(&id).with_context(|| format!("{id} does not run"))?.kill()
+        self.running.remove(&id).map(drop).with_context(|| format!("{id} does not run"))
     }
 
     /// Exports the whole log from coordinator `id` to `file`; how long it took.

@@ -11,6 +11,8 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, ensure};
 use hyper_util::rt::TokioIo;
 use quorate_attest::id::NetworkName;
+use quorate_harness::ports;
+use quorate_harness::process::Daemon;
 use quorate_proto::authority::{Authority, VALIDITY_DEFAULT};
 use quorate_proto::foreign::etcd::StatusRequest;
 use quorate_proto::foreign::etcd::maintenance_client::MaintenanceClient;
@@ -26,10 +28,8 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint};
 
 pub use self::puts::Puts;
-use crate::deployment::WITHIN;
+use crate::deployment::{LOOK_EVERY, WITHIN};
 use crate::ground::Ground;
-use crate::place::free_ports;
-use crate::process::{LOOK_EVERY, Process};
 use crate::shape::Timing;
 use crate::world::NETWORK;
 
@@ -51,7 +51,7 @@ pub fn version() -> Option<String> {
 /// A cluster. Dropping it kills its members.
 pub struct Etcd {
     /// First, so that nobody runs any more when its ground is removed.
-    running: Vec<Option<Process>>,
+    running: Vec<Option<Daemon>>,
     root: PathBuf,
     ground: Ground,
     port: u16,
@@ -67,7 +67,7 @@ impl Etcd {
     pub async fn start(root: &Path, ground: Ground, timing: Option<Timing>) -> Result<Self> {
         std::fs::create_dir_all(root).with_context(|| root.display().to_string())?;
         let port = match &ground {
-            Ground::Loopback => free_ports(2 * u16::try_from(MEMBERS)?).await?,
+            Ground::Loopback => ports::block(2 * u16::try_from(MEMBERS)?),
             Ground::Machines(_) => OWN_PORT,
         };
         let tls = keys(root, &ground)?;
@@ -130,7 +130,7 @@ impl Etcd {
             command.args([flag, &value]);
         }
         let log = self.root.join(format!("m{at}.log"));
-        self.running[at] = Some(Process::spawn(format!("etcd member {at}"), command, &log)?);
+        self.running[at] = Some(Daemon::spawn(&mut command, &log)?);
         Ok(())
     }
 
@@ -188,7 +188,7 @@ impl Etcd {
     ///
     /// # Errors
     /// It does not run.
-    pub fn process(&self, at: usize) -> Result<&Process> {
+    pub fn process(&self, at: usize) -> Result<&Daemon> {
         self.running[at].as_ref().with_context(|| format!("member {at} of etcd does not run"))
     }
 
@@ -197,7 +197,7 @@ impl Etcd {
     /// # Errors
     /// It does not run.
     pub fn signal(&self, at: usize, signal: Signal) -> Result<()> {
-        self.process(at)?.signal(signal)
+        Ok(self.process(at)?.signal(signal)?)
     }
 
     /// kill -9.
@@ -205,7 +205,7 @@ impl Etcd {
     /// # Errors
     /// It does not run.
     pub fn kill(&mut self, at: usize) -> Result<()> {
-        self.running[at].take().with_context(|| format!("member {at} does not run"))?.kill()
+        self.running[at].take().map(drop).with_context(|| format!("member {at} does not run"))
     }
 }
 

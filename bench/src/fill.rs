@@ -25,8 +25,8 @@ use quorate_store::{
 };
 use tokio::sync::mpsc;
 
-use crate::growth::proof::{self, ProofTimes};
 use crate::history::{History, LEAVES_PER_DECISION, Pace};
+use crate::proof::{self, ProofTimes};
 use crate::report::{Spread, Times};
 use crate::world::World;
 

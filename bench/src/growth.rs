@@ -5,7 +5,6 @@
 //! columns of the table differ by the log alone.
 
 mod operator;
-pub mod proof;
 mod reads;
 mod report;
 mod restart;
@@ -13,7 +12,6 @@ mod serve;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 use quorate_attest::log_time::{LogTime, Span};
@@ -22,7 +20,7 @@ use crate::deployment::Deployment;
 use crate::fill::{Bytes, fill};
 use crate::history::Pace;
 use crate::report::Machine;
-use crate::world::World;
+use crate::world::{World, now};
 use operator::Operator;
 
 pub use reads::{Beside, Reads};
@@ -79,7 +77,7 @@ async fn measure(
     decisions: u64,
     shortest: Option<&mut Kept>,
 ) -> Result<(Point, Kept)> {
-    let mut deployment = Deployment::init(binary, root).await?;
+    let mut deployment = Deployment::init(binary, root)?;
     let world = Arc::new(World::of_directory(root)?);
     let replicas = deployment.replicas()?;
     eprintln!("filling two stores with {decisions} decisions");
@@ -144,9 +142,4 @@ fn start(decisions: u64) -> Result<LogTime> {
     let length = STEP.get().checked_mul(decisions + 1).context("too many decisions")?;
     let start = now()?.get().checked_sub(length + AGO.get()).context("too many decisions")?;
     Ok(LogTime::new(start)?)
-}
-
-pub(crate) fn now() -> Result<LogTime> {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH)?;
-    Ok(LogTime::new(u64::try_from(since.as_millis())?)?)
 }

@@ -10,7 +10,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::Veto;
 
-use crate::growth::now;
+use crate::world::now;
 
 /// Who asks, and who would do it.
 pub(crate) struct Parties<'a> {

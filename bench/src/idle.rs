@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
+use quorate_harness::process::{Daemon, Memory, cpu_time};
 use serde::{Deserialize, Serialize};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -13,7 +14,6 @@ use tokio::time::Instant;
 use crate::deployment::Deployment;
 use crate::etcd::{self, Etcd, MEMBERS};
 use crate::ground::Ground;
-use crate::process::Process;
 use crate::shape::Shape;
 use crate::world;
 
@@ -67,10 +67,10 @@ pub async fn run(plan: &Plan) -> Result<Idle> {
         guarded.spawn(async move { while listener.accept().await.is_ok() {} });
     }
     let shape = Shape { members, ..Shape::default() };
-    let mut deployment = Deployment::of(shape, &plan.binary, &root).await?;
+    let mut deployment = Deployment::of(shape, &plan.binary, &root)?;
     deployment.start_all().await?;
     let agents = world::MEMBERS.map(|member| agent(&plan.binary, &root, member));
-    let agents = agents.into_iter().collect::<Result<Vec<Process>>>()?;
+    let agents = agents.into_iter().collect::<Result<Vec<Daemon>>>()?;
     let etcd = match etcd::version() {
         Some(_) => {
             let root = plan.directory.join("idle-etcd");
@@ -80,12 +80,12 @@ pub async fn run(plan: &Plan) -> Result<Idle> {
     };
     tokio::time::sleep(SETTLE).await;
     let coordinators = deployment.ids().map(|id| deployment.process(id));
-    let coordinators = coordinators.collect::<Result<Vec<&Process>>>()?;
+    let coordinators = coordinators.collect::<Result<Vec<&Daemon>>>()?;
     let theirs = match &etcd {
-        Some(etcd) => (0..MEMBERS).map(|at| etcd.process(at)).collect::<Result<Vec<&Process>>>()?,
+        Some(etcd) => (0..MEMBERS).map(|at| etcd.process(at)).collect::<Result<Vec<&Daemon>>>()?,
         None => Vec::new(),
     };
-    let all: Vec<&Process> =
+    let all: Vec<&Daemon> =
         coordinators.iter().copied().chain(&agents).chain(theirs.iter().copied()).collect();
     let mut costs = watch(&all, plan.lasts).await?;
     let theirs = costs.split_off(coordinators.len() + agents.len());
@@ -94,24 +94,24 @@ pub async fn run(plan: &Plan) -> Result<Idle> {
     Ok(Idle { seconds, coordinators: costs, agents, etcd: etcd.map(|_| theirs) })
 }
 
-fn agent(binary: &Path, root: &Path, member: &str) -> Result<Process> {
+fn agent(binary: &Path, root: &Path, member: &str) -> Result<Daemon> {
     let name = format!("agent-{member}");
     let mut command = std::process::Command::new(binary);
     command.args(["agent", "run", "--config"]).arg(root.join(&name).join("agent.toml"));
     command.env("QUORATE_LOG", "warn");
-    Process::spawn(&name, command, &root.join(format!("{name}.log")))
+    Ok(Daemon::spawn(&mut command, &root.join(format!("{name}.log")))?)
 }
 
-async fn watch(all: &[&Process], lasts: Duration) -> Result<Vec<Cost>> {
-    let used = || all.iter().map(|one| one.processor_time()).collect::<Result<Vec<Duration>>>();
-    let (before, begun) = (used().context("somebody has ended")?, Instant::now());
+async fn watch(all: &[&Daemon], lasts: Duration) -> Result<Vec<Cost>> {
+    let used = || all.iter().map(|one| cpu_time(one.pid())).collect::<Result<Vec<Duration>, _>>();
+    let (before, begun) = (used().context("a process has ended")?, Instant::now());
     tokio::time::sleep(lasts).await;
-    let (after, elapsed) = (used().context("somebody has ended")?, begun.elapsed());
+    let (after, elapsed) = (used().context("a process has ended")?, begun.elapsed());
     let costs = all.iter().zip(before.iter().zip(after)).map(|(one, (before, after))| {
         let used = after.saturating_sub(*before);
         Ok(Cost {
             processor_percent: used.as_secs_f64() / elapsed.as_secs_f64() * 100.0,
-            resident_bytes: one.memory_now()?.rss_bytes,
+            resident_bytes: Memory::of(one.pid())?.rss_bytes,
         })
     });
     costs.collect()

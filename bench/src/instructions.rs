@@ -15,7 +15,6 @@ use comfy_table::{Table, presets};
 use serde::{Deserialize, Serialize};
 
 use crate::hot::CASES;
-use crate::results;
 
 /// A change beyond this is shown, and needs its cause in the commit.
 const CHANGE_MAX: f64 = 0.10;
@@ -76,7 +75,7 @@ impl Instructions {
     /// # Errors
     /// The file cannot be written.
     pub fn write(&self, path: &Path) -> Result<()> {
-        results::write(path, self)
+        crate::report::write_json(path, self)
     }
 
     /// The change of each path since `baseline`; a new one has none.

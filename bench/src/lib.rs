@@ -39,7 +39,7 @@ pub mod load;
 pub mod members;
 pub mod overload;
 pub mod place;
-pub mod process;
+pub mod proof;
 pub mod recover;
 pub mod report;
 pub mod results;

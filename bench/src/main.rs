@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Parser, Subcommand, ValueEnum as _};
 use quorate_bench::all::{self, Item, Sizes};
 use quorate_bench::instructions::Instructions;
-use quorate_bench::results::{self, Results};
+use quorate_bench::results::Results;
 use quorate_bench::{binary, growth, hot, members, overload, recover, summary};
 use serde::Serialize;
 use tempfile::TempDir;
@@ -334,5 +334,5 @@ impl Place {
 }
 
 fn write(args: &CommonArgs, report: &impl Serialize) -> Result<()> {
-    args.json.as_ref().map_or(Ok(()), |path| results::write(path, report))
+    args.json.as_ref().map_or(Ok(()), |path| quorate_bench::report::write_json(path, report))
 }

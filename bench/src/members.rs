@@ -88,7 +88,7 @@ fn combine(rounds: &[Costs]) -> Result<Costs> {
 async fn measure(members: usize, binary: &Path, root: &Path) -> Result<Costs> {
     let name = |at| format!("validator-{at:03}.eu-central-1.prod.example.org=127.0.0.1:9");
     let shape = Shape { members: (1..=members).map(name).collect(), ..Shape::default() };
-    let mut deployment = Deployment::of(shape, binary, root).await?;
+    let mut deployment = Deployment::of(shape, binary, root)?;
     let world = World::of_directory(root)?;
     deployment.start_all().await?;
     observe(&deployment, &world).await?;

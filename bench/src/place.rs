@@ -1,12 +1,10 @@
-//! Where a run takes place: a directory on a real disk, ports that nobody uses, and files enough.
+//! Preconditions of a run: a directory on a real disk, and enough file descriptors.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicU16, Ordering};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use rustix::fs::statfs;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
-use tokio::net::TcpListener;
 
 /// `statfs` of a file system in memory.
 const TMPFS: u64 = 0x0102_1994;
@@ -37,25 +35,4 @@ pub fn open_many_files() -> Result<()> {
     let limit = getrlimit(Resource::Nofile);
     let all = Rlimit { current: limit.maximum, maximum: limit.maximum };
     setrlimit(Resource::Nofile, all).context("more open files")
-}
-
-/// The first of `count` ports in a row on loopback that nobody listens on, below the ephemeral
-/// range. None is given twice, whether its receiver listens yet or not.
-///
-/// # Errors
-/// There are none.
-pub async fn free_ports(count: u16) -> Result<u16> {
-    static GIVEN: AtomicU16 = AtomicU16::new(0);
-    let base = 20_000 + u16::try_from(std::process::id() % 8_000)?;
-    for _ in 0..100 {
-        let first = base + GIVEN.fetch_add(count, Ordering::Relaxed);
-        let mut taken = false;
-        for port in first..first + count {
-            taken |= TcpListener::bind(("127.0.0.1", port)).await.is_err();
-        }
-        if !taken {
-            return Ok(first);
-        }
-    }
-    bail!("no {count} free ports in a row");
 }

@@ -1,8 +1,10 @@
 //! What every figure is made of: durations, their spread, and the machine they were measured on.
 
 use std::fmt;
+use std::path::Path;
 use std::time::Duration;
 
+use anyhow::{Context as _, Result};
 use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 
@@ -57,6 +59,12 @@ impl Default for Times {
     fn default() -> Self {
         Self::new()
     }
+}
+
+/// Writes figures as JSON.
+pub fn write_json(path: &Path, figures: &impl Serialize) -> Result<()> {
+    let text = serde_json::to_string_pretty(figures)? + "\n";
+    std::fs::write(path, text).with_context(|| path.display().to_string())
 }
 
 /// Nanoseconds as milliseconds.

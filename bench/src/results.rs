@@ -1,7 +1,5 @@
 //! All figures of a run, as they are kept in one JSON file.
 
-use std::fs::File;
-use std::io::Write as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, ensure};
@@ -88,16 +86,6 @@ impl Results {
         );
         Ok(before)
     }
-}
-
-/// Writes any figures as JSON.
-///
-/// # Errors
-/// The file cannot be written.
-pub fn write(path: &Path, figures: &impl Serialize) -> Result<()> {
-    let mut file = File::create(path).with_context(|| path.display().to_string())?;
-    serde_json::to_writer_pretty(&mut file, figures)?;
-    Ok(file.write_all(b"\n")?)
 }
 
 impl Default for Results {

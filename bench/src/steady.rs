@@ -65,7 +65,7 @@ impl Calls for Writing {
 /// Something failed that the figures depend on.
 pub async fn run(plan: &Plan) -> Result<Steady> {
     let root = plan.directory.join("steady");
-    let mut deployment = Deployment::init(&plan.binary, &root).await?;
+    let mut deployment = Deployment::init(&plan.binary, &root)?;
     let world = World::of_directory(&root)?;
     deployment.start_all().await?;
     let client = deployment.client(deployment.ids())?;

@@ -10,8 +10,7 @@ use quorate_attest::operator_statement::{Automation, Pause, Scope};
 use quorate_proto::key_file;
 
 use crate::deployment::Deployment;
-use crate::growth::now;
-use crate::world::{NETWORK, World};
+use crate::world::{NETWORK, World, now};
 
 /// A text that is no longer valid needs not be remembered.
 const VALID_FOR: Span = Span::from_secs(30);

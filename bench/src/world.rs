@@ -5,12 +5,13 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result};
 use quorate_attest::charter::{BudgetLimit, Charter};
 use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
 use quorate_attest::key::{CosignSigner, NoteSigner, SecretKey};
-use quorate_attest::log_time::Span;
+use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_proto::key_file;
@@ -204,4 +205,10 @@ fn fixed_text() -> Result<String> {
     lines.push("rule * ban-cap 1\nrule * grace 600000\nrule * min-healthy 3".to_owned());
     lines.push(format!("rule * retry-cap {RETRY_CAP}\nrule * storm 50/60000\n"));
     Ok(lines.join("\n"))
+}
+
+/// Returns this machine's time.
+pub(crate) fn now() -> Result<LogTime> {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH)?;
+    Ok(LogTime::new(u64::try_from(since.as_millis())?)?)
 }

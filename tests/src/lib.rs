@@ -22,7 +22,7 @@
 //! * [`sim`]: all of it in one process, with one seed. [`scenes`]: short courses of events, straight to where a
 //!   guard stands. [`mutants`]: planted bugs, which both have to catch; [`hunt`]: until they do.
 //! * [`robustness`]: real processes under drawn faults.
-//! * [`wall_clock`]: a process whose clock jumps. [`proc`]: what a process costs.
+//! * [`wall_clock`]: a process whose clock jumps.
 //!
 //! A helper that cannot go on panics with the facts: it is always a failed test.
 
@@ -43,7 +43,6 @@ pub mod liar;
 pub mod log;
 pub mod manual;
 pub mod mutants;
-pub mod proc;
 pub mod process;
 pub mod robustness;
 pub mod scenario;
@@ -51,7 +50,6 @@ pub mod scenes;
 pub mod seed;
 pub mod settings;
 pub mod sim;
-pub mod wait;
 pub mod wall_clock;
 
-pub use quorate_harness::{namespaces, ports};
+pub use quorate_harness::{namespaces, ports, wait};

@@ -3,14 +3,14 @@
 //! Each runs in a process group of its own, so that SIGKILL reaches everything it has started, and
 //! writes to a log file that outlives it.
 
-use std::fs::{File, OpenOptions};
-use std::io::{self, Write as _};
-use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
+use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus};
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process_group};
+use quorate_harness::process::{Daemon, stat_field};
+pub use quorate_harness::process::{Memory, cpu_time, write_executable};
+use rustix::process::Signal;
 
 use crate::namespaces::Namespaces;
 use crate::wait;
@@ -34,7 +34,7 @@ pub struct Spec {
 #[derive(Debug)]
 pub struct Process {
     spec: Spec,
-    child: Option<Child>,
+    child: Option<Daemon>,
 }
 
 impl Process {
@@ -42,6 +42,12 @@ impl Process {
     #[must_use]
     pub fn new(spec: Spec) -> Self {
         Self { spec, child: None }
+    }
+
+    /// Returns a process for the program and arguments in `command`, not running yet.
+    pub fn of(name: impl Into<String>, command: &[String], log: PathBuf) -> Self {
+        let (program, arguments) = (PathBuf::from(&command[0]), command[1..].to_vec());
+        Self::new(Spec { name: name.into(), program, arguments, environment: Vec::new(), log })
     }
 
     /// Its name in messages.
@@ -77,53 +83,38 @@ impl Process {
     /// It runs already, or cannot be started.
     pub fn start(&mut self) {
         assert!(!self.is_running(), "{} runs already", self.spec.name);
+        self.forget();
         let mut command = Command::new(&self.spec.program);
-        command
-            .args(&self.spec.arguments)
-            .envs(self.spec.environment.iter().map(|(key, value)| (key, value)))
-            .stdin(Stdio::null())
-            .stdout(self.log())
-            .stderr(self.log())
-            .process_group(0);
-        let child = command.spawn();
-        self.child = Some(
-            child.unwrap_or_else(|error| panic!("{} does not start: {error}", self.spec.name)),
-        );
+        command.args(&self.spec.arguments).envs(self.spec.environment.iter().cloned());
+        let child = Daemon::spawn_group(&mut command, &self.spec.log);
+        self.child = Some(child.unwrap_or_else(|error| panic!("{}: {error}", self.spec.name)));
     }
 
-    fn log(&self) -> Stdio {
-        let file = OpenOptions::new().create(true).append(true).open(&self.spec.log);
-        file.unwrap_or_else(|error| panic!("{}: {error}", self.spec.log.display())).into()
+    /// Forgets a process that has ended. The processes that it started keep running.
+    fn forget(&mut self) {
+        self.child.take().into_iter().for_each(Daemon::spare_group);
     }
 
     /// Its process id while it runs.
     #[must_use]
     pub fn pid(&self) -> Option<u32> {
-        self.child.as_ref().map(Child::id)
+        self.child.as_ref().map(Daemon::pid)
     }
 
     /// Whether it has been started and has not ended.
     pub fn is_running(&mut self) -> bool {
-        match &mut self.child {
-            Some(child) => matches!(child.try_wait(), Ok(None)),
-            None => false,
-        }
+        self.child.as_mut().is_some_and(|child| child.ended().is_none())
     }
 
     /// Whether a signal has stopped it.
     #[must_use]
     pub fn is_stopped(&self) -> bool {
-        let stat = self.pid().and_then(|pid| read(Path::new(&format!("/proc/{pid}/stat"))).ok());
-        // The name stands in brackets and may hold anything: the state follows the last one.
-        stat.is_some_and(|text| text.rsplit(") ").next().is_some_and(|rest| rest.starts_with('T')))
+        self.pid().is_some_and(|pid| stat_field(pid, 3).is_ok_and(|state| state == "T"))
     }
 
     /// kill -9 of its whole group, and waits until it is gone. Nothing if it does not run.
     pub fn kill(&mut self) {
-        self.signal(Signal::KILL);
-        if let Some(mut child) = self.child.take() {
-            drop(child.wait());
-        }
+        self.child = None;
     }
 
     /// Asks it to end, and waits until it has.
@@ -137,11 +128,8 @@ impl Process {
 
     /// Sends a signal to its group.
     pub fn signal(&self, signal: Signal) {
-        let pid = self.pid().and_then(|pid| i32::try_from(pid).ok()).and_then(Pid::from_raw);
-        if let Some(pid) = pid {
-            // It may have ended by itself; then there is nobody to signal.
-            let _gone = kill_process_group(pid, signal);
-        }
+        // The process may have ended by itself.
+        drop(self.child.as_ref().map(|child| child.signal(signal)));
     }
 
     /// Waits for its end.
@@ -151,8 +139,8 @@ impl Process {
     pub async fn ended(&mut self, limit: Duration) -> ExitStatus {
         let what = format!("{} ends\n{}", self.spec.name, self.log_tail());
         let child = self.child.as_mut().unwrap_or_else(|| panic!("{} runs", self.spec.name));
-        let status = wait::until(&what, limit, async || child.try_wait().ok().flatten()).await;
-        self.child = None;
+        let status = wait::until(&what, limit, async || child.ended()).await;
+        self.forget();
         status
     }
 
@@ -165,7 +153,7 @@ impl Process {
     /// Everything it has written.
     #[must_use]
     pub fn log_text(&self) -> String {
-        read(&self.spec.log).unwrap_or_default()
+        String::from_utf8_lossy(&std::fs::read(&self.spec.log).unwrap_or_default()).into_owned()
     }
 
     /// The last lines it has written.
@@ -177,38 +165,8 @@ impl Process {
     }
 }
 
-fn read(path: &Path) -> io::Result<String> {
-    use std::io::Read as _;
-    let mut bytes = Vec::new();
-    File::open(path)?.read_to_end(&mut bytes)?;
-    Ok(String::from_utf8_lossy(&bytes).into_owned())
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        self.kill();
-    }
-}
-
 /// The exit code, or the signal as a shell writes it.
 #[must_use]
 pub fn code_of(status: ExitStatus) -> i32 {
     status.code().or_else(|| status.signal().map(|signal| 128 + signal)).unwrap_or(-1)
-}
-
-/// Writes a program that a test starts.
-///
-/// Another process writes it: a file that this one has open for writing, in a child of another test
-/// between fork and exec for one, cannot be started (`ETXTBSY`).
-///
-/// # Panics
-/// It cannot be written.
-pub fn write_executable(path: &Path, text: &str) {
-    let mut shell = Command::new("/bin/sh");
-    shell.args(["-c", r#"cat > "$1" && chmod 755 "$1""#, "sh"]).arg(path).stdin(Stdio::piped());
-    let mut shell = shell.spawn().expect("sh");
-    let mut stdin = shell.stdin.take().expect("its input");
-    stdin.write_all(text.as_bytes()).expect("the text");
-    drop(stdin);
-    assert!(shell.wait().expect("sh").success(), "{}", path.display());
 }

@@ -19,11 +19,10 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use crate::deployment::Deployment;
-use crate::growth::now;
 use crate::halt::{Parties, halt};
 use crate::history::{claim, report};
 use crate::leader::{connect, leader};
-use crate::world::World;
+use crate::world::{World, now};
 
 /// How long a proposal may be open.
 const OPEN_FOR: Span = Span::from_secs(600);

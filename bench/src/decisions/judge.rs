@@ -8,7 +8,7 @@ use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::signed::Signatures;
 
-use crate::growth::now;
+use crate::world::now;
 
 /// How far ahead a coordinator's clock may be.
 const AHEAD: Span = Span::from_secs(10);

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use quorate_proto::foreign::etcd::PutRequest;
 use quorate_proto::foreign::etcd::kv_client::KvClient;
 use quorate_proto::pb::v1::SubmitPauseRequest;
@@ -62,7 +62,7 @@ impl Quorate {
         timing: Option<Timing>,
     ) -> Result<Self> {
         let shape = Shape { ground: ground.clone(), timing, ..Shape::default() };
-        let mut deployment = Deployment::of(shape, binary, root).await?;
+        let mut deployment = Deployment::of(shape, binary, root)?;
         let world = World::of_directory(root)?;
         deployment.start_all().await?;
         Ok(Self { deployment, world, ground })
@@ -108,7 +108,7 @@ impl Contender for Quorate {
         match fault {
             Fault::Kill => self.deployment.kill(id),
             Fault::Stop => self.deployment.signal(id, Signal::STOP),
-            Fault::Cut => cut(&self.ground, member),
+            Fault::Cut => self.ground.set_connected(member, false),
         }
     }
 
@@ -117,7 +117,7 @@ impl Contender for Quorate {
         match fault {
             Fault::Kill => self.deployment.start(id)?,
             Fault::Stop => self.deployment.signal(id, Signal::CONT)?,
-            Fault::Cut => heal(&self.ground, member)?,
+            Fault::Cut => self.ground.set_connected(member, true)?,
         }
         self.deployment.ready(id, WITHIN).await?;
         tokio::time::sleep(SETTLE).await;
@@ -140,7 +140,7 @@ impl Contender for Etcd {
         match fault {
             Fault::Kill => self.kill(member),
             Fault::Stop => self.signal(member, Signal::STOP),
-            Fault::Cut => cut(self.ground(), member),
+            Fault::Cut => self.ground().set_connected(member, false),
         }
     }
 
@@ -148,7 +148,7 @@ impl Contender for Etcd {
         match fault {
             Fault::Kill => self.run(member)?,
             Fault::Stop => self.signal(member, Signal::CONT)?,
-            Fault::Cut => heal(self.ground(), member)?,
+            Fault::Cut => self.ground().set_connected(member, true)?,
         }
         // Only when the member that came back knows the leader too.
         Self::leader(self).await?;
@@ -164,20 +164,5 @@ impl Writer for Putting {
     async fn write(&self, member: usize) -> bool {
         let put = PutRequest { key: b"failover".to_vec(), value: vec![b'v'; 512] };
         KvClient::new(self.0[member].clone()).put(put).await.is_ok()
-    }
-}
-
-fn cut(ground: &Ground, member: usize) -> Result<()> {
-    machines(ground)?.cut(member)
-}
-
-fn heal(ground: &Ground, member: usize) -> Result<()> {
-    machines(ground)?.heal(member)
-}
-
-fn machines(ground: &Ground) -> Result<&crate::ground::Machines> {
-    match ground {
-        Ground::Machines(machines) => Ok(machines),
-        Ground::Loopback => None.context("loopback cannot be cut"),
     }
 }

@@ -3,14 +3,14 @@
 use std::time::Duration;
 
 use anyhow::Result;
+use quorate_harness::process::Memory;
 use serde::{Deserialize, Serialize};
 
 use super::operator::Operator;
-use super::proof::{self, ProofTimes};
 use crate::deployment::Deployment;
 use crate::history::SIGNATURES_PER_DECISION;
 use crate::limits;
-use crate::process::Memory;
+use crate::proof::{self, ProofTimes};
 
 /// How long bare verification is measured, each time.
 const BARE_FOR: Duration = Duration::from_secs(1);
@@ -64,25 +64,19 @@ pub(super) async fn measure(
 ) -> Result<Served> {
     let leader = operator.leader().await?;
     let follower = deployment.ids().find(|id| *id != leader).unwrap_or(leader);
-    let idle = (
-        deployment.process(leader)?.memory().await?,
-        deployment.process(follower)?.memory().await?,
-    );
+    let idle =
+        (deployment.settled_memory(leader).await?, deployment.settled_memory(follower).await?);
 
     let size = operator.certified(follower, 1).await?;
     let times = proof::by_rpc(&deployment.client([follower])?, size).await?;
-    let proofs = (
-        deployment.process(leader)?.memory().await?,
-        deployment.process(follower)?.memory().await?,
-    );
+    let proofs =
+        (deployment.settled_memory(leader).await?, deployment.settled_memory(follower).await?);
 
     let file = deployment.root().join("log.export");
     let name = file.display().to_string();
     let export = deployment.export(follower, &file).await?;
-    let memory = (
-        deployment.process(leader)?.memory().await?,
-        deployment.process(follower)?.memory().await?,
-    );
+    let memory =
+        (deployment.settled_memory(leader).await?, deployment.settled_memory(follower).await?);
     let charter = deployment.root().join("charter.leaf").display().to_string();
     let seen = deployment.root().join("log.verify");
     let before = limits::verify_on_all(BARE_FOR).await?;

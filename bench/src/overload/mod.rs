@@ -60,7 +60,7 @@ pub struct Plan {
 pub async fn run(plan: &Plan) -> Result<Report> {
     let machine = Machine::now();
     let root = plan.directory.join("overload");
-    let mut deployment = Deployment::init(&plan.binary, &root).await?;
+    let mut deployment = Deployment::init(&plan.binary, &root)?;
     let world = World::of_directory(&root)?;
     deployment.start_all().await?;
     let callers = Arc::new(Callers::open(&deployment, &world).await?);

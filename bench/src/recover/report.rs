@@ -142,13 +142,10 @@ impl Report {
         if !self.counts {
             writeln!(out, "DEBUGGING RUN with shortened timers: these figures do not count")?;
         }
-        writeln!(
-            out,
-            "etcd {}: {} of {} runs succeeded",
-            self.etcd,
-            self.succeeded,
-            self.succeeded + self.failed
-        )?;
+        if !self.runs.is_empty() {
+            write!(out, "etcd {}: ", self.etcd)?;
+        }
+        writeln!(out, "{} of {} runs succeeded", self.succeeded, self.succeeded + self.failed)?;
         for (name, value, limit) in self.bars() {
             let value = value.map_or_else(|| "not measured".to_owned(), |value| value.to_string());
             writeln!(out, "{name:20} {value:>12}  (limit {limit})")?;

@@ -168,7 +168,9 @@ fn lose(plan: &Plan, site: &Site) -> Result<()> {
     site.note("LOSS of n2 and n3")?;
     for at in LOST {
         match (&site.ground, plan.evidence) {
-            (Ground::Machines(machines), _) if plan.drops_packets => machines.cut(at)?,
+            (Ground::Machines(_), _) if plan.drops_packets => {
+                site.ground.set_connected(at, false)?
+            }
             (_, Evidence::Attested) => site.power_off(at),
             (_, Evidence::Stopped) => site.kill_member(at),
         }
@@ -232,8 +234,8 @@ async fn prepare_host(
     operators: &Operators<'_>,
     at: usize,
 ) -> Result<()> {
-    if let (Ground::Machines(machines), true) = (&site.ground, plan.drops_packets) {
-        machines.heal(at)?;
+    if plan.drops_packets {
+        site.ground.set_connected(at, true)?;
     }
     if plan.evidence == Evidence::Attested {
         if !plan.old_members_return {

@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
 use anyhow::{Context as _, Result, ensure};
+use quorate_harness::ports;
+use quorate_harness::process::{Daemon, stat_field};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 use tokio::time::Instant;
 
 use super::etcd_access::{EtcdAccess, USER};
 use crate::ground::Ground;
-use crate::place::free_ports;
-use crate::process::Process;
 use crate::world::NETWORK;
 
 /// The members; the first one survives. Their hosts come before the coordinators'.
@@ -24,7 +24,7 @@ pub(super) const HOSTS: usize = 6;
 
 /// A deployment. Dropping it ends every process that it or its agents started.
 pub(super) struct Site {
-    processes: RefCell<BTreeMap<String, Process>>,
+    processes: RefCell<BTreeMap<String, Daemon>>,
     root: PathBuf,
     binary: PathBuf,
     created: Instant,
@@ -38,7 +38,7 @@ impl Site {
         std::fs::create_dir(root).with_context(|| root.display().to_string())?;
         let (port, members) = match &ground {
             Ground::Loopback => {
-                let first = free_ports(16).await?;
+                let first = ports::block(16);
                 (first, [first + 10, first + 12, first + 14])
             }
             Ground::Machines(_) => (7700, [2379; 3]),
@@ -139,7 +139,7 @@ impl Site {
     fn spawn(&self, name: String, host: usize, words: &[&str]) -> Result<()> {
         self.note(&format!("start {name}"))?;
         let log = self.root.join(format!("{name}.log"));
-        let process = Process::spawn(&name, self.command(Some(host), words), &log)?;
+        let process = Daemon::spawn(&mut self.command(Some(host), words), &log)?;
         self.processes.borrow_mut().insert(name, process);
         Ok(())
     }
@@ -160,7 +160,7 @@ impl Site {
     pub(super) fn kill_coordinator(&self, id: &str) -> Result<()> {
         self.note(&format!("kill coordinator-{id}"))?;
         let process = self.processes.borrow_mut().remove(&format!("coordinator-{id}"));
-        process.with_context(|| format!("coordinator {id} does not run"))?.kill()
+        process.map(drop).with_context(|| format!("coordinator {id} does not run"))
     }
 
     fn host(&self, at: usize) -> PathBuf {
@@ -212,10 +212,9 @@ impl Site {
         let named = named.unwrap_or_default();
         let Some((pid, start)) = named.trim().split_once(' ') else { return };
         // The start time, field 22, tells the member from a later process with the same id.
-        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        let started = stat.rsplit_once(") ").and_then(|(_, fields)| fields.split(' ').nth(19));
+        let started = pid.parse().ok().and_then(|pid| stat_field(pid, 22).ok());
         if let Some(pid) = pid.parse().ok().and_then(Pid::from_raw)
-            && started == Some(start)
+            && started.as_deref() == Some(start)
         {
             // It may have ended in between.
             let _gone = kill_process(pid, Signal::KILL);

@@ -73,7 +73,7 @@ impl Polls {
         let operators = (0..=VOTERS).map(|at| format!("v{at:02}")).collect();
         // etcd admits 5,000 writes at once. What is compared is the work, not who is turned away from it.
         let shape = Shape { operators, connections: 4_096, writes: 4_096, ..Shape::default() };
-        let mut deployment = Deployment::of(shape, binary, root).await?;
+        let mut deployment = Deployment::of(shape, binary, root)?;
         let world = World::changed(root, unanimous)?;
         deployment.start_all().await?;
         let client = deployment.client(deployment.ids())?;

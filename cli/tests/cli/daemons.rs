@@ -4,12 +4,11 @@ use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::Child;
 use std::time::Duration;
 
 use quorate_proto::authority::Authority;
 use quorate_proto::tls::{TlsMaterial, certificates, coordinator_server_name};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
 use crate::support::site::Site;
 use crate::support::{command, quorate, text};
@@ -46,13 +45,8 @@ fn dropped_lines(site: &Site) -> Option<u64> {
         .find_map(|line| line.strip_prefix("quorate_log_lines_dropped_total ")?.parse().ok())
 }
 
-fn signal(child: &Child, signal: Signal) {
-    kill_process(Pid::from_child(child), signal).expect("it runs");
-}
-
 fn wait_for_log(site: &Site, name: &str, parts: &[&str]) {
     site.wait(&format!("{parts:?} in the log of {name}"), |site| {
-        std::thread::sleep(Duration::from_millis(50));
         let log = fs::read_to_string(site.file(&format!("{name}.log"))).ok()?;
         log.lines().any(|line| parts.iter().all(|part| line.contains(part))).then_some(())
     });
@@ -64,18 +58,19 @@ fn prepend(path: &Path, lines: &str) {
 
 /// Restarts coordinator 1 with a verbose log into a pipe that is not read, until lines are dropped.
 fn stall_log(site: &mut Site) -> io::PipeReader {
-    site.coordinators[0].kill().and_then(|()| site.coordinators[0].wait()).expect("it ends");
+    site.coordinators[0].kill();
     let (reader, writer) = io::pipe().expect("a pipe");
     let mut run = command();
     run.args(["coordinator", "run", "--config", text(&site.prod().join(COORDINATOR))]);
-    site.coordinators[0] = run.env("QUORATE_LOG", "trace").stderr(writer).spawn().expect("started");
+    site.coordinators[0] =
+        run.env("QUORATE_LOG", "trace").stderr(writer).spawn().expect("started").into();
     site.wait("dropped lines", |site| dropped_lines(site).filter(|count| *count > 0));
     reader
 }
 
 #[test]
 fn a_stalled_or_closed_log_costs_only_lines() {
-    let mut site = Site::new(4);
+    let mut site = Site::new();
     assert_eq!(site.wait("metrics", dropped_lines), 0);
 
     let mut lines = BufReader::new(stall_log(&mut site)).lines();
@@ -90,13 +85,13 @@ fn a_stalled_or_closed_log_costs_only_lines() {
     site.wait("more dropped lines", |site| dropped_lines(site).filter(|count| *count > before));
 
     let _unread = stall_log(&mut site);
-    signal(&site.coordinators[0], Signal::TERM);
-    assert_eq!(site.coordinators[0].wait().expect("it ends").code(), Some(0));
+    site.coordinators[0].signal(Signal::TERM).expect("it runs");
+    assert_eq!(site.coordinators[0].child.wait().expect("it ends").code(), Some(0));
 }
 
 #[test]
 fn agents_that_log_to_a_full_disk_restart_a_member() {
-    let mut site = Site::new(5);
+    let mut site = Site::new();
     for name in ["n1", "n2", "n3"] {
         std::os::unix::fs::symlink("/dev/full", site.file(&format!("agent-{name}.log")))
             .expect("linked");
@@ -104,16 +99,13 @@ fn agents_that_log_to_a_full_disk_restart_a_member() {
     site.guard();
     let pid_file = site.prod().join("agent-n2/data/member.pid");
     let first = fs::read_to_string(&pid_file).expect("a pid");
-    site.members[1].kill().and_then(|()| site.members[1].wait()).expect("it ends");
-    site.wait("a restart", |_| {
-        std::thread::sleep(Duration::from_millis(100));
-        fs::read_to_string(&pid_file).ok().filter(|pid| *pid != first)
-    });
+    site.members[1].kill();
+    site.wait("a restart", |_| fs::read_to_string(&pid_file).ok().filter(|pid| *pid != first));
 }
 
 #[test]
 fn sighup_reloads_a_coordinators_certificate_and_level_and_keeps_them_if_a_file_is_bad() {
-    let site = Site::new(6);
+    let site = Site::new();
     let (prod, log) = (site.prod(), "coordinator-1");
     let folder = prod.join("coordinator-1");
     let identity = material(&folder).identity().clone();
@@ -127,13 +119,13 @@ fn sighup_reloads_a_coordinators_certificate_and_level_and_keeps_them_if_a_file_
     let (_, first) = site.wait("metrics", scrape);
 
     install(&Authority::new(identity.network()).expect("another authority"));
-    signal(&site.coordinators[0], Signal::HUP);
+    site.coordinators[0].signal(Signal::HUP).expect("it runs");
     wait_for_log(&site, log, &["reload failed", "tls.certificate"]);
     assert_eq!(site.wait("metrics", scrape).1, first);
 
     let renewed = install(&Authority::from_pem(&read("ca.pem"), &read("ca.key")).expect("ours"));
     prepend(&prod.join(COORDINATOR), "log_level = \"debug\"\nreflection = false\n");
-    signal(&site.coordinators[0], Signal::HUP);
+    site.coordinators[0].signal(Signal::HUP).expect("it runs");
     wait_for_log(&site, log, &["need a restart", "\"settings\":\"reflection\""]);
     assert_eq!(site.wait("metrics", scrape).1, renewed);
     site.json(&["status"]);
@@ -142,7 +134,7 @@ fn sighup_reloads_a_coordinators_certificate_and_level_and_keeps_them_if_a_file_
 
 #[test]
 fn sighup_reloads_an_agents_playbooks_and_check_works_beside_it() {
-    let mut site = Site::with_options(7, &["--playbook", PLAYBOOK]);
+    let mut site = Site::with_options(&["--playbook", PLAYBOOK]);
     site.guard();
     let (config, log) = (site.prod().join(AGENT), "agent-n1");
     wait_for_log(&site, log, &["seen"]);
@@ -154,13 +146,13 @@ fn sighup_reloads_an_agents_playbooks_and_check_works_beside_it() {
 
     let playbook = site.prod().join("agent-n1/playbooks/s35-node-crash.toml");
     fs::write(&playbook, "schema = \"broken\"\n").expect("written");
-    signal(&site.agents[0], Signal::HUP);
+    site.agents[0].signal(Signal::HUP).expect("it runs");
     wait_for_log(&site, log, &["reload failed", "s35-node-crash.toml"]);
     let missing = "pins a playbook";
     assert!(!fs::read_to_string(site.file("agent-n1.log")).expect("a log").contains(missing));
 
     fs::remove_file(&playbook).expect("removed");
-    signal(&site.agents[0], Signal::HUP);
+    site.agents[0].signal(Signal::HUP).expect("it runs");
     wait_for_log(&site, log, &["configuration reloaded", "playbooks"]);
     wait_for_log(&site, log, &[missing]);
 }

@@ -13,8 +13,7 @@ use crate::support::{quorate, text};
 /// The agents end with it: on a busy machine they would find more to restart.
 fn recovered(site: &mut Site) -> String {
     site.guard();
-    let victim = &mut site.members[1];
-    victim.kill().and_then(|()| victim.wait()).expect("it is killed");
+    site.members[1].kill();
     site.wait("it is restarted", |site| {
         let shown = site.quorate(&["decision", "show", "1", "-o", "json"]);
         let shown: Value = serde_json::from_str(&shown.out).ok()?;
@@ -45,7 +44,7 @@ fn records(site: &Site, id: u16) -> Vec<PathBuf> {
 
 #[test]
 fn an_incident_is_closed_with_a_file_that_anybody_verifies_offline() {
-    let mut site = Site::new(0);
+    let mut site = Site::new();
     let incident = recovered(&mut site);
 
     // What cannot be written, or stands in the way, leaves it open.
@@ -217,7 +216,7 @@ fn the_log_judges_across_charters(site: &Site, file: &Path) {
 
 #[test]
 fn what_may_still_act_is_not_closed_and_a_veto_is_an_end() {
-    let site = Site::new(1);
+    let site = Site::new();
     let drill = |incident: &str| {
         let create = ["proposal", "create", "drill", "member:n1", "--incident", incident];
         let view = site.json(&[&create[..], &["--reason", "to see", "--confirm"]].concat());
@@ -251,7 +250,7 @@ fn what_may_still_act_is_not_closed_and_a_veto_is_an_end() {
 
 #[test]
 fn an_agent_that_cannot_record_a_vote_raises_an_alarm_and_votes_after_the_repair() {
-    let mut site = Site::new(2);
+    let mut site = Site::new();
     site.guard();
     let guards = ["n1", "n2", "n3"].map(|name| {
         let data = site.prod().join(format!("agent-{name}/data"));
@@ -264,8 +263,7 @@ fn an_agent_that_cannot_record_a_vote_raises_an_alarm_and_votes_after_the_repair
         fs::write(&guard, "").expect("emptied");
         guard
     });
-    let victim = &mut site.members[1];
-    victim.kill().and_then(|()| victim.wait()).expect("it is killed");
+    site.members[1].kill();
     let shows = |site: &Site, command: &[&str], words: &str| {
         let ran = site.quorate(&[command, &["-o", "json"]].concat());
         (ran.code == Some(0)).then(|| ran.out.contains(words))

@@ -5,106 +5,13 @@
 mod hosts;
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
-use std::time::{Duration, Instant};
+use std::process::{Command, Stdio};
 
-use crate::support::{Ran, command, quorate, text};
+use crate::support::site::Site;
+use crate::support::{command, quorate, text};
 
-/// Three coordinators in real processes, killed when the test ends.
-struct Deployment {
-    directory: tempfile::TempDir,
-    coordinators: Vec<Child>,
-}
-
-impl Drop for Deployment {
-    fn drop(&mut self) {
-        for child in &mut self.coordinators {
-            // They may have ended already.
-            drop(child.kill().and_then(|()| child.wait()));
-        }
-    }
-}
-
-/// The first of six ports in a row that are free now, below those of outgoing connections: a killed
-/// coordinator must find its port free again.
-fn free_ports() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let begin = u16::try_from(std::process::id() % 1_000).expect("small");
-    loop {
-        let block = begin + NEXT.fetch_add(1, Ordering::Relaxed);
-        let first = 20_000 + block % 2_000 * 6;
-        if (first..first + 6).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
-            return first;
-        }
-    }
-}
-
-impl Deployment {
-    fn start() -> Self {
-        let directory = tempfile::tempdir().expect("a directory");
-        let prod = directory.path().join("prod");
-        let port = free_ports().to_string();
-        let arguments = ["init", text(&prod), "--network", "example.org/prod", "--cluster", "shop"];
-        let more = ["--members", "n1,n2,n3,n4,n5", "--port", &port];
-        quorate(&[&arguments[..], &more].concat()).good();
-        // A test machine is busy: patient elections, or a leader loses its lease to its neighbours.
-        for id in 1..=3 {
-            let file = prod.join(format!("coordinator-{id}/coordinator.toml"));
-            let config = fs::read_to_string(&file).expect("a configuration");
-            let raft = "[raft]\nheartbeat_ms = 150\nelection_min_ms = 1200\n\
-                        election_max_ms = 1600\n\n[peers]";
-            fs::write(&file, config.replace("[peers]", raft)).expect("written");
-        }
-        let mut deployment = Self { directory, coordinators: Vec::new() };
-        for id in 1..=3 {
-            deployment.run(id);
-        }
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
-            let ran = deployment.quorate(&["status", "--timeout", "2s", "-o", "json"]);
-            if ran.code == Some(0) && ran.out.contains("\"head\"") {
-                return deployment;
-            }
-            assert!(Instant::now() < deadline, "no certified head: {}{}", ran.out, ran.err);
-        }
-    }
-
-    fn prod(&self) -> PathBuf {
-        self.directory.path().join("prod")
-    }
-
-    fn run(&mut self, id: u16) {
-        let config = self.prod().join(format!("coordinator-{id}/coordinator.toml"));
-        let log = fs::File::create(self.directory.path().join(format!("{id}.log"))).expect("a log");
-        let child = command()
-            .args(["coordinator", "run", "--config", text(&config)])
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .expect("it starts");
-        self.coordinators.push(child);
-    }
-
-    fn quorate(&self, arguments: &[&str]) -> Ran {
-        let mut command = command();
-        command.env("QUORATE_CONFIG", self.prod().join("config.toml")).args(arguments);
-        command.output().expect("it runs").into()
-    }
-
-    /// The JSON of a command that succeeds.
-    #[track_caller]
-    fn json(&self, arguments: &[&str]) -> serde_json::Value {
-        let out = self.quorate(&[arguments, &["-o", "json"]].concat()).good();
-        serde_json::from_str(&out).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {out}"))
-    }
-
-    fn file(&self, name: &str) -> PathBuf {
-        self.directory.path().join(name)
-    }
-
+impl Site {
     /// Opens a drill, which needs no agent's word, and returns its id.
     fn propose(&self, reason: &str) -> String {
         let view = self.json(&[
@@ -147,7 +54,7 @@ impl Deployment {
 }
 
 /// Waits for a certificate and returns its file.
-fn certificate(deployment: &Deployment) -> PathBuf {
+fn certificate(deployment: &Site) -> PathBuf {
     let proof = deployment.file("1.tlog-proof");
     let bytes = deployment.quorate(&["decision", "certificate", "1"]).good();
     fs::write(&proof, bytes).expect("written");
@@ -160,7 +67,7 @@ fn root() -> &'static Path {
 
 #[test]
 fn a_decision_by_offline_votes_is_certified_exported_and_verified_by_everybody() {
-    let deployment = Deployment::start();
+    let deployment = Site::without_members();
     let id = deployment.decide();
     let decision = deployment.json(&["decision", "show", "1"]);
     assert_eq!((&decision["token"], &decision["proposalId"]), (&"1.1".into(), &id.clone().into()));
@@ -202,7 +109,7 @@ fn a_decision_by_offline_votes_is_certified_exported_and_verified_by_everybody()
 
 #[test]
 fn every_command_answers_in_json_and_every_refusal_has_its_exit_code() {
-    let deployment = Deployment::start();
+    let deployment = Site::without_members();
     deployment.decide();
     for arguments in [
         &["status", "--hashes"][..],
@@ -267,7 +174,7 @@ fn every_command_answers_in_json_and_every_refusal_has_its_exit_code() {
 
 #[test]
 fn a_ban_is_created_with_one_time_to_live_in_milliseconds_or_not_at_all() {
-    let deployment = Deployment::start();
+    let deployment = Site::without_members();
     let ban = ["proposal", "create", "ban-peer", "member:n5", "--reason", "lies", "-o", "json"];
     for wrong in [
         &[][..],
@@ -291,7 +198,7 @@ fn a_ban_is_created_with_one_time_to_live_in_milliseconds_or_not_at_all() {
 
 #[test]
 fn a_veto_reaches_every_coordinator_and_ends_the_proposal() {
-    let deployment = Deployment::start();
+    let deployment = Site::without_members();
     let id = deployment.propose("will be vetoed");
     let veto = ["proposal", "veto", &id, "--reason", "not today", "--context", "ben", "-o", "json"];
     let ran = deployment.quorate(&veto);
@@ -306,7 +213,7 @@ fn a_veto_reaches_every_coordinator_and_ends_the_proposal() {
 
 #[test]
 fn a_pause_is_its_holders_unless_two_operators_end_it() {
-    let deployment = Deployment::start();
+    let deployment = Site::without_members();
     deployment.json(&["automation", "pause", "--reason", "CHG-1", "--for", "1h"]);
     let resume = ["automation", "resume", "--reason", "ana is away", "--context", "ben"];
     let alone = deployment.quorate(&[&resume[..], &["-o", "json"]].concat());
@@ -323,7 +230,7 @@ fn a_pause_is_its_holders_unless_two_operators_end_it() {
 
 #[test]
 fn a_repeated_request_has_one_effect() {
-    let deployment = Deployment::start();
+    let deployment = Site::without_members();
     let id = deployment.propose("voted on twice");
     let request = ["--request-id", "0d2f3a52-6f5e-4f60-9d70-1f2a3b4c5d6e"];
     let vote = [&["vote", "approve", &id][..], &request].concat();
@@ -341,7 +248,7 @@ fn a_repeated_request_has_one_effect() {
 
 #[test]
 fn a_coordinator_joins_by_the_operators_charter_and_by_nothing_else() {
-    let deployment = Deployment::start();
+    let deployment = Site::without_members();
     let key = deployment.file("cosign.pem");
     let name = "example.org/prod/coordinator/4";
     let make = ["key", "generate", "--purpose", "cosign", "--name", name, "--out", text(&key)];
@@ -375,7 +282,7 @@ fn a_coordinator_joins_by_the_operators_charter_and_by_nothing_else() {
 #[test]
 fn a_watch_says_where_to_resume_when_it_is_interrupted() {
     use std::io::{BufRead, BufReader, Read};
-    let deployment = Deployment::start();
+    let deployment = Site::without_members();
     deployment.decide();
     let mut watch = command()
         .args(["decision", "watch", "-o", "jsonl"])

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::daemon::Daemon;
+use crate::process::Daemon;
 use crate::wait_until;
 
 /// Long enough for a loaded machine.

@@ -115,6 +115,12 @@ impl Namespaces {
         }
     }
 
+    /// Takes a machine's port of the bridge up or down.
+    pub fn set_connected(&self, at: u8, is_connected: bool) -> Result<(), String> {
+        let state = if is_connected { "up" } else { "down" };
+        ip(&["-n", &self.switch(), "link", "set", &format!("port{at}"), state])
+    }
+
     /// Loses everything on its way from one end to the other, until [`Self::mend`].
     ///
     /// # Errors

@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::daemon::Daemon;
 use crate::deployment::Deployment;
+use crate::process::Daemon;
 use crate::{ports, wait_until};
 
 /// The members of the cluster `cache`.

@@ -185,7 +185,10 @@ fn reproduce(seed: u64, asked: &Asked) -> ExitCode {
         log.with_env_filter(filter).with_writer(std::io::stderr).init();
     }
     let (verdict, trace) = match asked.scene {
-        Some(scene) => (Verdict::of_scene(seed, &scene), scene.plot.to_owned()),
+        Some(scene) => {
+            let (course, violations) = (format!("--scene {}", scene.name), scene.play(seed));
+            (Verdict { seed, course, violations, ..Verdict::default() }, scene.plot.to_owned())
+        }
         None => run(seed, asked.course()),
     };
     if asked.json {

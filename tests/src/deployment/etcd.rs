@@ -1,6 +1,6 @@
 //! Guarded members that are real etcd, each behind its gate.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use toml::{Table, Value};
@@ -8,7 +8,7 @@ use toml::{Table, Value};
 use super::build::Builder;
 use super::{Deployment, Member};
 use crate::etcd::{self, Seat};
-use crate::process::{Process, Spec};
+use crate::process::Process;
 use crate::{binary, settings, wait};
 
 /// Seats beyond the members: where fresh ones may be started.
@@ -138,13 +138,7 @@ impl Deployment {
     #[must_use]
     pub fn fresh_etcd(&self, name: &str, seats: &[&Seat]) -> Process {
         let command = self.seat(name).command(seats, "existing");
-        Process::new(Spec {
-            name: format!("etcd-{name}"),
-            program: PathBuf::from(&command[0]),
-            arguments: command[1..].to_vec(),
-            environment: Vec::new(),
-            log: self.root.join(format!("member-{name}.log")),
-        })
+        Process::of(format!("etcd-{name}"), &command, self.root.join(format!("member-{name}.log")))
     }
 
     /// A member of the roster, which joins in the same way, behind its own gate.
@@ -152,13 +146,7 @@ impl Deployment {
     pub fn returning_etcd(&self, name: &str, seats: &[&Seat]) -> Process {
         let config = self.agents[name].folder.join("agent.toml");
         let command = gate_command(&config, &self.seat(name).command(seats, "existing"));
-        Process::new(Spec {
-            name: format!("etcd-{name}"),
-            program: PathBuf::from(&command[0]),
-            arguments: command[1..].to_vec(),
-            environment: Vec::new(),
-            log: self.root.join(format!("member-{name}.log")),
-        })
+        Process::of(format!("etcd-{name}"), &command, self.root.join(format!("member-{name}.log")))
     }
 
     /// kill -9 of a member whose data directory is lost with it.

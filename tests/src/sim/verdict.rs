@@ -5,8 +5,6 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use crate::scenes::Scene;
-
 /// Fewer good answers than this are too little traffic to prove anything.
 const OK_MIN: u64 = 30;
 
@@ -49,13 +47,6 @@ impl Verdict {
             violations: vec![format!("no verdict: {why}")],
             ..Self::default()
         }
-    }
-
-    /// What a scene found: nothing else of it is counted.
-    #[must_use]
-    pub fn of_scene(seed: u64, scene: &Scene) -> Self {
-        let course = format!("--scene {}", scene.name);
-        Self { seed, course, violations: scene.play(seed), ..Self::default() }
     }
 
     /// Whether it proves anything: enough traffic, and a fault that took effect.

@@ -1,6 +1,5 @@
 //! The etcd adapter against real etcd, with the traps in which a naive one would say success.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
@@ -14,7 +13,7 @@ use quorate_node::gate::Permits;
 use quorate_node::plan::plan_of;
 use quorate_node::probe::{Probe, Reading};
 use quorate_tests::etcd::{self, Seat};
-use quorate_tests::process::{Process, Spec};
+use quorate_tests::process::Process;
 use quorate_tests::scenario::WITHIN;
 use quorate_tests::{ports, wait};
 use tokio_util::sync::CancellationToken;
@@ -135,13 +134,7 @@ impl Drop for Stage {
 }
 
 fn process_of(seat: &Seat, command: &[String]) -> Process {
-    Process::new(Spec {
-        name: seat.name.clone(),
-        program: PathBuf::from(&command[0]),
-        arguments: command[1..].to_vec(),
-        environment: Vec::new(),
-        log: seat.data.with_extension("log"),
-    })
+    Process::of(seat.name.clone(), &command, seat.data.with_extension("log"))
 }
 
 fn action(kind: Kind, target: &str, params: &[&str]) -> Action {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use quorate_tests::deployment::{Deployment, Options, Pace};
-use quorate_tests::{binary, proc, wait};
+use quorate_tests::{binary, process, wait};
 
 /// How long it is watched.
 const IDLE: Duration = Duration::from_secs(30);
@@ -22,7 +22,11 @@ async fn applied(deployment: &Deployment) -> BTreeMap<u64, u64> {
 
 fn cpu(deployment: &Deployment) -> BTreeMap<u64, Duration> {
     let running = deployment.coordinators.iter();
-    running.map(|(id, one)| (*id, proc::cpu_time(one.process.pid().expect("it runs")))).collect()
+    running
+        .map(|(id, one)| {
+            (*id, process::cpu_time(one.process.pid().expect("it runs")).expect("it runs"))
+        })
+        .collect()
 }
 
 /// Lines that are no warnings: a loaded machine may give cause for those.
@@ -62,7 +66,7 @@ async fn an_idle_quorum(coordinators: u16) {
         let used = spent.saturating_sub(used[id]);
         let share = used.as_secs_f64() / elapsed.as_secs_f64() * 100.0;
         let pid = deployment.coordinators[id].process.pid().expect("it runs");
-        let mib = proc::resident_bytes(pid) / (1 << 20);
+        let mib = process::Memory::of(pid).expect("it runs").rss_bytes / (1 << 20);
         eprintln!(
             "coordinator {id} of {coordinators}: {share:.2} % of a core over {elapsed:.1?}, {mib} MiB \
              resident, applied index {} then {}",

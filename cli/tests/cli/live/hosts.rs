@@ -3,53 +3,42 @@
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::net::UdpSocket;
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use quorate_harness::poll;
+use quorate_harness::process::Daemon;
 use quorate_node::probe::{Probe, Reading};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 
-use super::Deployment;
 use crate::support::command;
+use crate::support::site::Site;
 
 /// A command whose standard output is a pipe. Dropping it kills the command.
-struct Piped(Child);
+struct Piped(Daemon);
 
 impl Piped {
-    fn start(deployment: &Deployment, arguments: &[&str]) -> Self {
+    fn start(deployment: &Site, arguments: &[&str]) -> Self {
         let mut command = command();
         command.env("QUORATE_CONFIG", deployment.prod().join("config.toml")).args(arguments);
-        Self(command.stdout(Stdio::piped()).spawn().expect("it starts"))
+        Self(command.stdout(Stdio::piped()).spawn().expect("it starts").into())
     }
 
     /// Reads one line and closes the pipe, as `head -n 1` does.
     fn head(&mut self) -> String {
-        let lines = BufReader::new(self.0.stdout.take().expect("a pipe")).lines().next();
+        let lines = BufReader::new(self.0.child.stdout.take().expect("a pipe")).lines().next();
         lines.expect("a line").expect("text")
     }
 
     fn exit_code(&mut self) -> Option<i32> {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
-            if let Some(status) = self.0.try_wait().expect("a status") {
-                return status.code();
-            }
-            assert!(Instant::now() < deadline, "it goes on without a reader");
-            sleep(Duration::from_millis(20));
-        }
-    }
-}
-
-impl Drop for Piped {
-    fn drop(&mut self) {
-        drop(self.0.kill().and_then(|()| self.0.wait()));
+        poll(Duration::from_secs(60), || self.0.ended()).expect("it ends without a reader").code()
     }
 }
 
 #[test]
 fn watches_and_waits_end_when_their_output_is_closed() {
-    let deployment = Deployment::start();
+    let deployment = Site::without_members();
     deployment.decide();
     // Neither has a second line to write.
     for watch in [["status", "--watch=1h"], ["decision", "watch"]] {
@@ -58,20 +47,20 @@ fn watches_and_waits_end_when_their_output_is_closed() {
         assert_eq!(piped.exit_code(), Some(0), "{watch:?}");
     }
     let mut wait = Piped::start(&deployment, &["decision", "show", "1", "--wait"]);
-    drop(wait.0.stdout.take());
+    drop(wait.0.child.stdout.take());
     assert_eq!(wait.exit_code(), Some(130), "the outcome is unknown");
 }
 
 #[test]
 #[ignore = "suspends for 27 s"]
 fn a_new_watch_survives_a_suspend() {
-    let deployment = Deployment::start();
+    let deployment = Site::without_members();
     let mut watch = Piped::start(&deployment, &["decision", "watch"]);
     // Connected, and before the first heartbeat.
     sleep(Duration::from_secs(2));
     let signal = |signal| {
         for child in deployment.coordinators.iter().chain([&watch.0]) {
-            kill_process(Pid::from_child(child), signal).expect("it runs");
+            child.signal(signal).expect("it runs");
         }
     };
     signal(Signal::STOP);
@@ -117,10 +106,8 @@ fn a_dead_first_name_server_delays_connections_and_prevents_none() {
     let _silent = UdpSocket::bind("127.0.0.61:53").expect("bound");
     let second = UdpSocket::bind("127.0.0.62:53").expect("bound");
     std::thread::spawn(move || answer_queries(&second));
-    let mut deployment = Deployment::start();
-    for mut child in deployment.coordinators.drain(..) {
-        child.kill().and_then(|()| child.wait()).expect("it ends");
-    }
+    let mut deployment = Site::without_members();
+    deployment.coordinators.clear();
     let coordinators = (1..=3).map(|id| format!("coordinator-{id}/coordinator.toml"));
     for file in coordinators.chain(["config.toml".to_owned()]) {
         let path = deployment.prod().join(file);
@@ -132,7 +119,7 @@ fn a_dead_first_name_server_delays_connections_and_prevents_none() {
         assert!(text.contains("coordinators.test:"), "{text}");
         fs::write(path, text).expect("written");
     }
-    (1..=3).for_each(|id| deployment.run(id));
+    (1..=3).for_each(|id| deployment.start_coordinator(id));
     let hurried = deployment.quorate(&["status", "--timeout", "500ms"]);
     assert!(hurried.err.contains("the lookup of coordinators.test"), "{}", hurried.err);
     deployment.quorate(&["status", "--timeout", "60s"]).good();

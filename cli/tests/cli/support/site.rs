@@ -2,11 +2,11 @@
 //! members with their agents.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use quorate_harness::process::Daemon;
+use quorate_harness::{poll, ports};
 use serde_json::Value;
 
 use super::{Ran, command, quorate, text};
@@ -16,34 +16,12 @@ const WITHIN: Duration = Duration::from_secs(120);
 
 /// Three coordinators, and if asked for three members with their agents: all real processes.
 pub(crate) struct Site {
+    pub coordinators: Vec<Daemon>,
+    pub agents: Vec<Daemon>,
+    /// The members that were started first. One that an agent starts ends with the test (`--leash`).
+    pub members: Vec<Daemon>,
+    /// Last, so that it is removed after the processes have ended.
     directory: tempfile::TempDir,
-    pub coordinators: Vec<Child>,
-    pub agents: Vec<Child>,
-    /// The members that were started first.
-    pub members: Vec<Child>,
-}
-
-impl Drop for Site {
-    fn drop(&mut self) {
-        // What an agent has started ends with this process: `--leash`.
-        end(self.coordinators.iter_mut().chain(&mut self.agents).chain(&mut self.members));
-    }
-}
-
-/// Ends them, unless they have ended already.
-fn end<'c>(children: impl Iterator<Item = &'c mut Child>) {
-    for child in children {
-        drop(child.kill().and_then(|()| child.wait()));
-    }
-}
-
-/// The first of twelve ports in a row that are free now, below those of outgoing connections.
-fn free_ports(nth: u16) -> u16 {
-    let begin = u16::try_from(std::process::id() % 1_000).expect("small") + nth * 7;
-    let blocks = (0..1_000).map(|more| 20_000 + (begin + more) % 1_000 * 12);
-    let is_free = |port: u16| TcpListener::bind(("127.0.0.1", port)).is_ok();
-    let mut free = blocks.filter(|first| (*first..first + 12).all(is_free));
-    free.next().expect("twelve free ports")
 }
 
 fn edit(file: &Path, from: &str, to: &str) {
@@ -53,15 +31,14 @@ fn edit(file: &Path, from: &str, to: &str) {
 }
 
 impl Site {
-    pub(crate) fn new(nth: u16) -> Self {
-        Self::with_options(nth, &[])
+    pub(crate) fn new() -> Self {
+        Self::with_options(&[])
     }
 
     /// Passes more options to `init`.
-    pub(crate) fn with_options(nth: u16, options: &[&str]) -> Self {
+    pub(crate) fn with_options(options: &[&str]) -> Self {
         let directory = tempfile::tempdir().expect("a directory");
-        let prod = directory.path().join("prod");
-        let port = free_ports(nth);
+        let port = ports::block(12);
         let address = |nth: u16| format!("n{nth}=127.0.0.1:{}", port + 5 + nth);
         let members = [address(1), address(2), address(3)].join(",");
         let member = format!(
@@ -70,10 +47,21 @@ impl Site {
             directory.path().join("{member}").display(),
             std::process::id()
         );
-        let arguments = ["init", text(&prod), "--network", "example.org/prod", "--cluster", "shop"];
         let probe = "http://{address}/health";
-        let more = ["--members", &members, "--port", &port.to_string(), "--probe", probe];
-        quorate(&[&arguments[..], &more, &["--command", &member], options].concat()).good();
+        let more = ["--members", &members, "--probe", probe, "--command", &member];
+        Self::init(directory, port, &[&more[..], options].concat())
+    }
+
+    /// Starts coordinators for five members that have neither a process nor an agent.
+    pub(crate) fn without_members() -> Self {
+        let directory = tempfile::tempdir().expect("a directory");
+        Self::init(directory, ports::block(6), &["--members", "n1,n2,n3,n4,n5"])
+    }
+
+    fn init(directory: tempfile::TempDir, port: u16, options: &[&str]) -> Self {
+        let prod = directory.path().join("prod");
+        let arguments = ["init", text(&prod), "--network", "example.org/prod", "--cluster", "shop"];
+        quorate(&[&arguments[..], &["--port", &port.to_string()], options].concat()).good();
         let mut site =
             Self { directory, coordinators: Vec::new(), agents: Vec::new(), members: Vec::new() };
         for id in 1..=3 {
@@ -82,9 +70,7 @@ impl Site {
             let raft =
                 "[raft]\nheartbeat_ms = 150\nelection_min_ms = 1200\nelection_max_ms = 1600\n";
             edit(&file, "[peers]", &format!("{raft}\n[peers]"));
-            let run = ["coordinator", "run", "--config", text(&file)];
-            let child = site.start(&format!("coordinator-{id}"), &run);
-            site.coordinators.push(child);
+            site.start_coordinator(id);
         }
         site.wait("a certified head", |site| {
             let ran = site.quorate(&["status", "--timeout", "2s", "-o", "json"]);
@@ -106,7 +92,7 @@ impl Site {
             let words: Vec<&str> = words[1..].iter().map(String::as_str).collect();
             let member = self.start(name, &words);
             let pid = self.prod().join(format!("agent-{name}/data/member.pid"));
-            fs::write(pid, member.id().to_string()).expect("written");
+            fs::write(pid, member.pid().to_string()).expect("written");
             self.members.push(member);
             let run = ["agent", "run", "--config", text(&config)];
             let agent = self.start(&format!("agent-{name}"), &run);
@@ -114,11 +100,17 @@ impl Site {
         }
     }
 
-    fn start(&self, name: &str, arguments: &[&str]) -> Child {
-        let log = fs::File::create(self.file(&format!("{name}.log"))).expect("a log");
-        let mut command = command();
-        command.args(arguments).stdout(Stdio::null()).stderr(log);
-        command.spawn().expect("it starts")
+    fn start(&self, name: &str, arguments: &[&str]) -> Daemon {
+        let log = self.file(&format!("{name}.log"));
+        fs::File::create(&log).expect("an empty log");
+        Daemon::spawn(command().args(arguments), &log).expect("it starts")
+    }
+
+    pub(crate) fn start_coordinator(&mut self, id: u16) {
+        let name = format!("coordinator-{id}");
+        let config = self.prod().join(&name).join("coordinator.toml");
+        let coordinator = self.start(&name, &["coordinator", "run", "--config", text(&config)]);
+        self.coordinators.push(coordinator);
     }
 
     /// Starts one agent with these arguments. Its log is `agent-NAME.log`.
@@ -129,7 +121,7 @@ impl Site {
 
     /// Ends the agents: from here on nothing is observed, voted or carried out.
     pub(crate) fn end_agents(&mut self) {
-        end(self.agents.iter_mut());
+        self.agents.iter_mut().for_each(Daemon::kill);
     }
 
     pub(crate) fn prod(&self) -> PathBuf {
@@ -159,13 +151,10 @@ impl Site {
 
     #[track_caller]
     pub(crate) fn wait<T>(&self, what: &str, look: impl Fn(&Self) -> Option<T>) -> T {
-        let deadline = Instant::now() + WITHIN;
-        loop {
-            if let Some(found) = look(self) {
-                return found;
-            }
-            assert!(Instant::now() < deadline, "{what}, in {}", self.directory.path().display());
-        }
+        let Some(found) = poll(WITHIN, || look(self)) else {
+            panic!("{what}, in {}", self.directory.path().display())
+        };
+        found
     }
 
     /// Closes as ana, in JSON.

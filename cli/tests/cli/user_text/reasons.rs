@@ -5,7 +5,7 @@ use crate::support::text;
 
 #[test]
 fn a_reason_comes_back_as_it_was_typed() {
-    let mut site = Site::new(3);
+    let mut site = Site::new();
     let longest = "🔥д障".repeat(333) + ".";
     let reasons = [
         "approved by Jürgen – see “INC-7”",

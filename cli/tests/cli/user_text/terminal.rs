@@ -45,7 +45,7 @@ fn files_and_arguments_are_escaped_in_every_format() {
 #[test]
 fn an_adapters_text_is_escaped_and_the_breakers_remedy_is_quoted() {
     const TARGET: &str = "-s:$(touch${IFS}marker)'";
-    let mut site = Site::new(2);
+    let mut site = Site::new();
     amend(&site, |line| match line.split(' ').collect::<Vec<_>>()[..] {
         ["budget", "*", name, ..] => format!("budget * {name} 100 60000 0"),
         _ => line.replace("retry-cap 3/", "retry-cap 1/"),

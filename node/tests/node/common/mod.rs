@@ -95,7 +95,6 @@ pub(crate) fn prepared(kind: Kind, target: &str) -> Prepared {
 
 pub(crate) mod adapter;
 pub(crate) mod booth;
-pub(crate) mod executable;
 pub(crate) mod fake;
 pub(crate) mod forks;
 pub(crate) mod program;

@@ -3,14 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use quorate_attest::remediation::Kind;
+use quorate_harness::process::write_executable;
 use quorate_node::adapters::{ExecAdapter, ExecConfig, Held, Precondition, Prepared};
 use quorate_node::witness::{Measure, Witness};
 
-use super::executable::executable;
-
 pub(crate) fn script(directory: &Path, name: &str, body: &str) -> PathBuf {
     let path = directory.join(name);
-    executable(&path, &format!("#!/bin/sh\n{body}"));
+    write_executable(&path, &format!("#!/bin/sh\n{body}"));
     path
 }
 

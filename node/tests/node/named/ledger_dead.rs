@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
+use quorate_harness::process::write_executable;
 use quorate_node::adapters::{Adapters, PrepareRefused, Prepared};
 use quorate_node::execute::{Deadlines, Settled};
 use quorate_node::gate::{Permits, Refusal, Start};
@@ -20,7 +21,6 @@ use super::ledger_ruin::{RESTS, Ruin, armed, built, kept, long, prepared, tips, 
 use crate::common::adapter::{SOON, order, try_prepare};
 use crate::common::booth::{Ask, Booth, decision_at, wait_out};
 use crate::common::eventually;
-use crate::common::executable::executable;
 use crate::common::scene::{Play, Stage};
 use crate::common::stand_in::StandIn;
 use crate::common::world as logged;
@@ -264,7 +264,10 @@ async fn a_declaration_that_was_cut_off_is_never_begun_again() {
     let ruin = Ruin::new(RESTS).await;
     let runs = ruin.base.path().join("runs");
     let program = ruin.base.path().join("procedure");
-    executable(&program, &format!("#!/bin/sh\necho run >> {}\nexec sleep 600\n", runs.display()));
+    write_executable(
+        &program,
+        &format!("#!/bin/sh\necho run >> {}\nexec sleep 600\n", runs.display()),
+    );
     let extra = format!("procedure = [{program:?}]\n");
     let mut world = logged::World::new();
     let params =

@@ -10,7 +10,6 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use quorate_node::adapters::{ProcessConfig, Running, Supervisor};
@@ -19,18 +18,6 @@ use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
 use super::ledger::{Key, World, serve_on};
-
-/// A port below the range of outgoing connections: it must be free again after a stop.
-pub(crate) fn port() -> u16 {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    let first = u16::try_from(std::process::id() % 9_000).expect("small");
-    loop {
-        let port = 20_000 + (first + NEXT.fetch_add(1, Ordering::Relaxed)) % 12_000;
-        if std::net::TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok() {
-            return port;
-        }
-    }
-}
 
 /// Writes what a node of this id keeps on its disk.
 pub(crate) fn lay(data: &Path, id: u64, members: &[u64], tips: &BTreeMap<Key, (u64, u8)>) {
@@ -76,7 +63,7 @@ impl Machine {
              printf '%s %s' $$ \"$FLAGS\" > {0}/flags\n{rests}\n",
             home.display()
         );
-        crate::common::executable::executable(&program, &text);
+        quorate_harness::process::write_executable(&program, &text);
         let process = ProcessConfig {
             command: vec![program.display().to_string(), "--join".into()],
             pid_file: home.join("pid"),

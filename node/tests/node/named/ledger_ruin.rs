@@ -13,7 +13,7 @@ use quorate_node::gate::{Armed, Carried, GateConfig, Permits};
 use tokio::sync::Mutex;
 
 use super::ledger::{Key, World};
-use super::ledger_disk::{Machine, lay, port};
+use super::ledger_disk::{Machine, lay};
 use crate::common::adapter::{SOON, action_with, order, try_prepare};
 use crate::common::{eventually, token};
 
@@ -39,7 +39,7 @@ impl Ruin {
     pub(crate) async fn new(survives: (&str, &str)) -> Self {
         let base = tempfile::tempdir().expect("a directory");
         let world = Arc::new(Mutex::new(World::default()));
-        let ports = [port(), port(), port(), port()];
+        let ports = [(); 4].map(|()| quorate_harness::ports::block(1));
         let survivor = Machine::new(base.path(), "n1", ports[0], survives, &world);
         let seat = Machine::new(base.path(), "n2", ports[1], RESTS, &world);
         let third = Machine::new(base.path(), "n3", ports[2], RESTS, &world);
@@ -123,7 +123,7 @@ impl Ruin {
             self.base.path().join("n1").display()
         );
         let program = self.base.path().join("procedure");
-        crate::common::executable::executable(&program, &text);
+        quorate_harness::process::write_executable(&program, &text);
         format!("procedure = [{program:?}]\n")
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::Digest;
 use quorate_attest::remediation::Kind;
+use quorate_harness::process::write_executable;
 use quorate_node::adapters::{Adapter, PrepareRefused, Prepared};
 use quorate_node::probe::{Probe, Reading};
 use quorate_node::witness::Measure;
@@ -19,7 +20,6 @@ use tokio::task::JoinHandle;
 use super::ledger::{World, serve};
 use crate::common::adapter::{SOON, action_with, configured, order, try_prepare};
 use crate::common::eventually;
-use crate::common::executable::executable;
 
 const VAULTS: [(u64, u64); 2] = [(1, 10), (1, 11)];
 
@@ -75,7 +75,7 @@ async fn site(change: impl FnOnce(&mut World)) -> Site {
     std::fs::write(&copy, "the data").expect("write");
     let copied = serde_json::json!({ "digest": Digest::of(b"the data").to_string(), "path": copy });
     let copier = directory.path().join("copier");
-    executable(&copier, &format!("#!/bin/sh\ncat > /dev/null; echo '{copied}'\n"));
+    write_executable(&copier, &format!("#!/bin/sh\ncat > /dev/null; echo '{copied}'\n"));
     let table = |count: usize| {
         let node =
             |(at, url): (usize, &String)| format!("{{ member = \"n{}\", url = {url:?} }}", at + 1);
@@ -238,7 +238,7 @@ async fn without_a_copy_that_is_there_nothing_is_cleared() {
     ] {
         let site = diverged_here().await;
         let body = format!("#!/bin/sh\ncat > /dev/null; echo '{answer}'\n");
-        executable(&path("copier", &site), &body);
+        write_executable(&path("copier", &site), &body);
         let params = ["organization 1", "vault 10"];
         let prepared = site.prepare(Kind::RecoverVault, "member:n1", &params).await;
         let executed = site.adapter.execute(&prepared, &order(SOON)).await;
@@ -250,7 +250,7 @@ async fn without_a_copy_that_is_there_nothing_is_cleared() {
     let (copier, gate) = (path("copier", &site), path("gate", &site));
     let answer = std::fs::read_to_string(&copier).expect("the copier");
     let waits = format!("touch {0}; while [ -e {0} ]; do sleep 0.05; done; cat >", gate.display());
-    executable(&copier, &answer.replacen("cat >", &waits, 1));
+    write_executable(&copier, &answer.replacen("cat >", &waits, 1));
     let params = ["organization 1", "vault 10"];
     let prepared = site.prepare(Kind::RecoverVault, "member:n1", &params).await;
     let order = order(Duration::from_secs(20));

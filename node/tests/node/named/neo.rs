@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
+use quorate_harness::process::write_executable;
 use quorate_node::adapters::{Adapter, Held, PrepareRefused, ProcessConfig, Supervisor};
 use quorate_node::probe::{Probe, Reading};
 use quorate_node::witness::Measure;
@@ -17,7 +18,6 @@ use tokio::sync::Mutex;
 
 use super::web::{Asked, Says, json as said, serve};
 use crate::common::adapter::{SOON, action_with, beside, order, try_prepare};
-use crate::common::executable::executable;
 use crate::common::{action, eventually};
 
 const N: usize = 4;
@@ -89,7 +89,7 @@ fn rpc(asked: &Asked, at: usize, net: &Net) -> Says {
 }
 
 fn script(path: &Path, body: &str) {
-    executable(path, &format!("#!/bin/sh\n{body}\n"));
+    write_executable(path, &format!("#!/bin/sh\n{body}\n"));
 }
 
 async fn site(extra: &str) -> Site {

@@ -7,11 +7,11 @@ use std::sync::Arc;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
+use quorate_harness::process::write_executable;
 use quorate_node::adapters::{Adapter, PrepareRefused};
 use serde_json::{Value, json};
 
 use crate::common::adapter::{SOON, action_with, configured, order, try_prepare};
-use crate::common::executable::executable;
 
 /// Five nodes, three shards of three copies, epoch 4.
 fn state() -> Value {
@@ -64,7 +64,7 @@ case "$request" in
 esac
 "#;
     let program = at("engine");
-    executable(&program, body);
+    write_executable(&program, body);
     let table =
         format!("[adapter.qfs]\ncommand = [{program:?}]\ndirectory = {:?}", directory.path());
     let adapter = configured(Kind::Replay, &table);

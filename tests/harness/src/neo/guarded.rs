@@ -7,8 +7,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use super::{Network, Options, VALIDATORS};
-use crate::daemon::Daemon;
 use crate::deployment::Deployment;
+use crate::process::Daemon;
 
 /// The chain, three coordinators, and an agent on each validator's host. The cluster is `chain`, and
 /// the operators are `ana`, `ben` and `chen`. Dropping it kills every process.

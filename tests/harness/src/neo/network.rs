@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 
 use super::VALIDATORS;
 use super::validator::{Validator, Wallet};
-use crate::daemon::Daemon;
 use crate::namespaces::Namespaces;
+use crate::process::Daemon;
 use crate::{ports, wait_until};
 
 const TIMEOUT: Duration = Duration::from_secs(120);

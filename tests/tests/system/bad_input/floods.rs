@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_proto::identity::Role;
-use quorate_tests::proc::resident_bytes;
+use quorate_tests::process::Memory;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
 use tokio::time::{Instant, timeout};
 
@@ -188,7 +188,7 @@ async fn a_flood_costs_its_sender_the_connection_and_nobody_else_anything() {
     let attacker = site.issue(Role::Reader, "flood");
     let pid = site.deployment.coordinators[&site.leader].process.pid().expect("it runs");
     for flood in FLOODS {
-        let resident = resident_bytes(pid);
+        let resident = Memory::of(pid).expect("it runs").rss_bytes;
         let mut connection = tls(&attacker, b"h2", site.door()).await.expect("a connection");
         connection.write_all(&[PREFACE, &frame(SETTINGS, 0, 0, b"")].concat()).await.expect("it");
         let (from, to) = split(connection);
@@ -198,7 +198,7 @@ async fn a_flood_costs_its_sender_the_connection_and_nobody_else_anything() {
         site.status().await;
         let heard = listening.await.expect("the listener");
         let what = flood.what;
-        let grown = resident_bytes(pid).saturating_sub(resident);
+        let grown = Memory::of(pid).expect("it runs").rss_bytes.saturating_sub(resident);
         println!("{what}: {poured} waves, {heard:?}, {} KiB more", grown / 1024);
         assert!(grown < GROWTH_BYTES_MAX, "{what}: {grown} bytes more");
         let is_over = heard.closed || heard.goaway.is_some();

@@ -1,11 +1,10 @@
 //! The quorum floor counts a voter that the charter does not list.
 
-use std::path::PathBuf;
 use std::process::Command;
 
 use quorate_tests::etcd::Seat;
 use quorate_tests::etcd_stage::{Stage, WITHIN};
-use quorate_tests::process::{Process, Spec};
+use quorate_tests::process::Process;
 use quorate_tests::wait;
 
 #[tokio::test(flavor = "multi_thread")]
@@ -29,13 +28,8 @@ async fn a_voter_that_was_added_by_hand_raises_the_quorum() {
     wait::until_true("two of four voters are too few", WITHIN, is_refused).await;
 
     let command = seats[3].command(&seats, "existing");
-    let mut fourth = Process::new(Spec {
-        name: seats[3].name.clone(),
-        program: PathBuf::from(&command[0]),
-        arguments: command[1..].to_vec(),
-        environment: Vec::new(),
-        log: seats[3].data.with_extension("log"),
-    });
+    let mut fourth =
+        Process::of(seats[3].name.clone(), &command, seats[3].data.with_extension("log"));
     fourth.start();
     wait::until_true("three of four are enough", WITHIN, || !dry_run().contains("live_after"))
         .await;

@@ -1,22 +1,15 @@
 //! The same without Quorate: what a person with a shell does, typing at the speed of this program.
 
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use quorate_tests::etcd::{self, Seat};
 use quorate_tests::etcd_stage::WITHIN;
-use quorate_tests::process::{Process, Spec};
+use quorate_tests::process::Process;
 use quorate_tests::scenario::copy_folder;
 use quorate_tests::{ports, wait};
 
 fn process(seat: &Seat, command: &[String]) -> Process {
-    Process::new(Spec {
-        name: seat.name.clone(),
-        program: PathBuf::from(&command[0]),
-        arguments: command[1..].to_vec(),
-        environment: Vec::new(),
-        log: seat.data.with_extension("log"),
-    })
+    Process::of(seat.name.clone(), &command, seat.data.with_extension("log"))
 }
 
 /// From the order to stop the survivor to the first write of the cluster of one.

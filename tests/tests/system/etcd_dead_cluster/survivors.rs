@@ -2,12 +2,11 @@
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use quorate_tests::deployment::{Adapter, Deployment, Holds, Options, gate_command};
 use quorate_tests::etcd_stage::{Stage, WITHIN};
-use quorate_tests::process::{Process, Spec};
+use quorate_tests::process::Process;
 use quorate_tests::{etcd, settings, wait};
 use toml::Value;
 
@@ -33,13 +32,7 @@ fn run_as(deployment: &mut Deployment, command: &[String]) {
         settings::sub(table, "member_process").insert("command".into(), command.clone().into());
     });
     let member = deployment.members.get_mut("n1").expect("n1");
-    member.process = Process::new(Spec {
-        name: "n1".to_owned(),
-        program: PathBuf::from(&command[0]),
-        arguments: command[1..].to_vec(),
-        environment: Vec::new(),
-        log: member.process.log_path().to_owned(),
-    });
+    member.process = Process::of("n1".to_owned(), &command, member.process.log_path().to_owned());
 }
 
 async fn start(mut deployment: Deployment) -> (Stage, String) {
