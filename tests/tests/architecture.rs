@@ -38,6 +38,12 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
 
 /// A source folder and its top-level modules, lowest first. Each imports only from earlier ones.
 const LAYERS: &[(&str, &str)] = &[
+    (
+        "bench/src",
+        "binary ground place report world halt history load proof shape figures fill hot limits \
+         deployment instructions etcd leader members texts decisions failover growth idle overload \
+         recover steady votes results all summary",
+    ),
     ("cli/src", "exit failpoint output view args confirm env service demo command"),
     (
         "cli/ops/src",
@@ -61,6 +67,12 @@ const LAYERS: &[(&str, &str)] = &[
         "node/src",
         "host transport probe action playbook journal log adapters config offline gate voter \
          execute app",
+    ),
+    (
+        "tests/src",
+        "namespaces ports wait binary effects evidence history impostor journals mutants settings \
+         client etcd hunt invariants manual process deployment log seed wall_clock disks etcd_stage \
+         liar scenario robustness sim scenes bin",
     ),
 ];
 
