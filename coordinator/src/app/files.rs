@@ -16,7 +16,9 @@ use quorate_proto::{
 };
 use quorate_store::{Fault, OpenError};
 
-use crate::{replica::raft::rollback::RolledBack, runtime::config::Config, signer};
+use crate::{
+    replica::raft::rollback::RolledBack, runtime::config::Config, signer, storage::recovered,
+};
 
 /// The reason why a coordinator did not start or become ready.
 #[derive(Debug, thiserror::Error)]
@@ -135,6 +137,17 @@ pub(super) struct Files {
     pub(super) identity: Identity,
 }
 
+/// Returns the charter of the store's incarnation, which `recover apply` keeps in the data directory.
+fn after_recovery(config: &Config, file: Signed<Charter>) -> Result<Signed<Charter>, StartError> {
+    if recovered::is_interrupted(config) {
+        let source = io::Error::other("run the same command again to finish it");
+        let what = "`quorate recover apply` was interrupted".to_owned();
+        return Err(StartError::Io { what, source });
+    }
+    let what = "cannot read the recovered charter".to_owned();
+    recovered::newest_charter(config, file).map_err(|source| StartError::Io { what, source })
+}
+
 impl Files {
     pub(super) fn load(config: &Config) -> Result<Self, StartError> {
         let path = config.charter.clone();
@@ -144,6 +157,7 @@ impl Files {
             StartError::CharterLeaf { path: path.clone(), source: Box::new(source) }
         })?;
         let Leaf::Charter(charter) = leaf else { return Err(StartError::NoCharter { path }) };
+        let charter = after_recovery(config, charter)?;
         let network = charter.statement.origin.network.clone();
         let tls = TlsMaterial::load(&config.tls.certificate, &config.tls.key, &config.tls.ca)?;
         let identity = Identity::coordinator(network, config.id).map_err(TlsError::Identity)?;

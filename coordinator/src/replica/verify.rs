@@ -165,7 +165,9 @@ pub(crate) async fn verified_veto(
 
 fn belongs<S: Bound>(statement: &S, charter: &Charter) -> Result<(), Box<Problem>> {
     let (have, want) = (statement.origin(), &charter.origin);
-    if have != want {
+    // A report names the origin of its decision, which may hold the slot across a recovery.
+    let is_report = S::FIRST_LINE == Report::FIRST_LINE;
+    if have != want && !(is_report && want.continues(have)) {
         return Err(Box::new(wrong_origin(have, want)));
     }
     match statement.epoch() {

@@ -21,6 +21,11 @@ pub(crate) const HEADS_FOLDER: &str = "heads";
 /// The largest file that is read: 64 lines and a checkpoint are far below.
 const HEAD_BYTES_MAX: u64 = 64 * 1024;
 
+/// Loads the cached heads of a stopped coordinator.
+pub(crate) fn cached_heads(data_dir: &Path) -> io::Result<Vec<CosignedHead>> {
+    HeadCache { folder: data_dir.join(HEADS_FOLDER), written: BTreeMap::new() }.load()
+}
+
 /// The folder with one file per head.
 #[derive(Debug, Clone)]
 pub(super) struct HeadCache {

@@ -45,7 +45,7 @@ use tokio::{
 };
 
 use self::clocks::ClockReading;
-pub(crate) use self::head_cache::HEADS_FOLDER;
+pub(crate) use self::head_cache::{HEADS_FOLDER, cached_heads};
 pub use self::{
     task::{Parts, StartError, start},
     tracker::Certified,

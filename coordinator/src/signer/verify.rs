@@ -239,8 +239,13 @@ impl Verifier {
             | Leaf::Evidence(_)
             | Leaf::Override(_)
             | Leaf::Pause(_)
-            | Leaf::Act(_)
-            | Leaf::Incarnation(_) => {}
+            | Leaf::Act(_) => {}
+            // The operators signed the root of all earlier leaves, and none of their decisions can
+            // start any more. Their inputs are gone, so they could not be examined again.
+            Leaf::Incarnation(_) => {
+                self.settle_below(index);
+                self.forgotten = 0;
+            }
         }
     }
 

@@ -1,7 +1,9 @@
-//! The data directory: its creation and size, execution records, the decision index and log replay.
+//! The data directory: its creation and size, execution records, the decision index, log replay and recovery.
 
 pub mod catalog;
 pub mod create;
 pub mod records;
+pub mod recovered;
 pub mod replay;
 pub mod store_watch;
+pub mod survivor;

@@ -11,11 +11,13 @@
 //! * [`snapshot`], [`state_machine`]: snapshots refer to leaves instead of copying them.
 //! * [`sign_once`]: the heads this coordinator signed, so that it never signs a conflicting one.
 //! * [`store`]: created by `init` and opened by `run`.
+//! * [`offline`]: read and written by `recover`.
 
 pub mod codec;
 pub mod disk;
 pub mod fault;
 pub mod leaves;
+pub mod offline;
 mod raft_log;
 pub mod runtime;
 pub mod sign_once;

@@ -291,7 +291,7 @@ impl Store {
 }
 
 /// Creates a file's tables and records its owner.
-fn found(
+pub(crate) fn found(
     database: &Database,
     file: StoreFile,
     origin: &Origin,
@@ -331,7 +331,7 @@ fn create_tables(transaction: &WriteTransaction, file: StoreFile) -> Result<(), 
 }
 
 /// Opens one file and checks its owner.
-fn open_file(
+pub(crate) fn open_file(
     disk: &Disk,
     file: StoreFile,
     origin: &Origin,

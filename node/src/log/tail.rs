@@ -117,6 +117,7 @@ impl TrustKeeper {
         let mut tick = tokio::time::interval(LOOK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut steps = Steps::default();
+        let mut recovered = Recovered::default();
         loop {
             let said = tokio::select! {
                 said = self.said.recv() => said,
@@ -132,6 +133,9 @@ impl TrustKeeper {
             let Some(Said { source, heard, reply }) = said else { return Ok(()) };
             let now = self.clock.now();
             self.trust.follow_clock(now, steps.next(&self.clock));
+            if let Heard::Head { note } = &heard {
+                recovered.note(source, self.trust.is_later_incarnation(note));
+            }
             let judged = match heard {
                 Heard::Begin => {
                     self.trust.begin(source);
@@ -144,6 +148,9 @@ impl TrustKeeper {
                     Ok(Advance::default())
                 }
             };
+            if judged.is_err() {
+                recovered.explain_refusal(source);
+            }
             let size = self.show(judged).await?.map(|()| self.trust.size().get());
             let _gone = reply.send(Judged { size, doubted: self.trust.doubted() });
         }
@@ -214,6 +221,33 @@ impl TrustKeeper {
         }
         let _before = self.view.send_replace(view);
         Ok(())
+    }
+}
+
+/// The coordinators whose newest head is of a later incarnation than the verified log.
+#[derive(Default)]
+struct Recovered(BTreeSet<u64>);
+
+impl Recovered {
+    fn note(&mut self, source: u64, is_later: bool) {
+        if is_later {
+            self.0.insert(source);
+        } else {
+            self.0.remove(&source);
+        }
+    }
+
+    /// Logs the remedy if `source`, whose update was refused, is one of them.
+    fn explain_refusal(&self, source: u64) {
+        if self.0.contains(&source) {
+            tracing::error!(
+                coordinator = source,
+                "the coordinator's new incarnation does not continue the log that this agent has \
+                 verified, so the agent does not follow it. If operators recovered the log and \
+                 accept the loss, stop this agent and run `quorate agent enrol NAME --new-journal \
+                 CONFIG --replace --reason TEXT`"
+            );
+        }
     }
 }
 

@@ -122,6 +122,22 @@ failpoints! {
     PermissionUsed,
     /// The gate is about to execute the member's command.
     MemberToStart,
+
+    // `quorate recover`.
+    /// The coordinator or one of its host's agents is suspended.
+    RecoverySuspended,
+    /// The collection is written to a temporary file.
+    RecoveryCollected,
+    /// The new store is complete, and not committed.
+    RecoveryBuilt,
+    /// It is committed; the old store is still in place.
+    RecoveryStaged,
+    /// One file of the old or the new store was moved.
+    RecoveryMoved,
+    /// The new store is in place; the host is still suspended.
+    RecoveryInstalled,
+    /// The suspension of the coordinator or of one of its host's agents has ended.
+    RecoveryEnded,
 }
 
 /// The callback for every failpoint of this process.

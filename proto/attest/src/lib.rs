@@ -47,6 +47,7 @@ pub mod failpoint;
 pub mod head;
 pub mod history;
 pub mod id;
+pub mod incarnation;
 pub mod key;
 pub mod ladder;
 pub mod leaf;

@@ -182,6 +182,19 @@ impl Ledger {
         self.enrolled.get(agent).copied()
     }
 
+    /// Returns the token of decision `number` of `cluster`. The ledger keeps the incarnation only of
+    /// the slot's decision, the newest declaration and readmissions; others get the present one.
+    #[must_use]
+    pub fn token_in(&self, cluster: &ClusterId, number: DecisionNumber) -> FencingToken {
+        let mut known = self.history.cluster(cluster).into_iter().flat_map(|known| {
+            let status = &known.standing;
+            let slot = status.slot.iter().map(|slot| slot.token);
+            let survivor = status.survivor.iter().map(|survivor| survivor.token);
+            slot.chain(survivor).chain(status.readmitted.values().map(|it| it.token))
+        });
+        known.find(|token| token.number == number).unwrap_or(self.token(number))
+    }
+
     /// Returns the token of a decision of the present incarnation.
     #[must_use]
     pub fn token(&self, number: DecisionNumber) -> FencingToken {

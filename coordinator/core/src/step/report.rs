@@ -27,7 +27,7 @@ impl Step<'_> {
     pub(crate) fn report(&mut self, signed: &Signed<Report>) -> Result<Outcome, Rejection> {
         let report = &signed.statement;
         let charter = self.charter()?;
-        if report.origin != charter.origin {
+        if !charter.origin.continues(&report.origin) {
             let (have, want) = (report.origin.clone(), charter.origin.clone());
             return Err(Rejection::WrongOrigin { have, want });
         }
@@ -49,7 +49,7 @@ impl Step<'_> {
         };
         self.state.reports.insert(key, TakenReport { report: signed.clone(), index });
         self.forget_reports(&report.cluster);
-        let token = self.ledger()?.token(report.number);
+        let token = self.ledger()?.token_in(&report.cluster, report.number);
         Ok(Outcome::Reported { token, novelty: Novelty::New, index, slot })
     }
 
@@ -61,7 +61,7 @@ impl Step<'_> {
     ) -> Result<Option<Outcome>, Rejection> {
         let Some(taken) = self.state.reports.get(key).cloned() else { return Ok(None) };
         let (first, second) = (&taken.report.statement, &signed.statement);
-        let token = self.ledger()?.token(second.number);
+        let token = self.ledger()?.token_in(&second.cluster, second.number);
         if first == second {
             let novelty = Novelty::Repeated;
             let slot = SlotChange::Held;
@@ -145,7 +145,7 @@ impl Step<'_> {
         });
         let index = self.append(&leaf)?;
         if report.effect == quorate_attest::agent_statement::Effect::Harmful {
-            let token = self.ledger()?.token(report.number);
+            let token = self.ledger()?.token_in(&report.cluster, report.number);
             let alarm = Alarm::Harmful { cluster: report.cluster.clone(), token };
             self.effects.push(Effect::Raise(alarm));
         }
@@ -171,7 +171,7 @@ impl Step<'_> {
     }
 
     fn raise_inconclusive(&mut self, report: &Report) -> Result<(), Rejection> {
-        let token = self.ledger()?.token(report.number);
+        let token = self.ledger()?.token_in(&report.cluster, report.number);
         self.effects.push(Effect::Raise(Alarm::Inconclusive {
             cluster: report.cluster.clone(),
             token,

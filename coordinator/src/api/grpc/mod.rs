@@ -331,7 +331,7 @@ impl Context {
             let ledger = machine.state().ledger()?;
             let token = cluster.as_ref().and_then(|cluster| {
                 let number = ledger.history().cluster(cluster)?.number?;
-                Some(ledger.token(number).to_string())
+                Some(ledger.token_in(cluster, number).to_string())
             });
             let answering = cluster.map(|cluster| show::answering(machine, &cluster, now).0);
             Some((ledger.charter().epoch.get(), token.unwrap_or_default(), answering.unwrap_or(0)))

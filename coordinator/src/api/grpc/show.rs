@@ -351,7 +351,9 @@ pub(crate) fn agent(machine: &Machine, name: &KeyName, now: LogTime) -> Option<p
         member_state: member_state(machine, &line.cluster, &line.member, now).into(),
         instance: journal.map(|journal| journal.instance.to_string()).unwrap_or_default(),
         sequence: journal.and_then(|journal| journal.sequence).map_or(0, |sequence| sequence.get()),
-        tombstoned_by: tombstoned.map(|by| ledger.token(by).to_string()).unwrap_or_default(),
+        tombstoned_by: tombstoned
+            .map(|by| ledger.token_in(&line.cluster, by).to_string())
+            .unwrap_or_default(),
     })
 }
 

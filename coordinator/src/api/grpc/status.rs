@@ -110,7 +110,9 @@ fn of_cluster(machine: &Machine, cluster: &ClusterId, now: LogTime) -> Option<pb
             state: show::member_state(machine, cluster, &line.member, now).into(),
             agent: agent.map(|agent| agent.key.name().to_string()).unwrap_or_default(),
             seen: latest,
-            tombstoned_by: tombstone.map(|by| ledger.token(by).to_string()).unwrap_or_default(),
+            tombstoned_by: tombstone
+                .map(|by| ledger.token_in(cluster, by).to_string())
+                .unwrap_or_default(),
             removed: ledger.is_removed(cluster, &line.member, now),
             ..pb::MemberStatus::default()
         }
@@ -120,7 +122,9 @@ fn of_cluster(machine: &Machine, cluster: &ClusterId, now: LogTime) -> Option<pb
         adapter: line.adapter.to_string(),
         members: charter.members(cluster).map(member).collect(),
         action: None,
-        token: number.map(|number| ledger.token(number).to_string()).unwrap_or_default(),
+        token: number
+            .map(|number| ledger.token_in(cluster, number).to_string())
+            .unwrap_or_default(),
         open_proposals: show::narrow(
             open.filter(|open| open.proposal().cluster == *cluster).count() as u64,
         ),

@@ -75,11 +75,11 @@ pub async fn own_record(store: &mut Store) -> std::io::Result<OwnRecord> {
     })
 }
 
-/// Returns the number of answers required: one, or n − k + 1 if f ≥ 1.
+/// Returns the number of answers required: one, or n − k + 1 if f ≥ 1. A sole coordinator has no peer.
 pub fn answers_needed(charter: &Charter) -> usize {
     let n = charter.coordinator.len();
     match charter.faults {
-        0 => 1,
+        0 => usize::from(n > 1),
         _ => n.saturating_sub(usize::try_from(charter.threshold).unwrap_or(n)) + 1,
     }
 }

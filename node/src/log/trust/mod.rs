@@ -203,6 +203,7 @@ impl Trust {
     ) -> Result<Advance, TrustRefused> {
         let head = CosignedHead::parse(note).map_err(|refused| refused_head(source, refused))?;
         if head.checkpoint.size <= self.size() {
+            self.check_not_cut_off(source, &head)?;
             return self.compare(source, head, now);
         }
         let size = self.size();
@@ -220,6 +221,26 @@ impl Trust {
         if trusted.is_some_and(|it| is_dated_ahead(&it.history, &it.verified, now)) {
             self.hearing = Hearing::default();
         }
+    }
+
+    /// Refuses a later incarnation that is no longer than the verified log: it has lost leaves that
+    /// this agent may have acted on.
+    fn check_not_cut_off(&self, source: u64, head: &CosignedHead) -> Result<(), TrustRefused> {
+        let found = &head.checkpoint.origin;
+        match self.trusted.as_ref().map(|trusted| trusted.history.origin()) {
+            Some(own) if own != found && found.continues(own) => {
+                let (expected, found) = (own.clone(), found.clone());
+                Err(refused_head(source, HeadRefused::OriginMismatch { expected, found }))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// Returns whether `note` claims a later incarnation than the verified one. It is not verified.
+    pub(crate) fn is_later_incarnation(&self, note: &[u8]) -> bool {
+        let own = self.trusted.as_ref().map(|trusted| trusted.history.origin());
+        let found = CosignedHead::parse(note).ok().map(|head| head.checkpoint.origin);
+        own.zip(found).is_some_and(|(own, found)| *own != found && found.continues(own))
     }
 
     /// A head no larger than what is verified: the same root, or a split view.

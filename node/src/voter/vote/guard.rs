@@ -13,6 +13,7 @@
 //! An operator's guard also keeps the text of every declaration that the key approved, and refuses
 //! an emergency permit for a member that one of them lists (*dead-stays-dead*).
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -22,6 +23,7 @@ use quorate_attest::declaration::Declaration;
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::history::History;
 use quorate_attest::id::{Digest, MemberId, Origin, ProposalId};
+use quorate_attest::incarnation::Release;
 use quorate_attest::key::{NoteSigner, VerifierKey};
 use quorate_attest::mutant;
 use quorate_attest::offline_start::StartRequest;
@@ -39,6 +41,8 @@ use super::guard_file::{Entry, GuardFile, Unusable, hex};
 pub const GUARD_DIR: &str = "QUORATE_GUARD_DIR";
 /// The first word of the question whose text is an approved declaration.
 const DECLARATION: &str = "declaration";
+/// The first word of the question whose text is a signed incarnation.
+const INCARNATION: &str = "incarnation";
 
 /// The reason why a statement is not signed.
 #[derive(Debug, Error)]
@@ -198,10 +202,7 @@ impl Guard {
         Ok(signer.signed(request.permit()))
     }
 
-    /// Signs an incarnation, unless another successor of the old origin was signed.
-    ///
-    /// No command signs one yet. The question is part of the file's format all the same, so that no
-    /// key can sign two successors with two versions of this program (*sign-once*).
+    /// Signs an incarnation, unless another successor of the old origin was signed (*sign-once*).
     ///
     /// # Errors
     /// [`GuardError`]; nothing was signed.
@@ -210,9 +211,67 @@ impl Guard {
         signer: &NoteSigner,
         incarnation: IncarnationStatement,
     ) -> Result<Signed<IncarnationStatement>, GuardError> {
-        let question = question_of_origin(&incarnation.old_origin);
-        self.permit(&question, &incarnation.text())?;
+        self.sign_incarnation_after(signer, incarnation, &Release::default())
+    }
+
+    /// Like [`Self::sign_incarnation`], but the successor signed last may be one that `release` covers.
+    ///
+    /// # Errors
+    /// [`GuardError`]; nothing was signed.
+    pub fn sign_incarnation_after(
+        &self,
+        signer: &NoteSigner,
+        incarnation: IncarnationStatement,
+        release: &Release,
+    ) -> Result<Signed<IncarnationStatement>, GuardError> {
+        let is_released = |last| release.covers(last) || mutant::is("guard-signs-two-incarnations");
+        let signed = self.incarnations()?;
+        let attempt = match signed.iter().find(|(_, it)| it.old_origin == incarnation.old_origin) {
+            Some((attempt, last)) if *last != incarnation && is_released(last) => attempt + 1,
+            // Under the last question, `permit` refuses any other text.
+            Some((attempt, _)) => *attempt,
+            None => 1,
+        };
+        self.permit(&question_of_origin(&incarnation.old_origin, attempt), &incarnation.text())?;
         Ok(signer.signed(incarnation))
+    }
+
+    /// Checks that this key signed no incarnation that replaces `origin` and may be running.
+    ///
+    /// # Errors
+    /// [`GuardError::SignedOtherwise`] with that incarnation, or the guard is unusable.
+    pub fn check_not_replaced(&self, origin: &Origin, release: &Release) -> Result<(), GuardError> {
+        // An abort only returns to the log that it names.
+        let is_released = |signed: &IncarnationStatement| {
+            release.survivor_destroyed || signed.old_origin == *origin && release.covers(signed)
+        };
+        let mut signed = self.incarnations()?.into_iter();
+        match signed.find(|(_, it)| it.old_origin.continues(origin) && !is_released(it)) {
+            Some((attempt, it)) => Err(GuardError::SignedOtherwise {
+                question: question_of_origin(&it.old_origin, attempt),
+                before: it.text(),
+            }),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns the successor signed last for each origin, with the number of that attempt.
+    fn incarnations(&self) -> Result<Vec<(u64, IncarnationStatement)>, GuardError> {
+        let mut all = Vec::new();
+        for one in self.locked()? {
+            for (line, entry) in &one.entries {
+                let mut words = entry.question.split(' ');
+                if words.next() != Some(INCARNATION) {
+                    continue;
+                }
+                let attempt = words.nth(1).and_then(|word| word.parse().ok()).unwrap_or(1_u64);
+                let damaged = |_| failed(&one.path, Unusable::Line(*line));
+                all.push((attempt, IncarnationStatement::parse(&entry.text).map_err(damaged)?));
+            }
+        }
+        all.sort_by_key(|(attempt, it)| (it.old_origin.to_string(), Reverse(*attempt)));
+        all.dedup_by(|(_, earlier), (_, last)| earlier.old_origin == last.old_origin);
+        Ok(all)
     }
 
     /// Records `text` as the answer to `question`, or finds that it is the recorded one.
@@ -360,9 +419,10 @@ fn is_unharmed(request: &StartRequest, proposal: &Proposal, log: &History) -> bo
         && !is_touched
 }
 
-fn question_of_origin(old: &Origin) -> String {
+fn question_of_origin(old: &Origin, attempt: u64) -> String {
     // Four words like a vote's question, so that one parser reads both.
-    format!("incarnation {old} - -")
+    let attempt = if attempt > 1 { attempt.to_string() } else { "-".to_owned() };
+    format!("{INCARNATION} {old} {attempt} -")
 }
 
 #[cfg(test)]

@@ -19,7 +19,7 @@ pub enum CharterError {
     /// `previous` is set in epoch 1, or missing in a later epoch.
     #[error("`previous` does not match epoch {epoch}: only epoch 1 has no previous charter")]
     Previous { epoch: u64 },
-    /// n is not 3, 4, 5 or 7.
+    /// n is not 3, 4, 5 or 7. A recovered log may have 1 or 2 until it has grown back.
     #[error("{coordinators} coordinators: only 3, 4, 5 or 7 are supported")]
     Coordinators { coordinators: u32 },
     /// f > ⌊(n − 1) / 3⌋.
@@ -135,7 +135,9 @@ impl Charter {
             return Err(CharterError::Previous { epoch: self.epoch.get() });
         }
         let (coordinators, faults) = (self.coordinators(), self.faults);
-        if !matches!(coordinators, 3 | 4 | 5 | 7) {
+        // A recovered log starts with its survivors, and grows back by amendments.
+        let is_regrowing = matches!(coordinators, 1 | 2) && self.origin.incarnation.get() > 1;
+        if !matches!(coordinators, 3 | 4 | 5 | 7) && !is_regrowing {
             return Err(CharterError::Coordinators { coordinators });
         }
         let max = (coordinators - 1) / 3;

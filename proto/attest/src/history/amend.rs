@@ -3,14 +3,16 @@
 use std::collections::BTreeSet;
 
 use super::{Change, History, LeafRefused};
-use crate::charter::Charter;
+use crate::charter::{Charter, CharterError};
 use crate::id::{CharterId, Origin};
 use crate::key::VerifierKey;
+use crate::leaf::LeafError;
+use crate::mutant;
 use crate::note::SignatureLine;
 use crate::operator_statement::IncarnationStatement;
 use crate::quorum::Electorate;
 use crate::signed::{Signatures, Signed};
-use crate::text::Statement;
+use crate::text::{Statement, TextError};
 
 /// Validates the first charter against its own operator threshold.
 pub(super) fn validate_founding(
@@ -18,7 +20,7 @@ pub(super) fn validate_founding(
     signatures: Signatures,
 ) -> Result<Charter, LeafRefused> {
     let charter = &signed.statement;
-    if charter.previous.is_some() {
+    if charter.previous.is_some() || charter.coordinators() < 3 {
         return Err(LeafRefused::NotFounding { found: crate::leaf::LeafKind::Charter });
     }
     let signers = signers(signed, &[charter], signatures)?;
@@ -59,6 +61,12 @@ fn check_succession(
     }
     if new.version() < old.version() {
         return Err(LeafRefused::VersionLowered { in_force: old.version() });
+    }
+    // Only an incarnation may reduce the coordinators to fewer than three.
+    let coordinators = new.coordinators();
+    if new.origin == old.origin && coordinators < old.coordinators().min(3) {
+        let too_few = TextError::from(CharterError::Coordinators { coordinators });
+        return Err(LeafError::from(too_few).into());
     }
     Ok(())
 }
@@ -138,7 +146,8 @@ impl History {
             return Err(LeafRefused::OtherEpoch { expected, found });
         }
         let own = self.head();
-        if statement.size != own.size || statement.root != own.root {
+        let is_other = statement.size != own.size || statement.root != own.root;
+        if is_other && !mutant::is("incarnation-of-another-head") {
             return Err(LeafRefused::IncarnationHead {
                 size: statement.size,
                 root: statement.root,

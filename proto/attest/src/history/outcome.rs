@@ -24,7 +24,10 @@ impl History {
             return Err(LeafRefused::OutcomeStale { found: number });
         };
         let differs = |what| Err(LeafRefused::ReportDiffers { what });
-        if report.origin != outcome.origin {
+        // A report names its decision's origin, which the proposal's id binds.
+        if !outcome.origin.continues(&report.origin)
+            || report.origin.incarnation != slot.token.incarnation
+        {
             return differs("origin");
         }
         if report.epoch != slot.epoch {

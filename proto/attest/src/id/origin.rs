@@ -24,6 +24,12 @@ pub struct Origin {
 }
 
 impl Origin {
+    /// Returns whether this is `other`, or a later incarnation of its network.
+    #[must_use]
+    pub fn continues(&self, other: &Self) -> bool {
+        self == other || self.network == other.network && self.incarnation > other.incarnation
+    }
+
     /// Returns the name that a `log` key of this origin must have.
     #[must_use]
     pub fn key_name(&self) -> KeyName {
