@@ -192,7 +192,11 @@ impl Serving<'_> {
                 .map_err(|source| io_error(config.data_dir.display().to_string(), source))?,
             records: Records::open(&config.data_dir)
                 .map_err(|source| io_error(config.data_dir.display().to_string(), source))?,
-            presence: crate::tasks::presence::Presence::start(replica.handle.clone(), stop.clone()),
+            presence: crate::tasks::presence::Presence::start(
+                replica.handle.clone(),
+                config.data_dir.clone(),
+                stop.clone(),
+            ),
             readiness: readiness.clone(),
             news: Arc::clone(&news),
             stop: clients.drain.clone(),

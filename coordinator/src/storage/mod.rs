@@ -2,6 +2,7 @@
 
 pub mod catalog;
 pub mod create;
+pub mod positions;
 pub mod records;
 pub mod recovered;
 pub mod replay;

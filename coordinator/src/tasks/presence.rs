@@ -2,9 +2,10 @@
 //!
 //! Every agent checks in with every coordinator, so a leader change loses nothing, and a busy guarded
 //! cluster causes no Raft entries. A position is replicated only once its agent has stopped renewing
-//! it; from then on it also outlives a restart of all coordinators.
+//! it; from then on it also outlives a restart of all coordinators. Without a quorum, positions are saved to
+//! a local file instead.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use quorate_attest::{
     id::{KeyName, ProposalId},
@@ -20,6 +21,7 @@ use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
 use crate::replica::handle::{Handle, Submission};
+use crate::storage::positions;
 
 /// An agent is silent after this time without a check-in.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
@@ -27,6 +29,8 @@ const SILENT_AFTER: Duration = Duration::from_secs(5);
 const REPLICATE_AFTER: Duration = Duration::from_secs(10);
 /// The interval between two looks for positions to replicate.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
+/// Positions are saved locally after this time without a quorum.
+const SAVE_AFTER: Duration = Duration::from_secs(2);
 /// A dry run is dropped after this time without a request for it.
 const DRY_RUN_KEPT: Duration = Duration::from_secs(5);
 /// Most dry runs at one time. A further one replaces the one that was requested least recently.
@@ -65,8 +69,12 @@ pub struct Presence {
 
 impl Presence {
     /// Starts with an empty memory, and replicates abandoned positions until `stop`.
-    pub(crate) fn start(handle: Handle, stop: CancellationToken) -> Self {
+    pub(crate) fn start(handle: Handle, data_dir: PathBuf, stop: CancellationToken) -> Self {
         let presence = Self { memory: Arc::default(), started: Instant::now() };
+        let (saving, watched, stopped) = (presence.clone(), handle.clone(), stop.clone());
+        tokio::spawn(async move {
+            stopped.run_until_cancelled(saving.save_without_quorum(watched, data_dir)).await
+        });
         let replicating = presence.clone();
         tokio::spawn(async move {
             stop.run_until_cancelled(async {
@@ -78,6 +86,35 @@ impl Presence {
             .await
         });
         presence
+    }
+
+    /// Keeps the file of positions current while there is no quorum, and removes it afterwards.
+    async fn save_without_quorum(self, handle: Handle, data_dir: PathBuf) {
+        // The numbers that were written last; `None` until the file has been looked at.
+        let mut saved: Option<Vec<(KeyName, u64)>> = None;
+        loop {
+            tokio::time::sleep(LOOK_EVERY).await;
+            let has_quorum = handle.age() < SAVE_AFTER;
+            let held: Vec<Signed<Position>> = {
+                let memory = self.memory.borrow();
+                let agents = memory.agents.values().filter(|_| !has_quorum);
+                agents.filter_map(|agent| Some(agent.position.as_ref()?.0.clone())).collect()
+            };
+            let numbers = held.iter().map(|it| (it.statement.agent.clone(), it.statement.position));
+            let numbers: Vec<_> = numbers.collect();
+            if saved.as_ref() == Some(&numbers) || (held.is_empty() && !has_quorum) {
+                continue;
+            }
+            let written = if has_quorum {
+                positions::remove(&data_dir)
+            } else {
+                positions::save(&data_dir, &held)
+            };
+            if let Err(error) = written {
+                tracing::warn!(%error, "cannot update the file of last known positions");
+            }
+            saved = Some(numbers);
+        }
     }
 
     async fn replicate(&self, handle: &Handle) {
