@@ -18,7 +18,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("quorate-proto", &["quorate-attest"]),
     ("quorate-coordinator", &["quorate-attest", "quorate-core", "quorate-proto", "quorate-store"]),
     ("quorate-node", &["quorate-attest", "quorate-proto"]),
-    ("quorate-ops", &["quorate-attest", "quorate-coordinator", "quorate-node", "quorate-proto"]),
+    (
+        "quorate-ops",
+        &["quorate-attest", "quorate-coordinator", "quorate-core", "quorate-node", "quorate-proto"],
+    ),
     (
         "quorate",
         &["quorate-attest", "quorate-coordinator", "quorate-node", "quorate-ops", "quorate-proto"],
@@ -47,7 +50,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("cli/src", "exit failpoint output view args confirm env service demo command"),
     (
         "cli/ops/src",
-        "failure names clock files session signing audit evidence checklist deployment proposal \
+        "failure names clock files session signing amendment audit evidence checklist deployment proposal \
          recovery",
     ),
     (

@@ -4,9 +4,10 @@
 //! line, prompts or prints; an operation that reports progress takes a callback.
 //!
 //! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`],
-//! [`session`], [`signing`], [`audit`], [`evidence`], [`checklist`], [`deployment`], [`proposal`],
+//! [`session`], [`signing`], [`amendment`], [`audit`], [`evidence`], [`checklist`], [`deployment`], [`proposal`],
 //! [`recovery`]. Start with [`Session::open`].
 
+pub mod amendment;
 pub mod audit;
 pub mod checklist;
 pub mod clock;

@@ -1,5 +1,8 @@
 //! `quorate charter`: shows, signs and amends the charter, which is the root of trust.
 
+mod edit;
+pub(super) mod review;
+
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
@@ -7,6 +10,7 @@ use quorate_attest::charter::{Charter, Gate, Version};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
+use quorate_ops::amendment;
 use quorate_ops::failure::{Failure, chain};
 use quorate_ops::files;
 use quorate_ops::files::playbook;
@@ -14,6 +18,7 @@ use quorate_ops::signing::Signer;
 use quorate_proto::pb::v1;
 use quorate_proto::pb::v1::{AmendCharterRequest, GetCharterRequest, View};
 
+use self::review::{Comparison, Reviewed};
 use crate::args::{Confirmation, Expect, Mutation};
 use crate::confirm::{Danger, Question};
 use crate::env::Env;
@@ -29,13 +34,34 @@ Examples:
   quorate charter show --file prod/charter.leaf
   quorate charter show --epoch 1 --note > charter.leaf")]
     Show(ShowArgs),
+    /// List the charter's settings by name, with their values
+    #[command(after_help = "\
+Examples:
+  quorate charter settings
+  quorate charter settings --file prod/charter.leaf -o json")]
+    Settings(edit::SettingsArgs),
+    /// Change settings by name: print a draft to sign, or with --key sign and submit it
+    #[command(after_help = "\
+Examples:
+  quorate charter set grace=90s budget.local.burst=5 > next.charter
+  quorate charter set shop/hold=30s storm=unset --key ana.pem --key ben.pem
+
+`quorate charter settings` lists the names. CLUSTER/NAME sets a value for one cluster, and the
+value `unset` removes an optional one.")]
+    Set(edit::SetArgs),
+    /// Show what a draft changes, and warn if it prevents or delays a recovery
+    #[command(after_help = "\
+Examples:
+  quorate charter diff next.charter
+  quorate charter diff next.charter --previous prod/charter.leaf --playbook own.toml")]
+    Diff(review::DiffArgs),
     /// Print a draft of the next epoch's charter, to edit and sign
     #[command(after_help = "\
 Examples:
   quorate charter next --playbook deploy/playbooks/s35-node-crash.toml > next.charter
   quorate charter next --file prod/charter.leaf --playbook s35.toml --playbook s36.toml")]
     Next(NextArgs),
-    /// Sign a charter offline and print the signed note
+    /// Show what a charter changes, sign it and print the signed note; works offline
     #[command(after_help = "\
 Examples:
   quorate charter sign --key ana.pem next.charter > ana.note
@@ -113,6 +139,8 @@ pub(crate) struct SignArgs {
     /// The key to sign with
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
+    #[command(flatten)]
+    comparison: Comparison,
 }
 
 /// Arguments of `charter amend`.
@@ -127,13 +155,16 @@ pub(crate) struct AmendArgs {
 
 /// Options of the subcommands that submit an amendment.
 #[derive(Debug, Args)]
-struct Submission {
+pub(super) struct Submission {
     #[command(flatten)]
     mutation: Mutation,
     #[command(flatten)]
     expect: Expect,
     #[command(flatten)]
     confirmation: Confirmation,
+    /// A pinned playbook of your own, to check the charter against its time limits
+    #[arg(long = "playbook", value_name = "FILE")]
+    playbooks: Vec<PathBuf>,
 }
 
 /// Runs the subcommand.
@@ -141,7 +172,10 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Show(args) => show(&args, env).await,
         Verb::Next(args) => next(&args, env).await,
-        Verb::Sign(args) => sign(&args, env),
+        Verb::Settings(args) => edit::settings(&args, env).await,
+        Verb::Set(args) => edit::set(&args, env).await,
+        Verb::Diff(args) => review::diff(&args, env).await,
+        Verb::Sign(args) => sign(&args, env).await,
         Verb::Amend(args) => amend(args, env).await,
         Verb::ResetTime(args) => reset_time(args, env).await,
     }
@@ -225,11 +259,8 @@ async fn show(args: &ShowArgs, env: &Env) -> Done {
 
 /// Prints the next epoch's charter for review and signing.
 async fn next(args: &NextArgs, env: &Env) -> Done {
-    let charter = match &args.file {
-        Some(path) => read(path)?.statement,
-        None => in_force(env).await?,
-    };
-    let mut charter = successor(charter, args.upgrade)?;
+    let old = base(args.file.as_deref(), env).await?;
+    let mut charter = successor(&old, args.upgrade)?;
     if args.reset_time {
         set_reset_time(&mut charter)?;
     }
@@ -244,17 +275,16 @@ async fn next(args: &NextArgs, env: &Env) -> Done {
     // Validate the draft before anyone signs it.
     let charter = Charter::parse(&charter.text())
         .map_err(|error| Failure::usage(format!("invalid charter: {error}")))?;
+    if args.upgrade || args.reset_time || !args.playbooks.is_empty() {
+        explain(&old, &charter, env);
+    }
     env.printer.raw(charter.text().as_bytes())?;
     Ok(Exit::Ok)
 }
 
 /// Returns the same charter for the next epoch.
-fn successor(mut charter: Charter, upgrade: bool) -> Result<Charter, Failure> {
-    charter.previous = Some(charter.id());
-    charter.epoch = charter
-        .epoch
-        .next()
-        .ok_or_else(|| Failure::usage("the charter has the highest possible epoch"))?;
+fn successor(charter: &Charter, upgrade: bool) -> Result<Charter, Failure> {
+    let mut charter = amendment::next(charter)?;
     if upgrade {
         charter.set_version(Version::LATEST);
     }
@@ -273,24 +303,32 @@ fn set_reset_time(charter: &mut Charter) -> Result<LogTime, Failure> {
 }
 
 async fn reset_time(args: ResetTimeArgs, env: &Env) -> Done {
-    let mut charter = successor(in_force(env).await?, args.upgrade)?;
+    let mut charter = successor(&base(None, env).await?, args.upgrade)?;
     let now = set_reset_time(&mut charter)?;
-    let mut lines = Vec::new();
-    for key in &args.keys {
-        lines.extend(Signer::open(key)?.sign(charter.clone()).lines);
-    }
     let impact = format!("log time    set back to {}, if it is later", now.utc());
-    submit(&Signed::new(charter, lines), &args.submission, Some(impact), env).await
+    submit(&signed_by(charter, &args.keys)?, &args.submission, Some(impact), env).await
 }
 
-async fn in_force(env: &Env) -> Result<Charter, Failure> {
-    let session = env.session()?;
-    let request =
-        GetCharterRequest { epoch: 0, consistency: session.consistency, view: View::Full.into() };
-    let answer = session.client.get_charter(request).await?;
-    let bytes = answer.charter.unwrap_or_default().note;
-    let signed: Result<Signed<Charter>, _> = Signed::parse(&bytes);
-    signed.map(|signed| signed.statement).map_err(|error| Failure::unverified(chain(&error)))
+/// Prints the changes from `old` to `new`, and their risks, on standard error.
+pub(super) fn explain(old: &Charter, new: &Charter, env: &Env) {
+    review::show(old, new, &[], env);
+}
+
+/// Signs a charter with each of `keys`.
+pub(super) fn signed_by(charter: Charter, keys: &[PathBuf]) -> Result<Signed<Charter>, Failure> {
+    let mut lines = Vec::new();
+    for key in keys {
+        lines.extend(Signer::open(key)?.sign(charter.clone()).lines);
+    }
+    Ok(Signed::new(charter, lines))
+}
+
+/// Returns the charter in `file`, or else the one in force.
+pub(super) async fn base(file: Option<&Path>, env: &Env) -> Result<Charter, Failure> {
+    match file {
+        Some(path) => Ok(read(path)?.statement),
+        None => amendment::current(&env.session()?).await,
+    }
 }
 
 /// Warns of exceeded limits, and of classes that the loss of one operator or member would block.
@@ -303,9 +341,10 @@ fn warn(charter: &Charter, env: &Env) {
     }
 }
 
-fn sign(args: &SignArgs, env: &Env) -> Done {
+async fn sign(args: &SignArgs, env: &Env) -> Done {
     let read = read(&args.charter)?;
     let signer = Signer::open(&args.key)?;
+    args.comparison.explain(&read.statement, env).await?;
     env.printer.say(format!(
         "{} signed charter {} of epoch {}",
         signer.name(),
@@ -342,14 +381,16 @@ async fn amend(args: AmendArgs, env: &Env) -> Done {
     submit(&signed, &args.submission, None, env).await
 }
 
-/// Submits an amendment after a dry run and a confirmation, which also shows `impact`.
-async fn submit(
+/// Submits an amendment after its diff, a dry run and a confirmation, which also shows `impact`.
+pub(super) async fn submit(
     signed: &Signed<Charter>,
     args: &Submission,
     impact: Option<String>,
     env: &Env,
 ) -> Done {
     let session = env.session()?;
+    let comparison = Comparison { previous: None, playbooks: args.playbooks.clone() };
+    let review = comparison.explain(&signed.statement, env).await?;
     let request = |validate_only, request_id: String| AmendCharterRequest {
         note: signed.to_bytes(),
         validate_only,
@@ -358,7 +399,7 @@ async fn submit(
     };
     let assessed = session.client.amend_charter(request(true, String::new())).await?;
     if args.mutation.dry_run {
-        env.printer.print(&assessed)?;
+        env.printer.print(&Reviewed { result: assessed, review })?;
         return Ok(Exit::Ok);
     }
     let ended = assessed.ended_proposals.len();
@@ -377,6 +418,6 @@ async fn submit(
     };
     question.settle(&args.confirmation, None, &env.printer)?;
     let response = session.client.amend_charter(request(false, args.mutation.request_id())).await?;
-    env.printer.print(&response)?;
+    env.printer.print(&Reviewed { result: response, review })?;
     Ok(Exit::Ok)
 }

@@ -27,6 +27,25 @@ pub fn read_for(path: &Path, charter: Option<&Charter>) -> Result<Playbook, Fail
     Ok(Playbook::normalised(&text).filter(is_pinned).unwrap_or(playbook))
 }
 
+/// Returns the playbooks that ship with Quorate.
+pub(crate) fn shipped() -> Vec<Playbook> {
+    macro_rules! texts {
+        ($($file:literal)*) => {
+            [$(include_str!(concat!("../../../../deploy/playbooks/", $file, ".toml"))),*]
+        };
+    }
+    let texts = texts! {
+        "e1-etcd-quorum-lost" "s1-storage-node-failed" "s13-one-node-down"
+        "s14-quorum-lost" "s15-old-member-returns" "s19-vault-diverged"
+        "s21-region-lost" "s25-relay-node-crash" "s26-network-partition"
+        "s27-database-down" "s28-cache-down" "s29-malicious-peer"
+        "s35-node-crash" "s36-database-corruption" "s37-no-peers"
+        "s40-validator-key-compromised" "s41-consensus-stalled" "s43-hot-standby-failover"
+        "s7-replay-from-logs" "view-change"
+    };
+    texts.into_iter().filter_map(|text| Playbook::parse(text).ok()).collect()
+}
+
 /// Converts a refusal to a failure with its location as metadata.
 pub fn refused(path: &Path, why: &PlaybookRefused) -> Failure {
     Failure::local(LocalReason::VerificationFailed, format!("{}: {why}", path.display()))

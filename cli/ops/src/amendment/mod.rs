@@ -1,0 +1,56 @@
+//! Drafts and reviews of charter amendments.
+//!
+//! Start from [`next`], edit the fields or [`set`] named settings, and call [`finish`]. Show a
+//! [`Review`] before the draft is signed.
+
+mod catalog;
+mod review;
+mod risk;
+mod settings;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::quorum::coordinator_threshold;
+use quorate_attest::text::Statement;
+
+pub use review::{Change, Review};
+pub use risk::{Risk, RiskKind, risks};
+pub use settings::{Setting, set, settings};
+
+use crate::failure::{Failure, chain};
+use crate::session::Session;
+
+/// Fetches the charter in force.
+///
+/// # Errors
+/// As [`Session::charter`].
+pub async fn current(session: &Session) -> Result<Charter, Failure> {
+    session.charter().await
+}
+
+/// Returns the same charter for the next epoch.
+///
+/// # Errors
+/// The epoch is the highest possible one.
+pub fn next(charter: &Charter) -> Result<Charter, Failure> {
+    let epoch = charter.epoch.next();
+    let epoch =
+        epoch.ok_or_else(|| Failure::usage("the charter has the highest possible epoch"))?;
+    Ok(Charter { epoch, previous: Some(charter.id()), ..charter.clone() })
+}
+
+/// Returns an edited draft in canonical order, with the cosignature threshold that its
+/// coordinators need.
+///
+/// # Errors
+/// The coordinators would refuse the draft.
+pub fn finish(draft: &Charter) -> Result<Charter, Failure> {
+    let threshold = coordinator_threshold(draft.coordinators(), draft.faults.min(u32::MAX / 2));
+    validated(&Charter { threshold, ..draft.clone() }.text())
+}
+
+fn validated(text: &str) -> Result<Charter, Failure> {
+    let invalid = |why: String| Failure::usage(format!("invalid charter: {why}"));
+    let charter = Charter::parse(text).map_err(|error| invalid(chain(&error)))?;
+    quorate_core::check_numbers(&charter).map_err(|error| invalid(error.to_string()))?;
+    Ok(charter)
+}

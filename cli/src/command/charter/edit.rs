@@ -1,0 +1,99 @@
+//! `quorate charter settings` and `quorate charter set`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use quorate_attest::text::Statement;
+use quorate_ops::amendment::{self, Setting};
+use quorate_ops::failure::Failure;
+use serde::Serialize;
+
+use super::review::{self, Reviewed};
+use super::{Submission, base, signed_by, submit};
+use crate::env::Env;
+use crate::exit::{Done, Exit};
+use crate::output::{Paper, View, items};
+
+/// Arguments of `charter settings`.
+#[derive(Debug, Args)]
+pub(crate) struct SettingsArgs {
+    /// Read the charter, signed or not, from this file instead of the coordinators
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+}
+
+/// Arguments of `charter set`.
+#[derive(Debug, Args)]
+pub(crate) struct SetArgs {
+    /// The settings and their new values, such as `grace=5m`
+    #[arg(value_name = "NAME=VALUE", required = true)]
+    assignments: Vec<String>,
+    /// The charter to amend [default: the current one]
+    #[arg(long, value_name = "FILE")]
+    file: Option<PathBuf>,
+    /// Sign with this operator's key and submit; repeat it for each operator
+    #[arg(long = "key", value_name = "FILE")]
+    keys: Vec<PathBuf>,
+    #[command(flatten)]
+    submission: Submission,
+}
+
+#[derive(Serialize)]
+struct Settings {
+    epoch: String,
+    settings: Vec<Setting>,
+}
+
+impl View for Settings {
+    fn draw(&self, paper: &mut Paper) {
+        let row = |setting: &Setting| {
+            let value = setting.value.as_deref().unwrap_or("unset");
+            [&*setting.name, value, setting.description].map(str::to_owned).to_vec()
+        };
+        paper.table(&["setting", "value", "meaning"], self.settings.iter().map(row).collect());
+    }
+
+    fn items(&self) -> Option<Vec<serde_json::Value>> {
+        items(&self.settings)
+    }
+}
+
+/// An unsigned charter.
+#[derive(Serialize)]
+struct Draft {
+    text: String,
+}
+
+impl View for Draft {
+    fn draw(&self, paper: &mut Paper) {
+        self.text.lines().for_each(|line| paper.line(line));
+    }
+}
+
+pub(super) async fn settings(args: &SettingsArgs, env: &Env) -> Done {
+    let charter = base(args.file.as_deref(), env).await?;
+    let (epoch, settings) = (charter.epoch.to_string(), amendment::settings(&charter));
+    env.printer.print(&Settings { epoch, settings })?;
+    Ok(Exit::Ok)
+}
+
+pub(super) async fn set(args: &SetArgs, env: &Env) -> Done {
+    let old = base(args.file.as_deref(), env).await?;
+    let unchanged = amendment::next(&old)?;
+    let mut draft = unchanged.clone();
+    amendment::set(&mut draft, &args.assignments)?;
+    if draft == unchanged {
+        return Err(Failure::usage("nothing to amend: the charter already has these values"));
+    }
+    if !args.keys.is_empty() {
+        return submit(&signed_by(draft, &args.keys)?, &args.submission, None, env).await;
+    }
+    let playbooks = review::playbooks(&args.submission.playbooks, &draft)?;
+    let review = Some(review::show(&old, &draft, &playbooks, env));
+    env.printer.print(&Reviewed { result: Draft { text: draft.text() }, review })?;
+    env.printer.explain(
+        "This draft is not in force. Save it, have operators run `quorate charter sign`, then run \
+         `quorate charter amend`.",
+    );
+    Ok(Exit::Ok)
+}
