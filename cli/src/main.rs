@@ -19,6 +19,7 @@ mod view;
 use std::process::ExitCode;
 
 use clap::Parser;
+use quorate_ops::signing::catch_refusal;
 
 use crate::command::Cli;
 
@@ -35,7 +36,7 @@ fn main() -> ExitCode {
         Err(error) => return command::refused(error).into(),
     };
     let printer = cli.printer();
-    let done = command::run(cli, printer).map_err(command::with_retry_command);
+    let done = catch_refusal(|| command::run(cli, printer)).map_err(command::with_retry_command);
     let exit = done.as_ref().map_or_else(|failure| failure.kind.into(), |exit| *exit);
     service::finish(move || {
         if let Err(failure) = done {

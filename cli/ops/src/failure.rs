@@ -94,6 +94,8 @@ local_reasons! {
     NotServed = "NOT_SERVED", Error, "the address is not a coordinator's client port";
     PortBusy = "PORT_BUSY", Error, "a port that the demo needs is taken";
     ServerFailed = "SERVER_FAILED", Error, "a server could not start, or a fault stopped it";
+    SshAgentFailed = "SSH_AGENT_FAILED", Error,
+        "ssh-agent is unreachable, lacks the key, or refused to sign";
     VerificationFailed = "VERIFICATION_FAILED", Negative,
         "a note, proof, leaf or log did not verify";
     WaitTimedOut = "WAIT_TIMED_OUT", WaitTimedOut, "the awaited state was not reached in time";

@@ -1,6 +1,7 @@
 //! Files of keys, notes and statements. Reads are bounded, and no file is overwritten.
 
 pub mod playbook;
+pub mod ssh_key;
 
 use std::fs;
 use std::io::Write;
@@ -83,12 +84,23 @@ pub fn read_key(path: &Path) -> Result<(SecretKey, VerifierKey), Failure> {
     let secret = key_file::load(path)?;
     let vkey = read_vkey(&key_file::vkey_path(path))?;
     if secret.public() != *vkey.public() {
-        return Err(Failure::local(
-            LocalReason::FileFailed,
-            format!("{}: the .vkey file beside it belongs to a different key", path.display()),
-        ));
+        return Err(mismatch(path));
     }
     Ok((secret, vkey))
+}
+
+/// Reads the verifier key beside a key file, which holds a secret key or stands for one in
+/// `ssh-agent`.
+///
+/// # Errors
+/// As [`read_key`].
+pub fn read_public(path: &Path) -> Result<VerifierKey, Failure> {
+    ssh_key::read(path)?.map_or_else(|| Ok(read_key(path)?.1), Ok)
+}
+
+fn mismatch(key: &Path) -> Failure {
+    let message = format!("{}: the .vkey file beside it belongs to a different key", key.display());
+    Failure::local(LocalReason::FileFailed, message)
 }
 
 /// Reads a verifier key.

@@ -2,7 +2,9 @@
 //! guard.
 
 pub mod guard;
+mod ssh_agent;
 
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::Charter;
@@ -11,22 +13,33 @@ use quorate_attest::key::{KeyType, NoteSigner};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 
+use self::ssh_agent::AgentKey;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files;
 use crate::session::Context;
 
 /// A note-signing key and its path.
+///
+/// If the key is in `ssh-agent`, a signature can fail after the signer was opened. Signing then
+/// unwinds, so run the operation inside [`catch_refusal`].
 pub struct Signer {
     signer: NoteSigner,
     path: PathBuf,
+    is_in_agent: bool,
 }
 
 impl Signer {
-    /// Loads a key, and its name from the `.vkey` file beside it.
+    /// Loads a key, and its name from the `.vkey` file beside it. A file from
+    /// [`files::ssh_key::import`] selects a key in `ssh-agent`.
     ///
     /// # Errors
-    /// The file is not private or not a key, or it is a cosigning key.
+    /// The file is not private or not a key, it is a cosigning key, or the agent lacks the key.
     pub fn open(path: &Path) -> Result<Self, Failure> {
+        if let Some(vkey) = files::ssh_key::read(path)? {
+            let key = Box::new(AgentKey::open(&vkey)?);
+            let signer = NoteSigner::external(vkey.name().clone(), vkey.public().clone(), key);
+            return Ok(Self { signer, path: path.to_owned(), is_in_agent: true });
+        }
         let (secret, vkey) = files::read_key(path)?;
         if vkey.key_type() != KeyType::Note {
             return Err(Failure::usage(format!(
@@ -35,7 +48,7 @@ impl Signer {
             )));
         }
         let signer = NoteSigner::new(vkey.name().clone(), secret);
-        Ok(Self { signer, path: path.to_owned() })
+        Ok(Self { signer, path: path.to_owned(), is_in_agent: false })
     }
 
     /// Loads the given key, or else `key.pem` of the caller's identity.
@@ -86,6 +99,22 @@ impl Signer {
         lines.extend(own.lines);
         Ok(Signed::new(begun.statement, lines))
     }
+}
+
+/// Runs `operation`, and returns a refusal of `ssh-agent` as its failure.
+///
+/// The signing methods were released without an error result. A refusal therefore unwinds to this
+/// call, so that no statement is written or sent without its signature.
+///
+/// # Errors
+/// The operation's own failure, or the refusal.
+pub fn catch_refusal<T>(operation: impl FnOnce() -> Result<T, Failure>) -> Result<T, Failure> {
+    catch_unwind(AssertUnwindSafe(operation)).unwrap_or_else(|payload| {
+        match payload.downcast::<Failure>() {
+            Ok(refusal) => Err(*refusal),
+            Err(panic) => resume_unwind(panic),
+        }
+    })
 }
 
 /// Generates a nonce.

@@ -22,6 +22,11 @@ Examples:
   quorate key generate --name example.org/prod/operator/ana --out ana.pem
   quorate key generate --name example.org/prod/coordinator/4 --purpose cosign --out cosign.pem")]
     Generate(GenerateArgs),
+    /// Use an Ed25519 key in ssh-agent as an operator's key: FILE and FILE.vkey hold no secret
+    #[command(after_help = "\
+Examples:
+  quorate key import ~/.ssh/quorate.pub --name example.org/prod/operator/ana --out ana.pem")]
+    Import(ImportArgs),
     /// Show a public key
     #[command(after_help = "\
 Examples:
@@ -60,6 +65,19 @@ pub(crate) struct GenerateArgs {
     /// Type of signature
     #[arg(long, value_enum, default_value = "note", value_name = "PURPOSE")]
     purpose: Purpose,
+}
+
+/// Arguments of `key import`.
+#[derive(Debug, Args)]
+pub(crate) struct ImportArgs {
+    /// The OpenSSH public key; `-` is standard input
+    public_key: PathBuf,
+    /// The key's name: NETWORK/operator/ID
+    #[arg(long, value_name = "NAME")]
+    name: KeyName,
+    /// The file to create, which takes the place of a secret key; never overwritten
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
 }
 
 /// Arguments of `key show`.
@@ -115,6 +133,7 @@ impl View for KeyView {
 pub(crate) fn run(verb: Verb, env: &Env) -> Done {
     match verb {
         Verb::Generate(args) => generate(&args, env),
+        Verb::Import(args) => import(args, env),
         Verb::Show(args) => show(&args, env),
     }
 }
@@ -129,11 +148,18 @@ fn generate(args: &GenerateArgs, env: &Env) -> Done {
     Ok(Exit::Ok)
 }
 
+fn import(args: ImportArgs, env: &Env) -> Done {
+    let key = files::ssh_key::import(&args.public_key, args.name, &args.out)?;
+    env.printer.print(&KeyView::of(&key, Some(&args.out)))?;
+    env.printer.explain("Put it into the charter with `quorate key rotate`.");
+    Ok(Exit::Ok)
+}
+
 fn show(args: &ShowArgs, env: &Env) -> Done {
     let key = if args.file.extension().is_some_and(|ending| ending == "vkey") {
         files::read_vkey(&args.file)?
     } else {
-        files::read_key(&args.file)?.1
+        files::read_public(&args.file)?
     };
     env.printer.print(&KeyView::of(&key, None))?;
     Ok(Exit::Ok)

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_node::config::Config;
 use quorate_node::vote::{GUARD_DIR, Guard, GuardError};
-use quorate_proto::file;
+use quorate_proto::{file, key_file};
 
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files::AGENT_CONFIG;
@@ -13,7 +13,8 @@ use crate::signing::Signer;
 /// Returns the guard of `signer`, checked to be complete and writable, and any warnings.
 ///
 /// An agent's key shares that agent's guard. Any other key's guard is in the directory that
-/// [`GUARD_DIR`] names, if it is set. A file beside the key always counts too.
+/// [`GUARD_DIR`] names, if it is set, or for a key in `ssh-agent` in the user's state directory.
+/// A file beside the key always counts too.
 ///
 /// # Errors
 /// The guard cannot be used, or a configuration that may own the key cannot be read.
@@ -24,11 +25,29 @@ pub fn of(signer: &Signer) -> Result<(Guard, Vec<String>), Failure> {
         Err(_) if named.is_some() => named,
         found => found?.or(named),
     };
+    let directory = match directory {
+        None if signer.is_in_agent => Some(state_directory()?),
+        found => found,
+    };
     if let Some(directory) = directory {
         guard = guard.in_directory(&directory, signer.inner().vkey());
     }
     let warnings = guard.check()?;
     Ok((guard, warnings))
+}
+
+/// Returns `$XDG_STATE_HOME/quorate`. The file of a key in `ssh-agent` is public and easily made
+/// again elsewhere, so a guard beside it would not be enough.
+fn state_directory() -> Result<PathBuf, Failure> {
+    let absolute = |name| std::env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
+    let state = absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")));
+    let help = format!("set {GUARD_DIR} to a directory that you keep");
+    let Some(directory) = state.map(|state| state.join("quorate")) else {
+        let message = "cannot find the vote guard of a key in ssh-agent: HOME is not set";
+        return Err(Failure::local(LocalReason::FileFailed, message).help(help));
+    };
+    key_file::create_directory(&directory).map_err(|error| Failure::from(error).help(help))?;
+    Ok(directory)
 }
 
 /// Returns the data directory of the agent on this host that has the name of `signer`.

@@ -1,20 +1,39 @@
 //! Signers, one per purpose. Each signs only typed statements.
 
-use super::{KeyType, SecretKey, VerifierKey};
+use super::{ExternalKey, KeyType, PublicKey, SecretKey, StatementText, VerifierKey};
 use crate::id::{KeyName, Origin};
 
 /// A signer of statements for a validator or agent (type 0x01).
 pub struct NoteSigner {
     vkey: VerifierKey,
-    pub(crate) secret: SecretKey,
+    key: Box<dyn ExternalKey>,
+}
+
+/// A key in this process. It is private, so that a [`SecretKey`] signs only through a signer.
+struct LocalKey(SecretKey);
+
+impl ExternalKey for LocalKey {
+    fn sign(&self, text: StatementText<'_>) -> [u8; 64] {
+        self.0.sign_bytes(text.as_bytes())
+    }
 }
 
 impl NoteSigner {
     /// Creates a signer with this key name.
     #[must_use]
     pub fn new(name: KeyName, secret: SecretKey) -> Self {
-        let vkey = VerifierKey::new(name, KeyType::Note, secret.public());
-        Self { vkey, secret }
+        Self::external(name, secret.public(), Box::new(LocalKey(secret)))
+    }
+
+    /// Creates a signer whose private key, the other half of `public`, is held elsewhere.
+    #[must_use]
+    pub fn external(name: KeyName, public: PublicKey, key: Box<dyn ExternalKey>) -> Self {
+        Self { vkey: VerifierKey::new(name, KeyType::Note, public), key }
+    }
+
+    /// Returns the signature over the text of a statement.
+    pub(crate) fn signature(&self, text: &str) -> [u8; 64] {
+        self.key.sign(StatementText(text))
     }
 
     /// Returns the key that verifies its lines.

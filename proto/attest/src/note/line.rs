@@ -86,7 +86,7 @@ impl NoteSigner {
         SignatureLine {
             name: self.vkey().name().as_str().to_owned(),
             key_id: self.vkey().id(),
-            payload: self.secret.sign_bytes(text.as_bytes()).to_vec(),
+            payload: self.signature(text).to_vec(),
         }
     }
 }

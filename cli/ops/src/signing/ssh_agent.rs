@@ -1,0 +1,117 @@
+//! An operator's key in `ssh-agent`, used through the SSH agent protocol.
+
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::net::UnixStream;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quorate_attest::key::{ExternalKey, StatementText, VerifierKey};
+
+use crate::failure::{Failure, LocalReason};
+use crate::files::ssh_key;
+
+/// The environment variable that names the agent's socket.
+const SOCKET: &str = "SSH_AUTH_SOCK";
+/// The largest message that OpenSSH's agent accepts or sends.
+const MESSAGE_BYTES_MAX: usize = 256 * 1024;
+/// The time for one answer. The agent may ask its user for confirmation.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+const REQUEST_IDENTITIES: u8 = 11;
+const IDENTITIES_ANSWER: u8 = 12;
+const SIGN_REQUEST: u8 = 13;
+const SIGN_RESPONSE: u8 = 14;
+
+/// A key that the agent held when it was opened.
+pub(super) struct AgentKey {
+    socket: PathBuf,
+    key: VerifierKey,
+}
+
+impl AgentKey {
+    /// Checks that the agent holds `key`, so that a command fails before it prompts or records.
+    pub(super) fn open(key: &VerifierKey) -> Result<Self, Failure> {
+        let socket =
+            std::env::var_os(SOCKET).filter(|value| !value.is_empty()).ok_or_else(|| {
+                failed(key, &format!("{SOCKET} is not set")).help(
+                    "start an agent with `eval \"$(ssh-agent)\"`, and add the key with `ssh-add`",
+                )
+            })?;
+        let agent = Self { socket: socket.into(), key: key.clone() };
+        let listed = agent.call(&[REQUEST_IDENTITIES])?;
+        let blob = ssh_key::blob(key.public());
+        let is_held = listed.first() == Some(&IDENTITIES_ANSWER)
+            && listed.windows(blob.len()).any(|window| window == blob);
+        if is_held {
+            return Ok(agent);
+        }
+        Err(failed(key, "the agent does not hold this key, or is locked")
+            .help("add the key with `ssh-add FILE`, or unlock the agent with `ssh-add -X`"))
+    }
+
+    /// Returns the agent's signature, after verifying it.
+    fn signature(&self, text: &[u8]) -> Result<[u8; 64], Failure> {
+        let (blob, no_flags) = (ssh_key::blob(self.key.public()), [0; 4]);
+        let request = [&[SIGN_REQUEST][..], &framed(&blob), &framed(text), &no_flags].concat();
+        if request.len() > MESSAGE_BYTES_MAX {
+            let why = format!(
+                "the statement has {} bytes, and the agent takes at most {MESSAGE_BYTES_MAX}",
+                text.len()
+            );
+            return Err(failed(&self.key, &why).help("have operators with key files sign it"));
+        }
+        let answer = self.call(&request)?;
+        if answer.first() != Some(&SIGN_RESPONSE) {
+            return Err(failed(&self.key, "the agent refused").help(
+                "run the command again and confirm the agent's prompt; `ssh-add -l` lists its keys",
+            ));
+        }
+        // The signature's 64 bytes end the answer (RFC 8709, section 6).
+        let signature = answer.last_chunk().filter(|it| self.key.public().has_signed(text, it));
+        signature.copied().ok_or_else(|| {
+            failed(&self.key, "the agent's signature does not verify")
+                .help("use an agent that makes plain Ed25519 signatures, such as OpenSSH's")
+        })
+    }
+
+    fn call(&self, request: &[u8]) -> Result<Vec<u8>, Failure> {
+        self.exchange(request).map_err(|error| {
+            failed(&self.key, &format!("no answer from {}: {error}", self.socket.display()))
+                .help(format!("check {SOCKET} with `ssh-add -l`"))
+        })
+    }
+
+    fn exchange(&self, request: &[u8]) -> io::Result<Vec<u8>> {
+        let mut stream = UnixStream::connect(&self.socket)?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
+        stream.write_all(&framed(request))?;
+        let mut length = [0; 4];
+        stream.read_exact(&mut length)?;
+        let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
+        if length > MESSAGE_BYTES_MAX {
+            return Err(io::Error::other("the answer is too long for an SSH agent"));
+        }
+        let mut answer = vec![0; length];
+        stream.read_exact(&mut answer)?;
+        Ok(answer)
+    }
+}
+
+impl ExternalKey for AgentKey {
+    /// Unwinds with the [`Failure`] if the agent does not sign. See [`super::catch_refusal`].
+    fn sign(&self, text: StatementText<'_>) -> [u8; 64] {
+        self.signature(text.as_bytes())
+            .unwrap_or_else(|failure| std::panic::resume_unwind(Box::new(failure)))
+    }
+}
+
+/// Prefixes `bytes` with their length. The caller limits it.
+fn framed(bytes: &[u8]) -> Vec<u8> {
+    [&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes()[..], bytes].concat()
+}
+
+fn failed(key: &VerifierKey, why: &str) -> Failure {
+    let message = format!("cannot sign as {} with ssh-agent: {why}", key.name());
+    Failure::local(LocalReason::SshAgentFailed, message)
+}
