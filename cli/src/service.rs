@@ -221,7 +221,7 @@ pub(crate) fn coordinator(config: &Path, format: Option<LogFormat>, purpose: Pur
             let result = load_coordinator(config).and_then(|(new, settings)| {
                 Ok((settings, running.renew_certificate(&new.tls).map_err(|e| not_reloaded(&e))?))
             });
-            in_use.reloaded("tls.certificate, tls.key", result);
+            in_use.reloaded("tls.certificate, tls.key, tls.ca", result);
         };
         tokio::select! {
             signal = reload_until_stopped(&mut hangup, reload) => {
@@ -257,7 +257,7 @@ pub(crate) fn agent(config: &Path, format: Option<LogFormat>, purpose: Purpose) 
             let result = load_agent(config).and_then(|(new, settings)| {
                 Ok((settings, reloader.reload(&new).map_err(|error| not_reloaded(&error))?))
             });
-            in_use.reloaded("tls.certificate, tls.key, playbooks", result);
+            in_use.reloaded("tls.certificate, tls.key, tls.ca, playbooks", result);
         };
         let ended = running.ended();
         tokio::pin!(ended);

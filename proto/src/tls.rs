@@ -1,10 +1,12 @@
-//! Mutual TLS: TLS 1.3 with ring, and one authority per deployment.
+//! Mutual TLS: TLS 1.3 with ring, and the authorities that a deployment trusts.
 //!
 //! webpki compares only DNS names, so a coordinator's certificate carries
 //! `<id>.coordinator.quorate.internal`. Its only purpose is to fail the handshake with the wrong
 //! coordinator. A caller's identity comes from its URI name ([`crate::identity`]).
 
+pub(crate) mod info;
 mod renewal;
+mod trust;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,12 +14,14 @@ use std::sync::Arc;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
-use rustls::server::WebPkiClientVerifier;
+use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 
+pub use self::info::CertificateInfo;
 pub use self::renewal::{CertificateRefused, Renewal};
+use self::trust::Verifier;
 use crate::file;
 use crate::identity::{Identity, IdentityError};
 use crate::key_file::{self, KeyFileError};
@@ -89,9 +93,7 @@ impl TlsMaterial {
     /// # Errors
     /// A file is missing, unreadable or open to others, or the certificate names no identity.
     pub fn load(certificate: &Path, key: &Path, authority: &Path) -> Result<Self, TlsError> {
-        let secret = key_file::read_pem(key)?;
-        let key = PrivateKeyDer::from_pem_slice(secret.as_bytes())
-            .map_err(|_| TlsError::NoKey { path: key.to_owned() })?;
+        let key = private_key(key)?;
         Self::new(certificates(certificate)?, key, &certificates(authority)?)
     }
 
@@ -124,20 +126,13 @@ impl TlsMaterial {
     /// # Errors
     /// The certificate, key and authority do not match.
     pub fn server_config(&self, auth: ClientAuth) -> Result<Arc<ServerConfig>, TlsError> {
-        let provider = provider();
-        let verifier = WebPkiClientVerifier::builder_with_provider(
-            Arc::clone(&self.roots),
-            Arc::clone(&provider),
-        );
-        let verifier = match auth {
-            ClientAuth::Required => verifier,
-            ClientAuth::Optional => verifier.allow_unauthenticated(),
-        }
-        .build()?;
-        let mut config = ServerConfig::builder_with_provider(provider)
+        let resolver = self.resolver()?;
+        let is_mandatory = auth == ClientAuth::Required;
+        let verifier = Verifier { resolver: Arc::clone(&resolver), is_mandatory };
+        let mut config = ServerConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])?
-            .with_client_cert_verifier(verifier)
-            .with_cert_resolver(self.resolver()?);
+            .with_client_cert_verifier(Arc::new(verifier))
+            .with_cert_resolver(resolver);
         config.alpn_protocols = vec![ALPN_H2.to_vec(), ALPN_HTTP1.to_vec()];
         // A resumed session would skip the check of a certificate that has expired since.
         config.send_tls13_tickets = 0;
@@ -149,10 +144,13 @@ impl TlsMaterial {
     /// # Errors
     /// The certificate, key and authority do not match.
     pub fn client_config(&self) -> Result<Arc<ClientConfig>, TlsError> {
+        let resolver = self.resolver()?;
+        let verifier = Verifier { resolver: Arc::clone(&resolver), is_mandatory: true };
         let mut config = ClientConfig::builder_with_provider(provider())
             .with_protocol_versions(&[&TLS13])?
-            .with_root_certificates(Arc::clone(&self.roots))
-            .with_client_cert_resolver(self.resolver()?);
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(verifier))
+            .with_client_cert_resolver(resolver);
         config.alpn_protocols = vec![ALPN_H2.to_vec()];
         Ok(Arc::new(config))
     }
@@ -184,14 +182,43 @@ fn without_content(error: pem::Error) -> pem::Error {
     pem::Error::Io(std::io::Error::new(std::io::ErrorKind::InvalidData, why))
 }
 
+/// Reads a private key from a PEM file that is private to this user.
+///
+/// # Errors
+/// The file is missing, open to others, or holds no unencrypted key.
+pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
+    PrivateKeyDer::from_pem_slice(key_file::read_pem(path)?.as_bytes())
+        .map_err(|_| TlsError::NoKey { path: path.to_owned() })
+}
+
+/// Returns whether `certificate` certifies `key`.
+#[must_use]
+pub fn certifies(certificate: &CertificateDer<'static>, key: &PrivateKeyDer<'static>) -> bool {
+    CertifiedKey::from_der(vec![certificate.clone()], key.clone_key(), &provider()).is_ok()
+}
+
 /// Reads every certificate of a PEM file.
 ///
 /// # Errors
 /// The file is unreadable or too large, or holds no certificate.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
-    let all: Vec<_> = file::read(path, file::PEM_BYTES_MAX)
-        .map_err(pem::Error::Io)
-        .and_then(|pem| CertificateDer::pem_slice_iter(file::tidy_pem(&pem).as_bytes()).collect())
+    let pem = file::read(path, file::PEM_BYTES_MAX).map_err(|source| TlsError::Certificates {
+        path: path.to_owned(),
+        source: pem::Error::Io(source),
+    })?;
+    parse_certificates(&pem, path)
+}
+
+/// Parses every certificate of a PEM text. Errors name `path` as its source.
+///
+/// # Errors
+/// A section is malformed, or there is no certificate.
+pub fn parse_certificates(
+    pem: &[u8],
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+    let all = CertificateDer::pem_slice_iter(file::tidy_pem(pem).as_bytes())
+        .collect::<Result<Vec<_>, _>>()
         .map_err(without_content)
         .map_err(|source| TlsError::Certificates { path: path.to_owned(), source })?;
     if all.is_empty() { Err(TlsError::NoCertificate { path: path.to_owned() }) } else { Ok(all) }

@@ -38,7 +38,7 @@ Examples:
   quorate agent run --config /etc/quorate/agent/agent.toml --log-format json
   quorate agent run --config prod/agent-n4/agent.toml --check
 
-SIGHUP reloads log_level, the TLS certificate and the playbooks. Other settings need a restart.
+SIGHUP reloads log_level, the TLS files and the playbooks. Other settings need a restart.
 QUORATE_LOG overrides log_level, for example QUORATE_LOG=debug.")]
     Run(RunArgs),
     /// List the charter's agents and when each last reported

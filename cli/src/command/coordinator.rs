@@ -19,7 +19,7 @@ Examples:
   quorate coordinator run --config /etc/quorate/coordinator/coordinator.toml --log-format json
   quorate coordinator run --config prod/coordinator-1/coordinator.toml --check
 
-SIGHUP reloads log_level and the TLS certificate. Other settings need a restart.
+SIGHUP reloads log_level and the TLS files. Other settings need a restart.
 QUORATE_LOG overrides log_level, for example QUORATE_LOG=debug.")]
     Run(RunArgs),
 }

@@ -9,7 +9,7 @@ use tracing_subscriber::EnvFilter;
 
 use super::logging::{LEVEL_VARIABLE, Log, parse_level};
 
-/// The keys whose change needs no restart by itself. The authority is compared by its content.
+/// The keys whose change needs no restart by itself.
 const RELOADED: [&str; 6] =
     ["log_level", "playbooks", "include", "tls.certificate", "tls.key", "tls.ca"];
 
@@ -45,10 +45,10 @@ pub(super) struct InUse {
 impl InUse {
     /// Completes a reload and logs its result. Values are never logged: one may be a secret.
     ///
-    /// `files` names what the daemon has reloaded. `result` holds the new settings, and whether the
-    /// TLS authority has changed.
+    /// `files` names what the daemon has reloaded. `result` holds the new settings, and whether a
+    /// TLS authority was removed.
     pub(super) fn reloaded(&self, files: &str, result: Result<(Settings, bool), Failure>) {
-        let (new, authority_changed) = match result {
+        let (new, authority_removed) = match result {
             Ok(reloaded) => reloaded,
             Err(failure) => {
                 let why = &failure.without_keys().message;
@@ -59,7 +59,6 @@ impl InUse {
         differences("", &self.document, &new.document, &mut changed);
         let level_changed = changed.contains("log_level");
         changed.retain(|key| !RELOADED.contains(&key.as_str()));
-        changed.extend(authority_changed.then(|| "tls.ca".to_owned()));
         if self.log.set_level(new.level) {
             tracing::info!(reloaded = %format!("log_level, {files}"), "configuration reloaded");
         } else {
@@ -67,6 +66,12 @@ impl InUse {
             if level_changed {
                 tracing::warn!("log_level has changed, but {LEVEL_VARIABLE} overrides it");
             }
+        }
+        if authority_removed {
+            tracing::warn!(
+                "an authority was removed from tls.ca; open connections stay open, so restart \
+                 this daemon if that authority's key was stolen"
+            );
         }
         if !changed.is_empty() {
             let settings = Vec::from_iter(changed).join(", ");

@@ -1,13 +1,18 @@
 //! Validation of a coordinator's files without starting it, and renewal of its TLS certificate.
 
-use std::path::PathBuf;
+use std::{path::PathBuf, time::Duration};
 
 use metrics::gauge;
-use quorate_proto::{file, key_file, tls::CertificateRefused};
+use quorate_proto::{
+    blocking, file, key_file,
+    tls::{CertificateRefused, TlsMaterial},
+};
 use quorate_store::StoreFile;
 
 use super::{Coordinator, Running, StartError, files::Files, io_error};
 use crate::runtime::config::{Config, TlsFiles};
+
+const REREAD_EVERY: Duration = Duration::from_secs(1);
 
 /// The reason why [`Coordinator::check`] fails.
 #[derive(Debug, thiserror::Error)]
@@ -58,17 +63,35 @@ impl Coordinator {
 impl Running {
     /// Presents the certificate in `files` from the next handshake on. This call blocks.
     ///
-    /// Returns whether the authority file has changed, which takes effect only after a restart.
+    /// Returns whether an authority was removed, which does not close open connections.
     ///
     /// # Errors
     /// Peers would refuse the certificate. The old one stays in use.
     pub fn renew_certificate(&self, files: &TlsFiles) -> Result<bool, CertificateRefused> {
-        let renewal = self.tls.renewal(&files.certificate, &files.key, &files.ca)?;
-        let authority_changed = renewal.authority_changed();
-        renewal.apply();
-        if let Some(not_after) = crate::api::grpc::tls_not_after(&files.certificate) {
-            gauge!("quorate_tls_certificate_not_after_timestamp_seconds").set(not_after);
+        renew(&self.tls, files)
+    }
+}
+
+fn renew(tls: &TlsMaterial, files: &TlsFiles) -> Result<bool, CertificateRefused> {
+    let renewal = tls.renewal(&files.certificate, &files.key, &files.ca)?;
+    let authority_removed = renewal.authority_removed();
+    renewal.apply();
+    if let Some(not_after) = crate::api::grpc::tls_not_after(&files.certificate) {
+        gauge!("quorate_tls_certificate_not_after_timestamp_seconds").set(not_after);
+    }
+    Ok(authority_removed)
+}
+
+/// Rereads the files of a coordinator that started with a refused certificate, until they are valid.
+/// It cannot reach its peers, and so never gets far enough to handle SIGHUP.
+pub(super) async fn renew_while_refused(tls: TlsMaterial, files: TlsFiles) {
+    let Err(why) = tls.verify() else { return };
+    tracing::error!(%why, "waiting for a valid TLS certificate");
+    loop {
+        tokio::time::sleep(REREAD_EVERY).await;
+        let (tls, files) = (tls.clone(), files.clone());
+        if matches!(blocking::run(move || renew(&tls, &files).is_ok()).await, Ok(true)) {
+            return tracing::info!("the TLS certificate is valid now");
         }
-        Ok(authority_changed)
     }
 }

@@ -230,6 +230,8 @@ pub(crate) fn io_error(what: String, source: io::Error) -> StartError {
 impl Assembled {
     /// Checks for a disk rollback, then runs Raft.
     async fn begin(self) -> Result<Running, StartError> {
+        let renewing = check::renew_while_refused(self.files.tls.clone(), self.config.tls.clone());
+        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(renewing));
         let Replica { handle, own, sign_once, .. } = &self.replica;
         let asked = rollback::ask_newest(handle, sign_once.key(), *own).await;
         if let Err(rolled_back) = asked {

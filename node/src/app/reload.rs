@@ -82,17 +82,17 @@ pub struct Reloader {
 impl Reloader {
     /// Reads the certificate and the playbooks that `config` names. This call blocks.
     ///
-    /// Returns whether the authority file has changed, which takes effect only after a restart.
+    /// Returns whether an authority was removed, which does not close open connections.
     ///
     /// # Errors
     /// A file is refused. Nothing has changed.
     pub fn reload(&self, config: &Config) -> Result<bool, CheckError> {
         let renewal = self.tls.renewal(&config.tls.certificate, &config.tls.key, &config.tls.ca)?;
         let playbooks = shelf(config.playbooks.as_deref(), self.system.as_ref(), &self.adapters)?;
-        let authority_changed = renewal.authority_changed();
+        let authority_removed = renewal.authority_removed();
         renewal.apply();
         self.playbooks.send_replace(playbooks);
-        Ok(authority_changed)
+        Ok(authority_removed)
     }
 }
 

@@ -1,23 +1,35 @@
-//! Replacement of a running daemon's certificate and key.
+//! Replacement of a running daemon's certificate, key and trusted authorities.
 //!
-//! The trusted authorities are never replaced: open connections would outlive the removal of one.
+//! A replacement applies to later handshakes. Open connections stay open.
 
 #![expect(clippy::disallowed_types, reason = "rustls asks for the certificate synchronously")]
 
 use std::path::Path;
 use std::sync::{Arc, PoisonError, RwLock};
+use std::time::SystemTime;
 
-use rustls::SignatureScheme;
-use rustls::client::ResolvesClientCert;
+use rustls::client::danger::ServerCertVerifier as _;
+use rustls::client::{ResolvesClientCert, WebPkiServerVerifier};
 use rustls::pki_types::UnixTime;
+use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
+use rustls::{RootCertStore, SignatureScheme};
 use thiserror::Error;
 
-use super::{TlsError, TlsMaterial, provider};
+use super::{TlsError, TlsMaterial, coordinator_server_name, provider};
 
-/// The certificate that has replaced the first one, if any. Clones of a [`TlsMaterial`] share it.
-pub(super) type Renewed = Arc<RwLock<Option<Arc<CertifiedKey>>>>;
+/// The credentials that have replaced the first ones, if any. Clones of a [`TlsMaterial`] share them.
+pub(super) type Renewed = Arc<RwLock<Option<Arc<Credentials>>>>;
+
+/// A certificate with its key, and webpki's verifiers for the trusted authorities.
+#[derive(Debug)]
+pub(super) struct Credentials {
+    key: Arc<CertifiedKey>,
+    roots: Arc<RootCertStore>,
+    pub(super) clients: Arc<dyn ClientCertVerifier>,
+    pub(super) servers: Arc<WebPkiServerVerifier>,
+}
 
 /// The reason why peers would refuse a certificate.
 #[derive(Debug, Error)]
@@ -30,7 +42,7 @@ pub enum CertificateRefused {
     /// The certificate has expired, is not valid yet, or comes from another authority.
     #[error(
         "peers would refuse tls.certificate: {0}; check its dates and this host's clock, and that \
-         tls.ca signed it. A running daemon trusts the tls.ca that it started with"
+         tls.ca signed it. `quorate tls renew` replaces it"
     )]
     Untrusted(rustls::Error),
     /// The certificate names another identity than the running daemon's.
@@ -38,35 +50,56 @@ pub enum CertificateRefused {
     OtherIdentity { found: String, expected: String },
 }
 
-/// A checked certificate and key that are not in use yet.
+/// A checked certificate, key and set of authorities that are not in use yet.
 #[derive(Debug)]
 #[must_use]
 pub struct Renewal {
-    key: Arc<CertifiedKey>,
+    credentials: Arc<Credentials>,
     target: Renewed,
-    authority_changed: bool,
+    authority_removed: bool,
 }
 
 impl Renewal {
-    /// Returns whether the authority file differs from the one in use, which needs a restart.
+    /// Returns whether an authority that is trusted now is missing from the new ones.
     #[must_use]
-    pub const fn authority_changed(&self) -> bool {
-        self.authority_changed
+    pub const fn authority_removed(&self) -> bool {
+        self.authority_removed
     }
 
-    /// Presents the new certificate in every later handshake. Open connections are kept.
+    /// Uses the new files in every later handshake. Open connections are kept.
     pub fn apply(self) {
-        *self.target.write().unwrap_or_else(PoisonError::into_inner) = Some(self.key);
+        *self.target.write().unwrap_or_else(PoisonError::into_inner) = Some(self.credentials);
     }
 }
 
 impl TlsMaterial {
-    /// Checks that the key fits the certificate, and that the authority accepts it now.
+    /// Checks that the key fits the certificate, and that the authorities accept it now.
     ///
     /// # Errors
     /// [`CertificateRefused`].
     pub fn verify(&self) -> Result<(), CertificateRefused> {
-        self.accept(self).map(drop)
+        self.verify_at(SystemTime::now())
+    }
+
+    /// Checks as [`Self::verify`] does, at another time.
+    ///
+    /// # Errors
+    /// [`CertificateRefused`].
+    pub fn verify_at(&self, time: SystemTime) -> Result<(), CertificateRefused> {
+        let since = time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        let now = UnixTime::since_unix_epoch(since);
+        let Credentials { key, clients, servers, .. } = self.credentials()?;
+        let own = key.end_entity_cert().map_err(TlsError::from)?;
+        let intermediates = key.cert.get(1..).unwrap_or_default();
+        clients
+            .verify_client_cert(own, intermediates, now)
+            .map_err(CertificateRefused::Untrusted)?;
+        if let Some(name) = self.identity.node_id().map(coordinator_server_name) {
+            servers
+                .verify_server_cert(own, intermediates, &name, &[], now)
+                .map_err(CertificateRefused::Untrusted)?;
+        }
+        Ok(())
     }
 
     /// Reads the three files again and checks that they can replace the ones in use.
@@ -84,44 +117,41 @@ impl TlsMaterial {
             let (found, expected) = (new.identity.to_string(), self.identity.to_string());
             return Err(CertificateRefused::OtherIdentity { found, expected });
         }
+        new.verify()?;
+        let in_use = self.resolver()?.newest();
         Ok(Renewal {
-            key: self.accept(&new)?,
+            credentials: Arc::new(new.credentials()?),
             target: Arc::clone(&self.renewed),
-            authority_changed: new.roots.roots != self.roots.roots,
+            authority_removed: in_use.roots.roots.iter().any(|it| !new.roots.roots.contains(it)),
         })
     }
 
-    /// Verifies the certificate of `other` against this material's authority.
-    fn accept(&self, other: &Self) -> Result<Arc<CertifiedKey>, CertificateRefused> {
-        let key = other.certified_key()?;
-        let roots = Arc::clone(&self.roots);
-        let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider());
-        let verifier = verifier.build().map_err(TlsError::from)?;
-        let own = key.end_entity_cert().map_err(TlsError::from)?;
-        verifier
-            .verify_client_cert(own, key.cert.get(1..).unwrap_or_default(), UnixTime::now())
-            .map_err(CertificateRefused::Untrusted)?;
-        Ok(key)
-    }
-
-    fn certified_key(&self) -> Result<Arc<CertifiedKey>, TlsError> {
-        Ok(Arc::new(CertifiedKey::from_der(self.chain.clone(), self.key.clone_key(), &provider())?))
+    fn credentials(&self) -> Result<Credentials, TlsError> {
+        let key = CertifiedKey::from_der(self.chain.clone(), self.key.clone_key(), &provider())?;
+        let roots = || Arc::clone(&self.roots);
+        Ok(Credentials {
+            key: Arc::new(key),
+            roots: roots(),
+            clients: WebPkiClientVerifier::builder_with_provider(roots(), provider()).build()?,
+            servers: WebPkiServerVerifier::builder_with_provider(roots(), provider()).build()?,
+        })
     }
 
     pub(super) fn resolver(&self) -> Result<Arc<Resolver>, TlsError> {
-        Ok(Arc::new(Resolver { first: self.certified_key()?, renewed: Arc::clone(&self.renewed) }))
+        let first = Arc::new(self.credentials()?);
+        Ok(Arc::new(Resolver { first, renewed: Arc::clone(&self.renewed) }))
     }
 }
 
-/// The source of the newest certificate for each handshake.
+/// The source of the newest credentials for each handshake.
 #[derive(Debug)]
 pub(super) struct Resolver {
-    first: Arc<CertifiedKey>,
+    first: Arc<Credentials>,
     renewed: Renewed,
 }
 
 impl Resolver {
-    fn newest(&self) -> Arc<CertifiedKey> {
+    pub(super) fn newest(&self) -> Arc<Credentials> {
         let renewed = self.renewed.read().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(renewed.as_ref().unwrap_or(&self.first))
     }
@@ -129,13 +159,13 @@ impl Resolver {
 
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(self.newest())
+        Some(Arc::clone(&self.newest().key))
     }
 }
 
 impl ResolvesClientCert for Resolver {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        Some(self.newest())
+        Some(Arc::clone(&self.newest().key))
     }
 
     fn has_certs(&self) -> bool {
