@@ -1,6 +1,8 @@
-//! The certificate authority that `init`, the demo and the tests create for a deployment.
+//! The certificate authority that `init` and `tls create-authority` create for a deployment.
 //!
 //! A deployment may use any other authority whose certificates carry the same names.
+
+mod request;
 
 use std::time::{Duration, SystemTime};
 
@@ -15,8 +17,9 @@ use thiserror::Error;
 use x509_parser::prelude::{FromDer, X509Certificate};
 use zeroize::Zeroizing;
 
+pub use self::request::{Request, RequestError, generate_key};
 use crate::identity::Identity;
-use crate::tls::{TlsError, TlsMaterial, coordinator_dns_name};
+use crate::tls::{TlsError, TlsMaterial};
 
 /// The clock skew tolerated when a new certificate is first used.
 const BACKDATED: Duration = Duration::from_secs(3_600);
@@ -46,6 +49,7 @@ pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
     certificate: CertificateDer<'static>,
     certificate_pem: String,
+    network: String,
 }
 
 /// A certificate with its key.
@@ -69,6 +73,7 @@ impl Authority {
             certificate_pem: certificate.pem(),
             certificate: certificate.into(),
             issuer: Issuer::new(params, key),
+            network: network.to_string(),
         })
     }
 
@@ -91,14 +96,19 @@ impl Authority {
             let name = subject.and_then(|name| name.as_str().ok());
             name.ok_or(AuthorityError::NotAnAuthority)?.to_owned()
         };
-        if !name.starts_with(COMMON_NAME) {
-            return Err(AuthorityError::NotAnAuthority);
-        }
+        let network = name.strip_prefix(COMMON_NAME).ok_or(AuthorityError::NotAnAuthority)?;
         Ok(Self {
             issuer: Issuer::new(authority_params(&name), key),
             certificate: der,
             certificate_pem: certificate.to_owned(),
+            network: network.to_owned(),
         })
+    }
+
+    /// Returns the name of the network for which it was created.
+    #[must_use]
+    pub fn network(&self) -> &str {
+        &self.network
     }
 
     /// Returns the authority's certificate in PEM, the content of `ca.pem`.
@@ -124,14 +134,22 @@ impl Authority {
     /// # Errors
     /// The key or certificate cannot be created.
     pub fn issue(&self, identity: &Identity, validity: Duration) -> Result<Issued, AuthorityError> {
-        let mut names = vec![SanType::URI(identity.uri().try_into()?)];
-        let mut usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        if let Some(node_id) = identity.node_id() {
-            names.push(SanType::DnsName(coordinator_dns_name(node_id).try_into()?));
-            usages.push(ExtendedKeyUsagePurpose::ServerAuth);
-        }
+        let (names, usages) = request::extensions(identity, &[])?;
         let until = SystemTime::now() + validity;
         self.issue_names(&identity.to_string(), names, usages, until)
+    }
+
+    /// Issues the certificate for a request, valid from now for `validity`, and returns it in PEM.
+    ///
+    /// Only the key, the identity and the hosts come from the request.
+    ///
+    /// # Errors
+    /// The certificate cannot be created.
+    pub fn sign(&self, request: &Request, validity: Duration) -> Result<String, AuthorityError> {
+        let (names, usages) = request::extensions(request.identity(), request.hosts())?;
+        let until = SystemTime::now() + validity;
+        let params = leaf_params(&request.identity().to_string(), names, usages, until);
+        Ok(params.signed_by(request.public_key(), &self.issuer)?.pem())
     }
 
     /// Issues a certificate with arbitrary names and expiry, for tests of rejection.
@@ -146,11 +164,7 @@ impl Authority {
         until: SystemTime,
     ) -> Result<Issued, AuthorityError> {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P256_SHA256)?;
-        let mut params = named_params(common_name, until);
-        params.subject_alt_names = names;
-        params.extended_key_usages = usages;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.use_authority_key_identifier_extension = true;
+        let params = leaf_params(common_name, names, usages, until);
         let certificate = params.signed_by(&key, &self.issuer)?;
         Ok(Issued {
             certificate_pem: certificate.pem(),
@@ -199,6 +213,22 @@ fn authority_params(common_name: &str) -> CertificateParams {
     let mut params = named_params(common_name, SystemTime::now() + AUTHORITY_VALIDITY);
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    params
+}
+
+fn leaf_params(
+    common_name: &str,
+    names: Vec<SanType>,
+    usages: Vec<ExtendedKeyUsagePurpose>,
+    until: SystemTime,
+) -> CertificateParams {
+    let mut params = named_params(common_name, until);
+    params.subject_alt_names = names;
+    params.extended_key_usages = usages;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.use_authority_key_identifier_extension = true;
+    // The default is derived from the key, which a renewal keeps.
+    params.serial_number = Some(uuid::Uuid::new_v4().as_bytes().to_vec().into());
     params
 }
 

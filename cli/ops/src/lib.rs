@@ -3,7 +3,7 @@
 //! Functions return values or a [`Failure`], which has a stable reason. Nothing here parses a command
 //! line, prompts or prints; an operation that reports progress takes a callback.
 //!
-//! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`],
+//! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`], [`tls`],
 //! [`session`], [`signing`], [`amendment`], [`audit`], [`evidence`], [`checklist`], [`deployment`], [`proposal`],
 //! [`recovery`]. Start with [`Session::open`].
 
@@ -20,6 +20,7 @@ pub mod proposal;
 pub mod recovery;
 pub mod session;
 pub mod signing;
+pub mod tls;
 
 pub use failure::Failure;
 pub use session::Session;

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
-use quorate_attest::redact;
 use quorate_attest::signed::Signed;
+use quorate_attest::{redact, shell};
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
 use quorate_proto::identity::Identity;
 use quorate_proto::pb::v1::{
@@ -20,7 +20,7 @@ use quorate_proto::tls::{TlsError, TlsMaterial};
 use serde::Deserialize;
 
 use crate::failure::{Failure, LocalReason, chain};
-use crate::files;
+use crate::{files, tls};
 
 /// The longest single attempt of a call.
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
@@ -128,6 +128,7 @@ impl Context {
     fn material(&self) -> Result<Option<TlsMaterial>, Failure> {
         let Some(folder) = &self.identity else { return Ok(None) };
         let name = |file: &str| folder.join(file);
+        check_expiry(folder)?;
         TlsMaterial::load(&name("tls.pem"), &name("tls.key"), &name("ca.pem")).map(Some).map_err(
             |error| {
                 // Report a TLS key file like any other key file.
@@ -138,6 +139,18 @@ impl Context {
             },
         )
     }
+}
+
+/// Refuses an expired certificate, which coordinators would only answer by closing the connection.
+fn check_expiry(folder: &Path) -> Result<(), Failure> {
+    let path = folder.join(tls::CERTIFICATE);
+    let own = tls::inspect(&path).ok().and_then(|chain| chain.into_iter().next());
+    let Some(age) = own.and_then(|own| own.not_after.elapsed().ok()) else { return Ok(()) };
+    let days = age.as_secs() / 86_400;
+    let message = format!("{}: expired {days} days ago, by this host's clock", path.display());
+    let renew = shell::command(["quorate", "tls", "renew", &folder.to_string_lossy()]);
+    Err(Failure::local(LocalReason::ConfigInvalid, message)
+        .help(format!("{renew} --authority DIR, or `quorate tls request` if ca.key is elsewhere")))
 }
 
 /// Returns the path of the client's file, and whether it was given explicitly.

@@ -22,6 +22,7 @@ mod playbook;
 mod proposal;
 mod quorum;
 mod status;
+mod tls;
 mod vote;
 
 use clap::Subcommand;
@@ -80,9 +81,12 @@ pub(crate) enum Command {
     /// List, add and remove coordinators, and transfer leadership
     #[command(subcommand)]
     Quorum(quorum::Verb),
-    /// Generate and show keys
+    /// Generate, import, show, rotate and revoke signing keys
     #[command(subcommand)]
     Key(key::Verb),
+    /// Request, issue, install and renew TLS certificates, and replace their authority
+    #[command(subcommand)]
+    Tls(tls::Verb),
     /// Show rate limits and reset circuit breakers
     #[command(subcommand)]
     Budget(budget::Verb),
@@ -114,6 +118,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Help(args) => help::run(&args, &env),
         Command::Completions(args) => completions::run(&args, &env),
         Command::Key(verb) => key::run(verb, &env),
+        Command::Tls(verb) => tls::run(verb, &env),
         Command::Init(args) => init::run(args, &env),
         Command::Playbook(verb) => playbook::run(verb, &env),
         Command::Demo(args) => demo::run(args, &env),

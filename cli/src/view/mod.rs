@@ -13,6 +13,7 @@ mod quorum;
 mod recovery;
 pub(crate) mod status;
 mod tally;
+pub(crate) mod tls;
 
 pub(crate) use decision::outcome as decision_outcome;
 pub(crate) use incident::draw_checklist;

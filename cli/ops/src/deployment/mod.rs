@@ -4,6 +4,7 @@
 //! config.toml                     contexts of the command line
 //! charter.leaf  ca.pem  ca.key    the root of trust; the authority of the TLS certificates
 //! operators/ID/                   key.pem (votes, charters) and a TLS identity, for one person
+//! reader/                         a read-only TLS identity, for monitoring
 //! coordinator-ID/                 coordinator.toml, cosign.pem, TLS, data/ with the three stores
 //! agent-ID/                       agent.toml, ADAPTER.toml, playbooks/, vote.pem, TLS, data/
 //! ```

@@ -23,7 +23,7 @@ use super::charter::{Keys, first};
 use super::verify::verify;
 use super::{Deployment, RecoveryTime, config};
 use crate::failure::{Failure, LocalReason, chain};
-use crate::files;
+use crate::{files, tls};
 
 /// A summary of the written deployment.
 #[derive(Debug)]
@@ -96,17 +96,23 @@ impl Writer<'_> {
                 .map_err(|why| Failure::usage(format!("{}: {why}", pinned.file)))?;
         }
         let leaf = sign(charter.clone(), &operators).to_bytes();
-        let authority = Authority::new(&self.deployment.network).map_err(refused)?;
+        let authority = tls::create_authority(self.root, &self.deployment.network)?;
         self.file("charter.leaf", &leaf)?;
-        self.file("ca.pem", authority.certificate_pem().as_bytes())?;
-        key_file::create_secret(&self.root.join("ca.key"), authority.key_pem().as_bytes())?;
+        self.identity(&authority, Role::Reader, "monitoring", "reader", &[])?;
         self.file("config.toml", config::contexts(self.deployment).as_bytes())?;
         for operator in &self.deployment.operators {
-            self.identity(&authority, Role::Operator, operator, &format!("operators/{operator}"))?;
+            self.identity(
+                &authority,
+                Role::Operator,
+                operator,
+                &format!("operators/{operator}"),
+                &[],
+            )?;
         }
-        for at in 0..self.deployment.coordinators.len() {
+        for (at, addresses) in self.deployment.coordinators.iter().enumerate() {
             let (id, folder) = ((at + 1).to_string(), format!("coordinator-{}", at + 1));
-            self.identity(&authority, Role::Coordinator, &id, &folder)?;
+            let hosts = std::slice::from_ref(&addresses.host);
+            self.identity(&authority, Role::Coordinator, &id, &folder, hosts)?;
             self.file(&format!("{folder}/charter.leaf"), &leaf)?;
             let text = config::coordinator(self.deployment, at);
             self.file(&format!("{folder}/coordinator.toml"), text.as_bytes())?;
@@ -114,7 +120,7 @@ impl Writer<'_> {
         }
         for member in &self.deployment.members {
             let folder = format!("agent-{}", member.name);
-            self.identity(&authority, Role::Agent, member.name.as_str(), &folder)?;
+            self.identity(&authority, Role::Agent, member.name.as_str(), &folder, &[])?;
             self.file(&format!("{folder}/charter.leaf"), &leaf)?;
             self.playbooks(&folder)?;
             let data = self.root.join(&folder).join("data");
@@ -196,14 +202,15 @@ impl Writer<'_> {
         role: Role,
         id: &str,
         folder: &str,
+        hosts: &[String],
     ) -> Result<(), Failure> {
         let identity = Identity::new(self.deployment.network.clone(), role, id)
             .map_err(|error| Failure::usage(format!("{role} {id}: {error}")))?;
-        let issued = authority.issue(&identity, VALIDITY_DEFAULT).map_err(refused)?;
-        self.file(&format!("{folder}/tls.pem"), issued.certificate_pem().as_bytes())?;
-        self.file(&format!("{folder}/ca.pem"), authority.certificate_pem().as_bytes())?;
-        let key = self.root.join(folder).join("tls.key");
-        Ok(key_file::create_secret(&key, issued.key_pem().as_bytes())?)
+        let directory = self.root.join(folder);
+        self.directory(&directory)?;
+        let request = tls::request(&directory, Some(&identity), hosts, false)?;
+        let certificate = tls::issue(authority, &request, VALIDITY_DEFAULT)?;
+        tls::install(&directory, &certificate, Some(authority.certificate_pem())).map(drop)
     }
 
     /// Creates the stores of one coordinator: `run` never does.
@@ -235,8 +242,4 @@ pub fn enrol(data: &Path, name: KeyName, cluster: ClusterId) -> Result<JournalIn
     Journal::create(&path, &Owner { name, cluster }, instance)
         .map(|journal| journal.instance())
         .map_err(|error| Failure::file(&path, chain(&error)))
-}
-
-fn refused(error: impl std::fmt::Display) -> Failure {
-    Failure::local(LocalReason::FileFailed, error.to_string())
 }

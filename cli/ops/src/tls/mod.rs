@@ -1,0 +1,84 @@
+//! TLS certificates: requesting, issuing, installing and renewing them. Nothing here needs a
+//! running coordinator or an unexpired certificate.
+//!
+//! An *identity directory* holds `tls.key`, `tls.pem` and `ca.pem`, and `tls.csr` while a request
+//! is open. An *authority directory* holds `ca.pem` and `ca.key`.
+
+mod authority;
+mod install;
+mod request;
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_attest::failpoint::Failpoint;
+pub use quorate_proto::authority::{Authority, Request, VALIDITY_DEFAULT};
+use quorate_proto::file::{self, Replace};
+pub use quorate_proto::tls::CertificateInfo;
+use quorate_proto::tls::{TlsError, certificates};
+
+pub use self::authority::{authority, create_authority, issue};
+pub use self::install::{install, trust};
+pub use self::request::{parse_request, request};
+use crate::failure::{Failure, LocalReason, chain};
+
+/// The certificate chain of an identity directory, its own certificate first.
+pub const CERTIFICATE: &str = "tls.pem";
+/// The private key of an identity directory.
+pub const KEY: &str = "tls.key";
+/// The trusted authorities of an identity directory, or the certificate of an authority directory.
+pub const AUTHORITIES: &str = "ca.pem";
+/// The open request of an identity directory.
+pub const REQUEST: &str = "tls.csr";
+/// A requested key, which replaces [`KEY`] when its certificate is installed.
+const NEXT_KEY: &str = "tls.key.next";
+
+/// Summarises every certificate in a PEM file, without verifying any.
+///
+/// # Errors
+/// The file is unreadable or holds no certificate.
+pub fn inspect(path: &Path) -> Result<Vec<CertificateInfo>, Failure> {
+    certificates(path).map_err(unusable)?.iter().map(|der| info(der, path)).collect()
+}
+
+/// Replaces the certificate in `directory` with one that `authority` issues now. Its hosts are
+/// chosen as by [`request()`].
+///
+/// # Errors
+/// As [`request()`], [`issue`] and [`install()`]. The certificate in use is unchanged.
+pub fn renew(
+    directory: &Path,
+    authority: &Authority,
+    hosts: &[String],
+    new_key: bool,
+    validity: Duration,
+) -> Result<CertificateInfo, Failure> {
+    let request = request::prepare(directory, None, hosts, new_key)?;
+    install(directory, &issue(authority, &request, validity)?, None)
+}
+
+fn info(der: &[u8], source: &Path) -> Result<CertificateInfo, Failure> {
+    CertificateInfo::of(der).map_err(|error| Failure::file(source, error))
+}
+
+/// Returns the certificate in `directory`, unless it is missing or damaged.
+fn installed(directory: &Path) -> Option<CertificateInfo> {
+    inspect(&directory.join(CERTIFICATE)).ok()?.into_iter().next()
+}
+
+/// Atomically replaces a public file, which a daemon of another user may have to read.
+fn replace(path: &Path, text: &str) -> Result<(), Failure> {
+    let options = Replace::DURABLE.failpoints(Failpoint::FileToRename, Failpoint::FileRenamed);
+    file::replace(path, text.as_bytes(), options)
+        .and_then(|()| fs::set_permissions(path, Permissions::from_mode(0o644)))
+        .map_err(|error| Failure::file(path, error))
+}
+
+fn unusable(error: TlsError) -> Failure {
+    if let TlsError::KeyFile(error) = error {
+        return error.into();
+    }
+    Failure::local(LocalReason::FileFailed, chain(&error))
+}
