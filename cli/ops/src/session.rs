@@ -1,6 +1,8 @@
 //! Connections to the coordinators. The caller's options take precedence over the client's
 //! configuration file.
 
+mod directory;
+
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
@@ -19,6 +21,7 @@ use quorate_proto::pb::v1::{
 use quorate_proto::tls::{TlsError, TlsMaterial};
 use serde::Deserialize;
 
+use self::directory::Learned;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::{files, tls};
 
@@ -103,6 +106,10 @@ pub struct Context {
     pub cluster: Option<ClusterId>,
     /// The names of all contexts in the file, for suggested commands.
     pub contexts: Vec<String>,
+    /// The folder of the client's configuration file, if a context of it is used.
+    pub folder: Option<PathBuf>,
+    /// The coordinators learned since the file was written; not with explicit endpoints.
+    learned: Option<Learned>,
 }
 
 impl Context {
@@ -117,6 +124,14 @@ impl Context {
         };
         if !options.endpoints.is_empty() {
             context.endpoints = endpoints(&options.endpoints)?;
+        }
+        if options.endpoints.is_empty() {
+            let certificate = context.identity.as_ref().map(|folder| folder.join("tls.pem"));
+            let beside = context.charter.clone().or(certificate);
+            context.learned = beside.map(|beside| Learned::new(&beside, &context.endpoints));
+        }
+        if let Some(learned) = &context.learned {
+            learned.extend(&mut context.endpoints);
         }
         if let Some(identity) = &options.identity {
             context.identity = Some(identity.clone());
@@ -193,6 +208,8 @@ fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context,
         charter: entry.charter.as_ref().map(beside),
         cluster: entry.cluster.clone().map(|cluster| cluster.0),
         contexts: file.context.keys().cloned().collect(),
+        folder: Some(folder.to_owned()),
+        learned: None,
     })
 }
 
@@ -269,8 +286,11 @@ impl Session {
             attempt_timeout: deadline.min(ATTEMPT_MAX),
             ..ClientOptions::default()
         };
-        let client = Client::new(context.endpoints.clone(), &transport, timeouts)
+        let mut client = Client::new(context.endpoints.clone(), &transport, timeouts)
             .map_err(|error| Failure::usage(error.to_string()))?;
+        if let Some(learned) = context.learned.clone().filter(|_| material.is_some()) {
+            client = client.discovering(move |directory| learned.keep(directory));
+        }
         let consistency =
             if options.stale { Consistency::Stale } else { Consistency::Linearizable };
         Ok(Session {

@@ -10,6 +10,7 @@ mod check;
 mod files;
 #[cfg(test)]
 mod limits;
+mod peers;
 mod replica;
 mod running;
 mod serve;
@@ -28,12 +29,12 @@ pub use self::{
     files::StartError,
     running::{Addresses, Running},
 };
-use self::{files::Files, replica::Replica, serve::Listening};
+use self::{files::Files, peers::PeerTasks, replica::Replica, serve::Listening};
 // Released path.
 pub use crate::runtime::Readiness;
 use crate::{
     admission::{AdmissionLayer, Verifiers, Watches},
-    api::grpc::{Context, amendments, feed::Feed},
+    api::grpc::{Context, feed::Feed},
     replica::{
         authority,
         handle::Handle,
@@ -115,6 +116,7 @@ async fn assemble(
     // Before any listener: no peer is accepted by a charter older than the one on this disk.
     let charter = newest_charter(&replica.handle, &files.charter.statement).await?;
     replica.handle.roster().learn(&charter);
+    replica.handle.learn_addresses();
     let stop = CancellationToken::new();
     let raft_gate = watch::Sender::new(false);
     let skew_check = SkewCheck::new(environment.clock.clone());
@@ -142,19 +144,9 @@ async fn assemble(
         Serving { config: &config, environment: &environment, files: &files, replica: &replica };
     let served = serving.listen(server, signer.clone(), verifiers, &stop).await?;
     let tasks = TaskTracker::new();
-    let peers = replica.handle.peers();
-    for peer in peers.ids() {
-        let offers = exchange::offer_to(
-            peer,
-            peers.clone(),
-            outbox.subscribe(),
-            signer.clone(),
-            stop.clone(),
-        );
-        tasks.spawn(offers);
-        let presenting = amendments::present_to(peer, replica.handle.clone());
-        tasks.spawn(stop.clone().run_until_cancelled_owned(presenting));
-    }
+    let handle = replica.handle.clone();
+    PeerTasks { handle, outbox, signer: signer.clone(), stop: stop.clone(), tasks: tasks.clone() }
+        .start();
     Ok(Assembled { config, files, replica, signer, served, raft_gate, stop, tasks })
 }
 

@@ -25,6 +25,7 @@ use tower::layer::util::Stack;
 use crate::{
     admission::{AdmissionLayer, access::Caller},
     api::{
+        directory::DirectoryLayer,
         grpc::{self, Context},
         http::{self, HttpState},
         local_refusals::LocalRefusals,
@@ -195,6 +196,7 @@ impl Plan<'_> {
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .http2_max_header_list_size(HEADERS_BYTES_MAX)
             .layer(Timed { clock: self.environment.clock.clone() })
+            .layer(DirectoryLayer(self.context.handle.clone()))
             .layer(LocalRefusals(self.context.handle.clone()))
             .layer(self.admission.clone())
             .add_routes(routes)
@@ -216,7 +218,6 @@ impl Plan<'_> {
             .max_decoding_message_size(grpc::amendments::MESSAGE_BYTES_MAX);
         let prober = Prober::new(
             self.context.handle.clone(),
-            self.config.peers.clone(),
             self.environment.dial.clone(),
             self.tls.client_config()?,
         );
@@ -234,6 +235,7 @@ impl Plan<'_> {
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .http2_max_header_list_size(HEADERS_BYTES_MAX)
             .layer(Timed { clock: self.environment.clock.clone() })
+            .layer(DirectoryLayer(self.context.handle.clone()))
             .layer(LocalRefusals(self.context.handle.clone()))
             .layer(self.admission.clone())
             .add_routes(routes))
@@ -241,8 +243,10 @@ impl Plan<'_> {
 }
 
 /// Outermost first: timing, so that refusals are counted; this coordinator's name; admission.
-type Layers =
-    Stack<AdmissionLayer, Stack<LocalRefusals, Stack<Timed, tower::layer::util::Identity>>>;
+type Layers = Stack<
+    AdmissionLayer,
+    Stack<LocalRefusals, Stack<DirectoryLayer, Stack<Timed, tower::layer::util::Identity>>>,
+>;
 
 /// Returns the caller on the plain-text listener of a demo.
 fn plain_reader(context: &Context) -> Result<Caller, StartError> {

@@ -169,7 +169,7 @@ pub(crate) fn propose_status(error: ProposeError, handle: &Handle) -> Status {
     match error {
         ProposeError::NotLeader { leader, .. } => Problem::new(NotLeader, what)
             .with("leader_id", leader)
-            .with("leader_addr", handle.clients().get(&leader).map_or("-", String::as_str))
+            .with("leader_addr", handle.client_address(leader).as_deref().unwrap_or("-"))
             .into(),
         ProposeError::NoQuorum | ProposeError::ClockAhead => no_quorum(what).into(),
         ProposeError::OutcomeUnknown { .. } => Problem::new(OutcomeUnknown, what).into(),

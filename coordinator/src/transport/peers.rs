@@ -6,7 +6,7 @@
 
 use std::{
     collections::BTreeMap,
-    io,
+    fmt, io,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -27,6 +27,7 @@ use quorate_proto::{
 };
 use quorate_store::codec::MESSAGE_BYTES_MAX;
 use rustls::pki_types::ServerName;
+use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
@@ -73,14 +74,28 @@ pub struct Peers {
     inner: Arc<Inner>,
 }
 
-#[derive(Debug)]
 struct Inner {
     desk: EnvelopeContext,
-    channels: BTreeMap<(u64, Lane), Channel>,
-    dials: BTreeMap<u64, Arc<AtomicU64>>,
-    /// The highest term in which each peer granted us its Raft vote, since our start.
-    voted: BTreeMap<u64, AtomicU64>,
+    /// Only grows, and an id keeps its address.
+    known: watch::Sender<BTreeMap<u64, Peer>>,
+    tls: Arc<rustls::ClientConfig>,
+    dial: Dial,
     confirmed: Confirmed,
+}
+
+impl fmt::Debug for Inner {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_map().entries(self.known.borrow().iter()).finish()
+    }
+}
+
+#[derive(Debug)]
+struct Peer {
+    address: String,
+    channels: BTreeMap<Lane, Channel>,
+    dials: Arc<AtomicU64>,
+    /// The highest term in which it granted us its Raft vote, since our start.
+    voted: AtomicU64,
 }
 
 impl Peers {
@@ -91,20 +106,37 @@ impl Peers {
         tls: Arc<rustls::ClientConfig>,
         dial: &Dial,
     ) -> Self {
-        let mut channels = BTreeMap::new();
-        let mut dials = BTreeMap::new();
-        for (id, address) in addresses.iter().filter(|(id, _)| **id != desk.own()) {
-            let count = Arc::new(AtomicU64::new(0));
-            for lane in Lane::ALL {
-                let channel =
-                    channel(*id, address.clone(), tls.clone(), dial.clone(), count.clone());
-                channels.insert((*id, lane), channel);
-            }
-            dials.insert(*id, count);
+        let (known, confirmed) = (watch::Sender::default(), Confirmed::default());
+        let peers =
+            Self { inner: Arc::new(Inner { desk, known, tls, dial: dial.clone(), confirmed }) };
+        for (id, address) in addresses {
+            peers.add(*id, address);
         }
-        let voted = dials.keys().map(|id| (*id, AtomicU64::new(0))).collect();
-        let confirmed = Confirmed::default();
-        Self { inner: Arc::new(Inner { desk, channels, dials, voted, confirmed }) }
+        peers
+    }
+
+    /// Creates the channels to `id`, and returns whether it was unknown.
+    pub(crate) fn add(&self, id: u64, address: &str) -> bool {
+        let Inner { desk, known, tls, dial, .. } = &*self.inner;
+        known.send_if_modified(|known| {
+            if id == desk.own() || known.contains_key(&id) {
+                return false;
+            }
+            let (address, dials) = (address.to_owned(), Arc::<AtomicU64>::default());
+            let open = || channel(id, address.clone(), tls.clone(), dial.clone(), dials.clone());
+            let channels = Lane::ALL.into_iter().map(|lane| (lane, open())).collect();
+            known.insert(id, Peer { address, channels, dials, voted: AtomicU64::new(0) });
+            true
+        })
+    }
+
+    /// Returns the address at which `peer` is dialed.
+    pub(crate) fn address(&self, peer: u64) -> Option<String> {
+        self.read(peer, |peer| peer.address.clone())
+    }
+
+    fn read<T>(&self, peer: u64, read: impl FnOnce(&Peer) -> T) -> Option<T> {
+        self.inner.known.borrow().get(&peer).map(read)
     }
 
     /// Returns the envelope context.
@@ -117,26 +149,24 @@ impl Peers {
         &self.inner.confirmed
     }
 
-    /// Returns the ids with an address, ascending, without our own.
+    /// Returns the ids with an address, ascending, without our own. Amendments add to them.
     pub fn ids(&self) -> impl Iterator<Item = u64> + '_ {
-        self.inner.dials.keys().copied()
+        self.inner.known.borrow().keys().copied().collect::<Vec<_>>().into_iter()
     }
 
     /// Returns how often `peer` was dialed since the start.
     pub fn dials(&self, peer: u64) -> u64 {
-        self.inner.dials.get(&peer).map_or(0, |count| count.load(Ordering::Relaxed))
+        self.read(peer, |peer| peer.dials.load(Ordering::Relaxed)).unwrap_or(0)
     }
 
     /// Records that `peer` granted us its Raft vote in `term`.
     pub(crate) fn note_vote(&self, peer: u64, term: u64) {
-        if let Some(voted) = self.inner.voted.get(&peer) {
-            voted.fetch_max(term, Ordering::Relaxed);
-        }
+        self.read(peer, |peer| peer.voted.fetch_max(term, Ordering::Relaxed));
     }
 
     /// Returns the highest term in which `peer` granted us its Raft vote; 0 if none is known.
     pub fn voted_term(&self, peer: u64) -> u64 {
-        self.inner.voted.get(&peer).map_or(0, |voted| voted.load(Ordering::Relaxed))
+        self.read(peer, |peer| peer.voted.load(Ordering::Relaxed)).unwrap_or(0)
     }
 
     /// A client of the Raft service of `peer`.
@@ -170,7 +200,8 @@ impl Peers {
     }
 
     fn channel(&self, peer: u64, lane: Lane) -> Result<Channel, UnknownPeer> {
-        self.inner.channels.get(&(peer, lane)).cloned().ok_or(UnknownPeer { id: peer })
+        let channel = self.read(peer, |peer| peer.channels.get(&lane).cloned());
+        channel.flatten().ok_or(UnknownPeer { id: peer })
     }
 }
 

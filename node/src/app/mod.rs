@@ -7,6 +7,7 @@
 //! journal.
 
 mod checks;
+mod coordinators;
 mod offline;
 mod parts;
 mod reload;
@@ -28,11 +29,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use self::coordinators::Coordinators;
 use self::offline::OfflineTasks;
-use self::parts::{
-    can_hold, client, fresh_nonce, identify, pinned_charter, shelf, single_clients, stopper,
-    tell_gaps,
-};
+use self::parts::{can_hold, fresh_nonce, identify, pinned_charter, shelf, stopper, tell_gaps};
 pub use self::reload::{CheckError, Reloader};
 use self::shared::{Shared, kept_trust};
 use crate::action::Permits;
@@ -49,7 +48,7 @@ use crate::host::clock::Clock;
 use crate::host::hold::Standstill;
 use crate::journal::{Journal, JournalFault, JournalHandle, Owner};
 use crate::log::link::Link;
-use crate::log::tail::{TrustKeeper, tail};
+use crate::log::tail::TrustKeeper;
 use crate::log::trust::View;
 use crate::playbook::PlaybookRefused;
 use crate::probe::{Examination, Probe};
@@ -191,10 +190,10 @@ impl Agent {
         let shelf = shelf(config.playbooks.as_deref(), system, &adapters)?;
         let (playbooks, shelf) = shelf.reloadable();
         tell_gaps(&adapters);
-        let link = Link::new(client(&config, &transport)?);
+        let coordinators = Coordinators::new(&config, &charter.statement, transport)?;
+        let link = Link::new(coordinators.client());
         let quorum = Arc::new(link.clone());
-        let tails = single_clients(&config, &transport)?;
-        let offline = OfflineTasks::new(&config, &tls, &transport)?;
+        let offline = OfflineTasks::new(&config, &tls, coordinators.client())?;
         let (journal, thread) = JournalHandle::spawn(journal).map_err(AgentError::Thread)?;
         let (keeper, inbox, view) =
             TrustKeeper::new(trust, config.cluster.clone(), journal.clone(), clock.clone());
@@ -239,13 +238,7 @@ impl Agent {
         running.spawn("trust", async move { keeper.run().await.map_err(text) });
         let stop = running.stop.clone();
         running.spawn("gate", async move { gate.run(stop).await.map_err(text) });
-        for (id, client) in tails {
-            let (inbox, stop) = (inbox.clone(), running.stop.clone());
-            running.spawn("tail", async move {
-                tail(id, client, inbox, stop).await;
-                Ok(())
-            });
-        }
+        running.spawn("tail", coordinators.run(inbox, view.clone(), running.stop.clone()));
         let readings = running.probe(&config, &clock);
         let records = Records::new(&config.data_dir);
         let shared = Shared { signer, journal, adapters, quorum, view, clock, permits, records };

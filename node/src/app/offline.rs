@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_attest::id::{Digest, MemberId};
-use quorate_proto::client::{Client, Transport};
+use quorate_proto::client::Client;
 use quorate_proto::tls::TlsMaterial;
 use tokio::sync::watch;
 
-use super::parts::client;
 use super::shared::Shared;
 use super::{AgentError, Running};
 use crate::config::Config;
@@ -29,7 +28,7 @@ impl OfflineTasks {
     pub(super) fn new(
         config: &Config,
         tls: &TlsMaterial,
-        transport: &Transport,
+        client: Client,
     ) -> Result<Self, AgentError> {
         let statements = Statements::new(&config.data_dir);
         let path = config.data_dir.clone();
@@ -39,7 +38,7 @@ impl OfflineTasks {
             server: table.map(|table| Server::new(table.listen, tls)).transpose()?,
             statements,
             permits: PermitFiles::new(&config.data_dir),
-            client: client(config, transport)?,
+            client,
             place: config.gate.clone(),
         })
     }

@@ -7,7 +7,7 @@ use quorate_attest::id::{AdapterName, Nonce};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_proto::client::{BadAddress, Client, ClientOptions, Endpoint, Transport};
+use quorate_proto::client::Endpoint;
 use quorate_proto::file;
 use quorate_proto::key_file;
 use quorate_proto::tls::TlsMaterial;
@@ -83,23 +83,6 @@ pub(super) fn fresh_nonce() -> Result<Nonce, AgentError> {
 pub(super) fn endpoints(config: &Config) -> impl Iterator<Item = Endpoint> {
     let endpoint = |one: &EndpointConfig| Endpoint { id: one.id, address: one.address.clone() };
     config.endpoints.iter().map(endpoint)
-}
-
-pub(super) fn client(config: &Config, transport: &Transport) -> Result<Client, BadAddress> {
-    Client::new(endpoints(config), transport, ClientOptions::default())
-}
-
-/// One client per coordinator: each is heard on its own, so that no one of them can hide the log.
-pub(super) fn single_clients(
-    config: &Config,
-    transport: &Transport,
-) -> Result<Vec<(u64, Client)>, BadAddress> {
-    endpoints(config)
-        .map(|one| {
-            let id = one.id;
-            Ok((id, Client::new([one], transport, ClientOptions::default())?))
-        })
-        .collect()
 }
 
 /// Every `*.toml` of the playbooks' directory. Which of them count is the charter's to say; that this

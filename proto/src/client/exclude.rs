@@ -21,8 +21,9 @@ impl Client {
 
     /// Returns the first position from `at` on that `route` allows and that is not excluded.
     pub(super) fn next_listed(&self, at: usize, route: Route) -> Option<usize> {
-        let count = if matches!(route, Route::Only(_)) { 1 } else { self.nodes.len() };
-        let mut positions = (at..at + count).map(|at| at % self.nodes.len());
+        let all = self.nodes.len();
+        let count = if matches!(route, Route::Only(_)) { 1 } else { all };
+        let mut positions = (at..at + count).map(|at| at % all);
         positions.find(|at| !self.nodes[*at].excluded.load(Ordering::Relaxed))
     }
 

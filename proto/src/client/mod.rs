@@ -7,17 +7,19 @@
 
 mod channel;
 mod deadline;
+mod directory;
 mod error;
 mod evidence;
 mod exclude;
 mod executors;
 mod methods;
+mod nodes;
 mod round;
 mod watch;
 
 use std::future::Future;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBuilder};
@@ -29,13 +31,15 @@ pub use channel::{
     BadAddress, ChannelOptions, Dial, DialError, Dialing, Endpoint, Io, REMEMBER_GIVEN_UP,
     Transport, WrongPeer, channel, tcp,
 };
+pub use directory::Directory;
 pub use error::{Attempt, Attempts, CallError};
 pub use methods::{Answer, request_id};
+pub use nodes::ADDED_MAX;
 pub use watch::{DecisionWatch, LogWatch, ProposalWatch, Watch, Watched};
 
-use channel::observed_channel;
 use deadline::Deadline;
 use error::{Again, Verdict, classify};
+use nodes::{Node, Nodes};
 use round::Round;
 
 use crate::resolve;
@@ -94,19 +98,11 @@ pub enum Route {
 /// A client of one deployment. Cheap to clone; clones share connections and the known leader.
 #[derive(Clone)]
 pub struct Client {
-    nodes: Arc<[Node]>,
+    nodes: Arc<Nodes>,
     /// Position of the coordinator that answered last.
     preferred: Arc<AtomicUsize>,
     options: ClientOptions,
-}
-
-struct Node {
-    endpoint: Endpoint,
-    channel: Channel,
-    /// Whether it was ever connected. Until then nothing can have been sent.
-    connected: Arc<AtomicBool>,
-    /// Whether [`Client::restrict`] has excluded it.
-    excluded: AtomicBool,
+    observer: Option<directory::Observer>,
 }
 
 impl Client {
@@ -135,20 +131,8 @@ impl Client {
         options: ClientOptions,
         dial: &Dial,
     ) -> Result<Self, BadAddress> {
-        let nodes = endpoints
-            .into_iter()
-            .map(|endpoint| {
-                let connected = Arc::<AtomicBool>::default();
-                let observer = Arc::clone(&connected);
-                let channel =
-                    observed_channel(&endpoint, transport, options.channel, dial, observer)?;
-                Ok(Node { endpoint, channel, connected, excluded: AtomicBool::new(false) })
-            })
-            .collect::<Result<Arc<[Node]>, BadAddress>>()?;
-        if nodes.is_empty() {
-            return Err(BadAddress { address: String::new() });
-        }
-        Ok(Self { nodes, preferred: Arc::new(AtomicUsize::new(0)), options })
+        let nodes = Nodes::new(endpoints.into_iter().collect(), transport, options.channel, dial)?;
+        Ok(Self { nodes: Arc::new(nodes), preferred: Arc::default(), options, observer: None })
     }
 
     /// Sets the deadline of each call.
@@ -202,6 +186,7 @@ impl Client {
             let sent = send(node.channel.clone(), request);
             let status = match tokio::time::timeout(limit, sent).await {
                 Ok(Ok(response)) => {
+                    self.discover(response.metadata());
                     self.remember(at, route);
                     return Ok(response.into_inner());
                 }
@@ -210,6 +195,8 @@ impl Client {
                     Status::deadline_exceeded(format!("no answer in {} ms", limit.as_millis()))
                 }
             };
+            self.discover(status.metadata());
+            round.extend(self);
             deadline.excuse_suspension(begun, limit);
             let mut pause = pauses.next().unwrap_or(self.options.backoff_max);
             let mut next = None;

@@ -24,10 +24,17 @@ pub(super) struct Round {
 impl Round {
     /// Starts a round over the coordinators of `client`.
     pub(super) fn new(client: &Client) -> Self {
+        let mut round = Self { last: Vec::new(), refusal: None };
+        round.extend(client);
+        round
+    }
+
+    /// Includes the coordinators that were added to `client` during the round.
+    pub(super) fn extend(&mut self, client: &Client) {
         let first = |node: &Node| {
             if node.excluded.load(Ordering::Relaxed) { Last::Refused } else { Last::NotAsked }
         };
-        Self { last: client.nodes.iter().map(first).collect(), refusal: None }
+        self.last.extend(client.nodes.iter().skip(self.last.len()).map(first));
     }
 
     /// Records a failure that may pass.

@@ -203,6 +203,7 @@ impl<W: Watched> Watch<W> {
                 deadline.excuse_suspension(begun, options.attempt_timeout);
             }
             let mut pause = pauses.next().unwrap_or(options.backoff_max);
+            round.extend(&self.client);
             let endpoint = self.client.nodes[self.at].endpoint.clone();
             match classify(status) {
                 Verdict::Final(error) if !is_beyond_the_end(&error) => {

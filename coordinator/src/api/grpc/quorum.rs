@@ -149,12 +149,13 @@ impl Context {
             (false, false, false) => CoordinatorRole::Unspecified,
         };
         let cosigned = self.signer.state().borrow().cosigned.get(&id).copied().unwrap_or(0);
+        let peer_address = self.peers.get(&id).cloned().or_else(|| self.handle.peers().address(id));
         Coordinator {
             id,
             name: name.cloned().unwrap_or_default(),
             role: role.into(),
-            client_address: self.handle.clients().get(&id).cloned().unwrap_or_default(),
-            peer_address: self.peers.get(&id).cloned().unwrap_or_default(),
+            client_address: self.handle.client_address(id).unwrap_or_default(),
+            peer_address: peer_address.unwrap_or_default(),
             // A peer that has answered the leader is in the leader's term.
             term: if own || heard.is_some() || view.leader == Some(id) { view.term } else { 0 },
             matched_index: matched.unwrap_or(0),

@@ -52,7 +52,7 @@ impl StatusService for Context {
             coordinator_id: self.handle.own(),
             role: quorum::role(view.role).into(),
             leader_id,
-            leader_address: self.handle.clients().get(&leader_id).cloned().unwrap_or_default(),
+            leader_address: self.handle.client_address(leader_id).unwrap_or_default(),
             term: view.term,
             log_size: self.handle.leaves().size().get(),
             alarms: self.alarms(&actions).await?,

@@ -168,6 +168,7 @@ impl Handle {
             });
             if let Ok(Some(charter)) = read {
                 self.roster().learn(&charter);
+                self.learn_addresses();
                 self.inner.in_force.send_replace(Some(Arc::new(InForce::new(charter))));
             }
         });

@@ -95,6 +95,7 @@ pub(crate) async fn ask_newest(
     loop {
         let Charters { known, presented } = changes.borrow_and_update().clone();
         let newest = presented.or(known);
+        handle.learn_addresses();
         let asked = newest.as_ref().map(|newest| ask(handle.peers(), &newest.charter, own, record));
         tokio::select! {
             biased;

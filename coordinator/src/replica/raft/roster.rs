@@ -122,6 +122,30 @@ impl Roster {
 }
 
 impl Handle {
+    /// Opens channels to the coordinators whose addresses only a charter has.
+    pub(crate) fn learn_addresses(&self) {
+        let Charters { known, presented } = self.roster().charters();
+        for listing in known.iter().chain(&presented) {
+            for (id, address) in listing.charter.coordinator_addresses() {
+                if self.peers().add(id, &address.peer) {
+                    tracing::info!(
+                        id,
+                        address = address.peer,
+                        "learned a coordinator from the charter"
+                    );
+                }
+            }
+        }
+    }
+
+    /// Returns the public address of coordinator `id`: the configured one, or else the charter's.
+    pub(crate) fn client_address(&self, id: u64) -> Option<String> {
+        self.clients().get(&id).cloned().or_else(|| {
+            let known = self.roster().charters().known?;
+            Some(known.charter.coordinator_addresses().remove(&id)?.client)
+        })
+    }
+
     /// Refuses a peer that is not listed.
     pub(crate) fn authorize_listed(&self, peer: u64) -> Result<(), Status> {
         self.authorize(peer, || false)

@@ -1,6 +1,6 @@
 //! The `Reachability` service: at the leader's request, connect to both ports of a coordinator.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{sync::Arc, time::Duration};
 
 use quorate_proto::{
     client::Dial,
@@ -26,27 +26,21 @@ const CHECKS_MAX: usize = 4;
 /// The time that the other end gets to close a probe's connection.
 const CLOSE_WITHIN: Duration = Duration::from_millis(200);
 
-/// Probes other coordinators, only at the addresses in this coordinator's configuration.
+/// Probes other coordinators, only at the addresses in the configuration or the charter.
 pub(crate) struct Prober {
     handle: Handle,
-    peers: BTreeMap<u64, String>,
     dial: Dial,
     tls: TlsConnector,
     permits: Semaphore,
 }
 
 impl Prober {
-    pub(crate) fn new(
-        handle: Handle,
-        peers: BTreeMap<u64, String>,
-        dial: Dial,
-        tls: Arc<rustls::ClientConfig>,
-    ) -> Self {
-        Self { handle, peers, dial, tls: tls.into(), permits: Semaphore::new(CHECKS_MAX) }
+    pub(crate) fn new(handle: Handle, dial: Dial, tls: Arc<rustls::ClientConfig>) -> Self {
+        Self { handle, dial, tls: tls.into(), permits: Semaphore::new(CHECKS_MAX) }
     }
 
     /// Opens a new connection, because a firewall may still pass the established ones.
-    async fn probe(&self, target: u64, address: Option<&String>) -> PortState {
+    async fn probe(&self, target: u64, address: Option<String>) -> PortState {
         if target == self.handle.own() {
             return PortState::Open;
         }
@@ -86,8 +80,8 @@ impl Reachability for Prober {
         let busy = |_| Status::unavailable("too many reachability checks are under way");
         let _permit = self.permits.try_acquire().map_err(busy)?;
         let (peer_port, public_port) = futures::join!(
-            self.probe(target, self.peers.get(&target)),
-            self.probe(target, self.handle.clients().get(&target)),
+            self.probe(target, self.handle.peers().address(target)),
+            self.probe(target, self.handle.client_address(target)),
         );
         Ok(Response::new(CheckResponse {
             peer_port: peer_port.into(),

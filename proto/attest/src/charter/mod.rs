@@ -5,6 +5,7 @@
 //! charter that cannot work or would weaken a guarantee. [`Charter::warnings`] lists the classes
 //! that the loss of one operator or member would block.
 
+mod address;
 mod limits;
 mod line;
 mod reach;
@@ -18,6 +19,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 pub use crate::capacity::ClusterLimits;
+pub use address::{CoordinatorAddress, MemberAddress};
 pub use limits::{Excess, Limit};
 pub use line::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, ClassLine, ClassPolicy, ClusterLine, Gate,

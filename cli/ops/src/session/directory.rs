@@ -1,0 +1,52 @@
+//! The coordinators that a context has learned from responses, kept in a file beside its charter.
+//!
+//! The file is a cache of unsigned data. It adds addresses and puts the current coordinators first,
+//! but never removes a configured one, so a faulty coordinator cannot hide the others.
+
+use std::path::{Path, PathBuf};
+
+use quorate_proto::client::{Directory, Endpoint};
+use quorate_proto::file::{self, LINE_BYTES_MAX, Replace};
+
+const FIRST_LINE: &str = "quorate-coordinators/v1\n";
+
+/// The file of one context.
+#[derive(Debug, Clone)]
+pub(super) struct Learned {
+    path: PathBuf,
+    /// The ids in the configuration, ascending.
+    configured: Vec<u64>,
+}
+
+impl Learned {
+    /// Returns the file that belongs to `beside`, the context's charter or certificate.
+    pub(super) fn new(beside: &Path, configured: &[Endpoint]) -> Self {
+        let mut configured: Vec<u64> = configured.iter().map(|endpoint| endpoint.id).collect();
+        configured.sort_unstable();
+        Self { path: beside.with_extension("coordinators"), configured }
+    }
+
+    /// Adds the learned coordinators to `endpoints`, and moves the removed ones to the end.
+    pub(super) fn extend(&self, endpoints: &mut Vec<Endpoint>) {
+        let Some(directory) = self.read() else { return };
+        endpoints.extend(directory.endpoints().filter(|new| !self.configured.contains(&new.id)));
+        endpoints.sort_by_key(|endpoint| !directory.coordinators.contains_key(&endpoint.id));
+    }
+
+    /// Stores `directory` if it is news. A failure only means that it is learned again next time.
+    pub(super) fn keep(&self, directory: &Directory) {
+        let is_news = match self.read() {
+            Some(stored) => stored.epoch < directory.epoch,
+            None => !directory.coordinators.keys().eq(&self.configured),
+        };
+        if is_news {
+            let text = format!("{FIRST_LINE}{directory}\n");
+            drop(file::replace(&self.path, text.as_bytes(), Replace::CACHE));
+        }
+    }
+
+    fn read(&self) -> Option<Directory> {
+        let text = file::read_text(&self.path, LINE_BYTES_MAX).ok()?;
+        Directory::parse(text.strip_prefix(FIRST_LINE)?)
+    }
+}

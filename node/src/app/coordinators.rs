@@ -1,0 +1,110 @@
+//! Follows the log at every coordinator, including those that amendments add.
+
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_attest::charter::Charter;
+use quorate_proto::client::{
+    ADDED_MAX, BadAddress, Client, ClientOptions, Directory, Endpoint, Transport,
+};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio_util::sync::{CancellationToken, DropGuard};
+
+use super::parts::endpoints;
+use crate::config::Config;
+use crate::log::tail::{TrustInbox, tail};
+use crate::log::trust::View;
+
+/// The agent's connections to the coordinators.
+pub(super) struct Coordinators {
+    /// The client that the rest of the agent shares.
+    client: Client,
+    transport: Transport,
+    /// The pinned charter's coordinators. The verified log may not have reached that charter yet.
+    pinned: Directory,
+}
+
+impl Coordinators {
+    /// Prepares connections to the configured coordinators and to those of the `pinned` charter.
+    pub(super) fn new(
+        config: &Config,
+        pinned: &Charter,
+        transport: Transport,
+    ) -> Result<Self, BadAddress> {
+        let client = Client::new(endpoints(config), &transport, ClientOptions::default())?;
+        let coordinators = Self { client, transport, pinned: Directory::of(pinned) };
+        coordinators.add(&coordinators.pinned);
+        Ok(coordinators)
+    }
+
+    /// Returns the shared client.
+    pub(super) fn client(&self) -> Client {
+        self.client.clone()
+    }
+
+    /// Keeps one tail for each coordinator, so that none of them can hide the log. Runs until `stop`.
+    pub(super) async fn run(
+        self,
+        inbox: TrustInbox,
+        mut view: watch::Receiver<View>,
+        stop: CancellationToken,
+    ) -> Result<(), String> {
+        let mut tails = JoinSet::new();
+        let mut running: BTreeMap<u64, DropGuard> = BTreeMap::new();
+        let mut known = self.pinned.clone();
+        // A removed coordinator's log never grows again.
+        let mut removed: BTreeSet<u64> = BTreeSet::new();
+        loop {
+            let verified = view.borrow_and_update().history().and_then(|history| {
+                let charter = history.charter();
+                (charter.epoch.get() > known.epoch).then(|| Directory::of(charter))
+            });
+            if let Some(directory) = verified {
+                self.add(&directory);
+                removed.extend(known.coordinators.keys());
+                removed.retain(|id| !directory.coordinators.contains_key(id));
+                known = directory;
+            }
+            running.retain(|id, _| !removed.contains(id));
+            for endpoint in self.client.endpoints().filter(|one| !removed.contains(&one.id)) {
+                if let Entry::Vacant(entry) = running.entry(endpoint.id) {
+                    let end = stop.child_token();
+                    let client = self.single(endpoint).map_err(|error| error.to_string())?;
+                    tails.spawn(tail(endpoint.id, client, inbox.clone(), end.clone()));
+                    entry.insert(end.drop_guard());
+                }
+            }
+            tokio::select! {
+                () = stop.cancelled() => return Ok(()),
+                changed = view.changed() => if changed.is_err() { return Ok(()) },
+                Some(ended) = tails.join_next() => ended.map_err(|error| error.to_string())?,
+            }
+        }
+    }
+
+    fn single(&self, endpoint: &Endpoint) -> Result<Client, BadAddress> {
+        Client::new([endpoint.clone()], &self.transport, ClientOptions::default())
+    }
+
+    /// Adds the coordinators of `directory`. A configured address takes precedence.
+    fn add(&self, directory: &Directory) {
+        for endpoint in directory.endpoints() {
+            let Endpoint { id, address } = &endpoint;
+            if self.client.endpoints().any(|known| known.id == *id) {
+                continue;
+            }
+            match self.client.add(&endpoint) {
+                Ok(true) => tracing::info!(id, address, "learned a coordinator from the charter"),
+                Ok(false) => {
+                    tracing::warn!(
+                        id,
+                        limit = ADDED_MAX,
+                        "too many new coordinators; restart the agent"
+                    );
+                }
+                Err(error) => tracing::warn!(id, %error, "the charter has an invalid address"),
+            }
+        }
+    }
+}
