@@ -1,12 +1,12 @@
-//! The hunt for a planted bug: seed after seed, until the guarantee that it breaks notices.
+//! The hunt for a mutant: seed after seed, until the guarantee that it breaks notices.
 
 use std::fmt;
 
 use serde::Serialize;
 
-use crate::mutants::Planted;
+use crate::mutants::Mutant;
 
-/// How a planted bug fared.
+/// How a mutant fared.
 #[derive(Debug, Clone, Serialize)]
 pub struct Caught {
     /// Its name.
@@ -25,7 +25,7 @@ pub struct Caught {
     pub without: Vec<String>,
 }
 
-impl Planted {
+impl Mutant {
     /// Hunts it with at most `seeds` seeds from `first` on. `seen` runs one seed, with this bug or with
     /// none, and answers the violations. A catch counts only if they are gone without the bug.
     pub fn hunt(

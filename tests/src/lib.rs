@@ -20,7 +20,7 @@
 //! * [`liar`]: a coordinator that lies as Raft's leader, with a real coordinator's key and place.
 //!   [`impostor`]: an agent that hands a certificate to whoever asks.
 //! * [`sim`]: all of it in one process, with one seed. [`scenes`]: short courses of events, straight to where a
-//!   guard stands. [`mutants`]: planted bugs, which both have to catch; [`hunt`]: until they do.
+//!   guard stands. [`mutants`]: mutants, which both have to catch; [`hunt`]: until they do.
 //! * [`robustness`]: real processes under drawn faults.
 //! * [`wall_clock`]: a process whose clock jumps.
 //!

@@ -1,7 +1,7 @@
 //! `sim`: runs the simulation over many seeds, or over one again.
 //!
 //! Each seed runs in a process of its own: there it is always the same, to the last byte of its trace.
-//! It can run with a planted bug, `QUORATE_MUTANT=<name>`, or hunt all of them: each where a scene goes
+//! It can run with a mutant, `QUORATE_MUTANT=<name>`, or hunt all of them: each where a scene goes
 //! straight to the guard that is missing, or in the simulation.
 
 #![allow(clippy::print_stdout, reason = "this program is for people and scripts")]
@@ -14,14 +14,14 @@ use std::time::{Duration, Instant};
 use quorate_attest::charter::Version;
 use quorate_tests::client::random;
 use quorate_tests::hunt::Caught;
-use quorate_tests::mutants::{ALL, Planted};
+use quorate_tests::mutants::{ALL, Mutant};
 use quorate_tests::scenes::Scene;
 use quorate_tests::sim::course::Course;
 use quorate_tests::sim::run::run;
 use quorate_tests::sim::summary::Summary;
 use quorate_tests::sim::verdict::Verdict;
 
-/// Names the planted bug that a process runs with.
+/// Names the mutant that a process runs with.
 const MUTANT: &str = "QUORATE_MUTANT";
 
 /// How long one seed may take: some fifty times what it needs.
@@ -39,7 +39,7 @@ const USAGE: &str = "usage: sim --seeds N | --minutes N [--simulated-hours N] [-
 --within SECONDS how long one seed may take before its process is killed: 900 if not given
 --reproduce SEED one seed, with its trace
 --scene NAME     a short course of events instead of the simulation
---mutants        every planted bug, each with at most N seeds: 100 if --seeds does not say
+--mutants        every mutant, each with at most N seeds: 100 if --seeds does not say
 --jobs N         processes at once; as many as there are processors if not given
 --storm SECONDS  for how long faults come and go: 40 if not given
 --honest         without lying coordinators, agents' old disks and declarations of death
@@ -169,7 +169,7 @@ fn reproduce(seed: u64, asked: &Asked) -> ExitCode {
     if let Ok(name) = std::env::var(MUTANT) {
         if !ALL.iter().any(|planted| planted.name == name) {
             eprintln!(
-                "{MUTANT}: there is no planted bug {name:?}; docs/reference/planted-bugs.md lists them"
+                "{MUTANT}: there is no mutant {name:?}; docs/reference/mutants.md lists them"
             );
             return ExitCode::from(2);
         }
@@ -253,11 +253,11 @@ fn many(seeds: u64, asked: &Asked) -> ExitCode {
     ExitCode::from(u8::from(!summary.is_good()))
 }
 
-/// Every planted bug, until it is caught.
+/// Every mutant, until it is caught.
 fn hunt(asked: &Asked) -> ExitCode {
     let (first, seeds) = (asked.first(), asked.seeds.unwrap_or(100));
-    eprintln!("seeds from {first} on, at most {seeds} for each of {} planted bugs", ALL.len());
-    let place = |planted: &Planted| match planted.scene {
+    eprintln!("seeds from {first} on, at most {seeds} for each of {} mutants", ALL.len());
+    let place = |planted: &Mutant| match planted.scene {
         Some(scene) => format!("--scene {scene}"),
         None => asked.course().to_string(),
     };
@@ -266,7 +266,7 @@ fn hunt(asked: &Asked) -> ExitCode {
         let mut found: Vec<Caught> = Vec::new();
         while let Some(planted) = ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
             let place = place(planted);
-            let caught = planted.hunt(first, seeds, |mutant, seed| {
+            let caught = planted.hunt(first, seeds, |name, seed| {
                 in_a_process(seed, &place, mutant, asked.within()).violations
             });
             eprintln!("{caught}");
@@ -283,7 +283,7 @@ fn hunt(asked: &Asked) -> ExitCode {
         println!("{}", serde_json::json!({ "caught": caught, "of": ALL.len(), "mutants": found }));
     } else {
         print_by_guarantee(&found);
-        println!("evidence planted-bugs: {caught} of {} caught", ALL.len());
+        println!("evidence mutants: {caught} of {} caught", ALL.len());
     }
     ExitCode::from(u8::from(caught < ALL.len()))
 }
@@ -297,7 +297,7 @@ fn print_by_guarantee(found: &[Caught]) {
         *of += 1;
     }
     for (guarantee, (good, of)) in all {
-        println!("evidence planted-bugs/{guarantee}: {good} of {of} caught");
+        println!("evidence mutants/{guarantee}: {good} of {of} caught");
     }
 }
 

@@ -75,7 +75,7 @@ impl Evidence {
             let tests: Vec<_> = row.tests.iter().map(|test| format!("`{test}`")).collect();
             let (tests, checks) = (tests.join(" · "), row.measures.join(", "));
             let (guarantee, faults) = (row.guarantee, row.faults);
-            let (mutants, _) = self.result(&format!("planted-bugs/{guarantee}"));
+            let (mutants, _) = self.result(&format!("mutants/{guarantee}"));
             let _ =
                 writeln!(text, "| **{guarantee}** | {faults} | {tests} | {checks} | {mutants} |");
         }
@@ -84,7 +84,7 @@ impl Evidence {
 }
 
 fn is_known(name: &str) -> bool {
-    let of_a_guarantee = name.strip_prefix("planted-bugs/");
+    let of_a_guarantee = name.strip_prefix("mutants/");
     MEASURES.iter().any(|(measure, _)| *measure == name)
         || ROWS.iter().any(|row| Some(row.guarantee) == of_a_guarantee)
 }

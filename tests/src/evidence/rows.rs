@@ -20,7 +20,7 @@ pub const MEASURES: &[(&str, &str)] = &[
         "simulation-long",
         "cargo run --release -p quorate-tests --bin sim -- --minutes 1 --simulated-hours 1000",
     ),
-    ("planted-bugs", "cargo run -p quorate-tests --bin sim -- --mutants"),
+    ("mutants", "cargo run -p quorate-tests --bin sim -- --mutants"),
     ("robustness", "cargo test --workspace --test system -- robustness:: --ignored --nocapture"),
     (
         "power-loss-store",

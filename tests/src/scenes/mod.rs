@@ -1,14 +1,13 @@
-//! Scenes: short courses of events, each around a few guards of the product, played in a moment.
+//! Scenes: short scripted simulations, each of which reaches a few safety checks directly.
 //!
-//! The simulation finds what nobody has thought of, at the price of minutes. A scene goes straight to
-//! where a guard stands: an agent on yesterday's disk, a gate that has heard nothing, a coordinator with
-//! another's log. What runs is the product's code, one seed decides what chance decides, and the judges
-//! are the same: [`invariants`](crate::invariants). In reading order:
+//! The random simulation finds unforeseen bugs but takes minutes. A scene sets up one state, such as an agent
+//! on a restored disk, and runs in a moment. It runs the product's code, draws its random choices from one
+//! seed, and is checked by the same [`invariants`](crate::invariants). In reading order:
 //!
-//! * [`court`]: the judges. [`council`], [`people`]: decision machines without a network, and everybody
-//!   who signs for them. [`desk`], [`crew`]: a real agent before such a council. [`assembly`]: real
-//!   coordinators on a simulated network.
-//! * One file for each of [`ALL`], or for two.
+//! * [`court`]: the invariant checkers. [`council`], [`people`]: state machines without a network, and their
+//!   signers. [`desk`], [`crew`]: a real agent connected to such machines. [`assembly`]: real coordinators
+//!   on a simulated network.
+//! * One file for each scene of [`ALL`], or for a few related ones.
 
 pub mod assembly;
 mod candidates;
@@ -64,51 +63,67 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 
 /// All of them.
 pub const ALL: [Scene; 36] = [
-    scene("debate", "everybody proposes, votes, vetoes and reports at once", debate::play),
-    scene("rush", "everything is approved at once, and the budget alone says no", rush::play),
+    scene("debate", "all parties propose, vote, veto and report concurrently", debate::play),
+    scene("rush", "every proposal is approved at once, and only the budget refuses", rush::play),
     scene("rush-and-reset", "the same, across resets of the log's time", rush::across_resets),
-    scene("forgery", "a leader puts votes into the log that nobody signed", forgery::play),
-    scene("funeral", "members are declared dead, one lives on, and one comes back", funeral::play),
+    scene("forgery", "a leader appends votes with forged signatures", forgery::play),
+    scene("funeral", "members are declared dead, one survives, and one returns", funeral::play),
     scene(
         "no-show",
-        "executors fall silent, and the leader asks to cancel everything",
+        "executors fall silent, and the leader tries to cancel every decision",
         no_show::play,
     ),
     scene(
         "lagging",
-        "a survivor lags, and its preflight is missing, too bad or forged",
+        "a survivor lags, and its preflight is missing, over the loss limit or forged",
         lagging::play,
     ),
     scene(
         "blind-spot",
-        "a member that a cut report leaves out is listed as dead",
+        "a member missing from a truncated observation is listed as dead",
         blind_spot::play,
     ),
     scene(
         "candidates",
-        "view changes go from one validator to the next, and one does harm",
+        "view changes try one validator after another, and one is harmful",
         candidates::play,
     ),
-    scene("relapse", "a restart does harm, and the next one is approved at once", relapse::play),
-    scene("lone-signer", "one coordinator certifies what the others do not", lone_signer::play),
+    scene("relapse", "a restart is harmful, and the next one is approved at once", relapse::play),
+    scene(
+        "lone-signer",
+        "one coordinator cosigns a head that the others do not",
+        lone_signer::play,
+    ),
     scene(
         "removed",
         "a removed coordinator claims to lead, and an agent reports on another cluster",
         removed::play,
     ),
-    scene("fence", "an agent is handed old orders that its journal has forgotten", fence::play),
+    scene("fence", "an agent receives old decisions that its journal has forgotten", fence::play),
     scene(
         "late-undo",
-        "an agent's ban ends while it is cut off and another one acts",
+        "a ban expires while its agent is partitioned and another agent is acting",
         late_undo::play,
     ),
     scene("returning", "an agent returns after bans, some of which have ended", returning::play),
     scene("by-address", "members are banned one by one, by their addresses", by_address::play),
-    scene("crash", "an agent is killed in the middle of its work, again and again", crash::play),
-    scene("twin", "an agent's disk is copied after its claim, and takes its place", twin::play),
-    scene("one-word", "the same, and a lying coordinator calls the claim free", twin::lied_to),
-    scene("power-loss", "a coordinator's power goes after an answer", disks::power_loss),
-    scene("cut-off", "the leader is cut off from the others, and people ask it", cut_off::play),
+    scene("crash", "an agent is killed repeatedly during an execution", crash::play),
+    scene(
+        "twin",
+        "an agent's disk is copied after its claim, and the copy replaces it",
+        twin::play,
+    ),
+    scene(
+        "one-word",
+        "the same, and a Byzantine coordinator reports the claim as free",
+        twin::lied_to,
+    ),
+    scene("power-loss", "a coordinator loses power after a response", disks::power_loss),
+    scene(
+        "cut-off",
+        "clients read from a leader that is partitioned from its followers",
+        cut_off::play,
+    ),
     scene("fast-clocks", "the clocks of the leader and of an agent are ahead", fast_clocks::play),
     scene(
         "clock-step",
@@ -126,7 +141,7 @@ pub const ALL: [Scene; 36] = [
     scene("gates", "every member starts again after a declaration", gates::play),
     scene(
         "one-stop",
-        "one of the dead has a signed stop, another a cached head",
+        "one dead member has a signed stop, and another a cached head",
         cached_heads::one_stop,
     ),
     scene(

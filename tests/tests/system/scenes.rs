@@ -1,5 +1,4 @@
-//! The scenes without any planted bug: no guarantee objects, whatever chance decides. And the planted bugs:
-//! the book lists them, and no release holds one.
+//! Without a mutant, no scene violates a guarantee. The manual lists the mutants, and no release contains one.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -14,7 +13,7 @@ use quorate_proto::pb::v1::{OpenProposalRequest, WatchProposalsRequest};
 use quorate_tests::binary;
 use quorate_tests::invariants::text::Leaf;
 use quorate_tests::invariants::{Action, Event};
-use quorate_tests::mutants::{ALL, Planted};
+use quorate_tests::mutants::{ALL, Mutant};
 use quorate_tests::scenes::assembly::Assembly;
 use quorate_tests::scenes::court::Court;
 use quorate_tests::scenes::{self, Scene};
@@ -92,33 +91,33 @@ fn a_budget_counts_each_class_and_no_clock_that_is_ahead_opens_it() {
 }
 
 #[test]
-fn every_planted_bug_names_a_scene_that_there_is_and_its_guarantee_is_one() {
+fn every_mutant_names_an_existing_scene_and_guarantee() {
     let guarantees = include_str!("../../../docs/explanation/guarantees.md");
-    for planted in ALL {
-        assert!(planted.scene.is_none_or(|name| Scene::named(name).is_some()), "{planted:?}");
-        assert!(guarantees.contains(&format!("**{}**", planted.breaks)), "{planted:?}");
-        assert_eq!(ALL.iter().filter(|other| other.name == planted.name).count(), 1);
+    for mutant in ALL {
+        assert!(mutant.scene.is_none_or(|name| Scene::named(name).is_some()), "{mutant:?}");
+        assert!(guarantees.contains(&format!("**{}**", mutant.breaks)), "{mutant:?}");
+        assert_eq!(ALL.iter().filter(|other| other.name == mutant.name).count(), 1);
     }
 }
 
 #[test]
 #[ignore = "reads the optimised binary"]
-fn no_release_holds_a_planted_bug() {
+fn no_release_holds_a_mutant() {
     assert!(binary::is_optimised(), "only there is a constant answer gone: see `mutant::is`");
     let program = std::fs::read(binary::quorate()).expect("the program");
     let holds = |word: &str| program.windows(word.len()).any(|bytes| bytes == word.as_bytes());
     assert!(holds("RULE_REFUSED"), "a word that is there is found");
-    for planted in ALL {
-        assert!(!holds(planted.name), "{} is in {}", planted.name, binary::quorate().display());
+    for mutant in ALL {
+        assert!(!holds(mutant.name), "{} is in {}", mutant.name, binary::quorate().display());
     }
 }
 
 #[test]
-fn the_page_of_planted_bugs_is_made_from_them() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/planted-bugs.md");
-    let bug = |planted: &Planted| {
-        let Planted { name, breaks, bug, .. } = planted;
-        format!("| **{breaks}** | `{name}` | {bug} | {} |\n", planted.hunted_by())
+fn the_page_of_mutants_is_made_from_them() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/mutants.md");
+    let bug = |mutant: &Mutant| {
+        let Mutant { name, breaks, bug, .. } = mutant;
+        format!("| **{breaks}** | `{name}` | {bug} | {} |\n", mutant.hunted_by())
     };
     let scene = |Scene { name, plot, .. }: &Scene| format!("| {name} | {plot} |\n");
     let bugs: String = ALL.iter().map(bug).collect();
@@ -134,7 +133,7 @@ fn the_page_of_planted_bugs_is_made_from_them() {
 const BUGS: &str = "\
 # Mutants
 
-A mutant, or planted bug, removes one safety check from the product, and a guarantee's checker must notice. The tables
+A mutant removes one safety check from the product, and a guarantee's checker must notice. The tables
 are generated from `tests/src/mutants.rs` and `tests/src/scenes/mod.rs`. A test confirms that the release binary has no mutant.
 
 ```console
