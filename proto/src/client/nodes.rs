@@ -86,7 +86,6 @@ impl Nodes {
 impl Index<usize> for Nodes {
     type Output = Node;
 
-    #[expect(clippy::expect_used, reason = "positions are below the length, which never falls")]
     fn index(&self, at: usize) -> &Node {
         self.slots[at].get().expect("the position is filled")
     }
