@@ -391,6 +391,7 @@ pub(super) async fn submit(
     let session = env.session()?;
     let comparison = Comparison { previous: None, playbooks: args.playbooks.clone() };
     let review = comparison.explain(&signed.statement, env).await?;
+    quorate_ops::upgrade::check_coordinators(&session, &signed.statement).await?;
     let request = |validate_only, request_id: String| AmendCharterRequest {
         note: signed.to_bytes(),
         validate_only,

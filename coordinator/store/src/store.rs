@@ -4,6 +4,8 @@
 //! old id could vote twice in a term. Each file records its format, origin and coordinator; the
 //! sign-once file also records its key.
 
+mod downgrade;
+
 use std::io;
 use std::sync::Arc;
 
@@ -234,6 +236,7 @@ impl Store {
     /// another log, coordinator or key, otherwise the disk's error.
     pub fn open(disk: &Disk, options: OpenOptions) -> Result<Self, OpenError> {
         let OpenOptions { origin, node_id, signer, quota_bytes, mode, observer } = options;
+        downgrade::refuse(disk)?;
         let raft = open_file(disk, StoreFile::Raft, &origin, node_id)?;
         let leaves_db = open_file(disk, StoreFile::Leaves, &origin, node_id)?;
         let sign_once = open_file(disk, StoreFile::SignOnce, &origin, node_id)?;

@@ -9,7 +9,7 @@ use quorate_proto::file;
 use super::AgentError;
 use crate::config::Config;
 use crate::execute::record::Records;
-use crate::gate::used;
+use crate::gate::{GateState, NotKnown, used};
 use crate::host::held;
 use crate::host::place::resolved;
 use crate::voter::vote::Guard;
@@ -23,6 +23,13 @@ pub(super) fn data_directory(config: &Config) -> Result<(), AgentError> {
     if !directory.exists() {
         // The missing journal is reported with its remedy.
         return Ok(());
+    }
+    // The agent would replace the state of a newer program, and lose what only that file holds.
+    if let Err(unknown) = GateState::read_any(&GateState::path(directory))
+        && matches!(&unknown, NotKnown::Unreadable { source, .. }
+            if source.kind() == io::ErrorKind::Unsupported)
+    {
+        return Err(refused(unknown));
     }
     let purpose = "the journal and the vote guard (data_dir)";
     file::check_writable(directory).map_err(|why| unwritable(directory, purpose, &why))

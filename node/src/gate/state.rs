@@ -21,6 +21,8 @@ use crate::log::trust::{Anchor, Trust, TrustRefused, View};
 const HEADER: &str = "quorate-gate-state/v1\n";
 /// First line of a file whose history is of version 2. The rest has the same structure.
 const HEADER_V2: &str = "quorate-gate-state/v2\n";
+/// The newest format that is read.
+const VERSION_MAX: u32 = 2;
 /// The largest file that is written or read.
 const BYTES_MAX: u64 = 64 << 20;
 
@@ -103,6 +105,12 @@ pub struct Known {
     pub is_heard: bool,
 }
 
+/// Returns the format in the first line, if a newer program wrote the file.
+fn newer_version(bytes: &[u8]) -> Option<u32> {
+    let line = bytes.strip_prefix(b"quorate-gate-state/v")?.split(|byte| *byte == b'\n').next()?;
+    std::str::from_utf8(line).ok()?.parse().ok().filter(|version| *version > VERSION_MAX)
+}
+
 impl GateState {
     /// Returns its path in an agent's data directory.
     #[must_use]
@@ -151,6 +159,14 @@ impl GateState {
         let bytes = file::read_optional(path, BYTES_MAX)
             .map_err(|source| NotKnown::Unreadable { path: file(), source })?
             .ok_or_else(|| NotKnown::Missing { path: file() })?;
+        if let Some(version) = newer_version(&bytes) {
+            let why = format!(
+                "it has format {version}, and this program reads up to {VERSION_MAX}; start the \
+                 version of quorate that wrote it"
+            );
+            let source = std::io::Error::new(std::io::ErrorKind::Unsupported, why);
+            return Err(NotKnown::Unreadable { path: file(), source });
+        }
         let damaged = || NotKnown::Damaged { path: file() };
         let after = |header: &str| bytes.strip_prefix(header.as_bytes());
         let rest = after(HEADER).or_else(|| after(HEADER_V2)).ok_or_else(damaged)?;

@@ -5,15 +5,16 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::mutant;
-use redb::{
-    Builder, Database, Durability, ReadableDatabase as _, ReadableTable as _, StorageBackend,
-};
+use redb::{Builder, Database, Durability, ReadableDatabase, ReadableTable as _, StorageBackend};
 use thiserror::Error;
 
 use super::table::{Table, open, seal};
 
 /// redb's cache. Its default of 1 GiB is for other uses.
 const CACHE_BYTES: usize = 1 << 20;
+
+/// The largest journal that is copied into memory to read its format after a crash.
+const COPY_BYTES_MAX: u64 = 256 << 20;
 
 /// What messages call a journal that is in no file.
 const SIMULATED: &str = "on a simulated disk";
@@ -70,7 +71,9 @@ pub enum JournalFault {
         wanted: String,
     },
     /// It was written by another version of this program.
-    #[error("the journal {path} has format {found}; this program reads {known}")]
+    #[error(
+        "the journal {path} has format {found}; this program reads {known}: start the version that wrote it"
+    )]
     Format {
         /// The file.
         path: PathBuf,
@@ -253,6 +256,30 @@ impl File {
         }
         Ok(Ok(rows))
     }
+}
+
+/// Reads one row of `meta` without changing the file, which opening it for writing would.
+///
+/// Returns `None` if that fails; opening the journal then reports the cause.
+pub(super) fn peek_meta(path: &Path, key: &[u8]) -> Option<Vec<u8>> {
+    let row = |database: &dyn ReadableDatabase| {
+        let table = database.begin_read().ok()?.open_table(Table::Meta.definition()).ok()?;
+        let stored = table.get(key).ok()??;
+        open(Table::Meta, key, stored.value()).ok().map(<[u8]>::to_vec)
+    };
+    let peek = || match builder().open_read_only(path) {
+        Ok(database) => row(&database),
+        // After a crash redb must repair the file first, so it gets a copy.
+        Err(redb::DatabaseError::RepairAborted) => {
+            let bytes = quorate_proto::file::read(path, COPY_BYTES_MAX).ok()?;
+            let copy = redb::backends::InMemoryBackend::new();
+            copy.set_len(bytes.len() as u64).and_then(|()| copy.write(0, &bytes)).ok()?;
+            row(&builder().create_with_backend(copy).ok()?)
+        }
+        Err(_) => None,
+    };
+    // redb panics on some kinds of damage.
+    std::panic::catch_unwind(std::panic::AssertUnwindSafe(peek)).ok()?
 }
 
 fn disk(path: &Path, source: impl Into<redb::Error>) -> JournalFault {

@@ -89,6 +89,9 @@ impl Journal {
     /// # Errors
     /// [`JournalFault`] if it is missing, damaged, of another format, or another agent's.
     pub fn open(path: &Path, owner: &Owner) -> Result<Self, JournalFault> {
+        if let Some(found) = file::peek_meta(path, state::FORMAT_KEY) {
+            state::check_format(&found, path)?;
+        }
         Self::load(File::open(path)?, owner)
     }
 

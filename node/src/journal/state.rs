@@ -26,12 +26,22 @@ const OWNER: &[u8] = b"owner";
 const INSTANCE: &[u8] = b"instance";
 const SEQUENCE: &[u8] = b"sequence";
 const SUM: &[u8] = b"sum";
-const FORMAT_KEY: &[u8] = b"format";
+pub(super) const FORMAT_KEY: &[u8] = b"format";
 const PINNED: &[u8] = b"pinned";
 pub(super) const OBSERVE: &[u8] = b"observe";
 pub(super) const ALARM: &[u8] = b"alarm";
 pub(super) const DOUBT: &[u8] = b"doubt";
 pub(super) const HOLD: &[u8] = b"hold";
+
+/// Refuses a journal whose row `format` names a format that this program does not read.
+pub(super) fn check_format(row: &[u8], path: &Path) -> Result<(), JournalFault> {
+    let path = path.to_owned();
+    match decode(Table::Meta, row) {
+        Ok(FORMAT..=FORMAT_WITH_V2) => Ok(()),
+        Ok(found) => Err(JournalFault::Format { path, found, known: FORMAT_WITH_V2 }),
+        Err(_) => Err(JournalFault::Damaged { path, what: "its format".into() }),
+    }
+}
 
 /// The owner of a journal.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -201,11 +211,7 @@ impl State {
             |what: &str| JournalFault::Damaged { path: path.to_owned(), what: what.into() };
         let meta = |key: &[u8]| rows.get(&(Table::Meta, key.to_vec()));
         let found = meta(FORMAT_KEY).ok_or_else(|| damaged("it has no format"))?;
-        let found: u32 = decode(Table::Meta, found).map_err(|_| damaged("its format"))?;
-        if !(FORMAT..=FORMAT_WITH_V2).contains(&found) {
-            let path = path.to_owned();
-            return Err(JournalFault::Format { path, found, known: FORMAT_WITH_V2 });
-        }
+        check_format(found, path)?;
         let owner = meta(OWNER).and_then(|value| decode(Table::Meta, value).ok());
         let instance = meta(INSTANCE).and_then(|value| decode(Table::Meta, value).ok());
         let (Some(owner), Some(instance)) = (owner, instance) else {

@@ -6,7 +6,7 @@ use quorate_attest::{
     signed::Signed,
     text::Statement as _,
 };
-use quorate_core::{Body, Outcome};
+use quorate_core::{Body, MachineVersion, Outcome};
 use quorate_proto::{
     blocking, convert,
     error_code::ErrorCode,
@@ -21,11 +21,21 @@ use quorate_proto::{
 use tonic::{Request, Response, Status};
 
 use super::{Context, caller, log::unread, show, size_limit::Room};
+use crate::replica::handle::{Handle, Submission};
 use crate::replica::{error::malformed, verify};
 use crate::storage::catalog;
 
 /// A charter's note: its text, then the signature lines.
 pub(crate) const NOTE_BYTES_MAX: usize = Charter::BYTES_MAX;
+
+/// Appends one entry under the new rules version, at which an older program refuses to start. The
+/// amendment itself is an entry of the old version, which that program would apply by its own rules.
+async fn bar_older_programs(handle: &Handle) {
+    let body = Body::Support { coordinator: handle.own(), version: MachineVersion::SUPPORTED };
+    if let Err(error) = handle.propose(Submission::internally(body)).await {
+        tracing::warn!(%error, "the log has no entry of the new rules version yet");
+    }
+}
 
 #[tonic::async_trait]
 impl Charters for Context {
@@ -113,6 +123,9 @@ impl Charters for Context {
                 self.consider(body.clone()).await?;
             }
             let (outcome, written) = self.write(body, &caller, &request.request_id).await?;
+            if signed.statement.version() > old.version() {
+                bar_older_programs(&self.handle).await;
+            }
             (outcome, written.index)
         };
         let Outcome::Chartered { index, .. } = outcome else {
