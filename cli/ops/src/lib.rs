@@ -5,10 +5,11 @@
 //!
 //! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`], [`tls`],
 //! [`session`], [`signing`], [`amendment`], [`audit`], [`evidence`], [`checklist`], [`deployment`], [`proposal`],
-//! [`recovery`]. Start with [`Session::open`].
+//! [`recovery`], [`upgrade`], [`backup`]. Start with [`Session::open`].
 
 pub mod amendment;
 pub mod audit;
+pub mod backup;
 pub mod checklist;
 pub mod clock;
 pub mod deployment;
@@ -21,6 +22,7 @@ pub mod recovery;
 pub mod session;
 pub mod signing;
 pub mod tls;
+pub mod upgrade;
 
 pub use failure::Failure;
 pub use session::Session;

@@ -3,6 +3,7 @@
 mod action;
 mod agent;
 mod automation;
+mod backup;
 mod budget;
 mod charter;
 mod completions;
@@ -69,6 +70,9 @@ pub(crate) enum Command {
     /// Read, prove, export, verify and replay the decision log
     #[command(subcommand)]
     Log(log::Verb),
+    /// Back up Quorate's own state, and verify a backup
+    #[command(subcommand)]
+    Backup(backup::Verb),
     /// Show the running action; re-issue or abandon a stuck one
     #[command(subcommand)]
     Action(action::Verb),
@@ -124,6 +128,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Demo(args) => demo::run(args, &env),
         Command::Coordinator(verb) => coordinator::run(verb, &env),
         Command::Agent(verb) => agent::run(verb, &env),
+        Command::Backup(verb) => backup::run(verb, &env),
         Command::Gate(args) => gate::run(&args, &env),
         Command::Permit(verb) => permit::run(verb, &env),
         Command::Proposal(verb) => block_on(proposal::run(verb, &env)),

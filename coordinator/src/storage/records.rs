@@ -139,6 +139,16 @@ impl Records {
     }
 }
 
+/// Returns the path of the record with `digest` in a data directory.
+pub fn record_path(data_dir: &Path, digest: &Digest) -> PathBuf {
+    path(&data_dir.join(FOLDER), digest)
+}
+
+/// Returns the path of the evidence with `digest` in a data directory.
+pub fn evidence_path(data_dir: &Path, digest: &Digest) -> PathBuf {
+    record_path(data_dir, digest).with_extension(EVIDENCE_EXTENSION)
+}
+
 fn path(folder: &Path, digest: &Digest) -> PathBuf {
     folder.join(format!("{}.json", hex(digest.as_bytes())))
 }
