@@ -167,7 +167,7 @@ impl Asked {
 
 fn reproduce(seed: u64, asked: &Asked) -> ExitCode {
     if let Ok(name) = std::env::var(MUTANT) {
-        if !ALL.iter().any(|planted| planted.name == name) {
+        if !ALL.iter().any(|mutant| mutant.name == name) {
             eprintln!(
                 "{MUTANT}: there is no mutant {name:?}; docs/reference/mutants.md lists them"
             );
@@ -257,17 +257,17 @@ fn many(seeds: u64, asked: &Asked) -> ExitCode {
 fn hunt(asked: &Asked) -> ExitCode {
     let (first, seeds) = (asked.first(), asked.seeds.unwrap_or(100));
     eprintln!("seeds from {first} on, at most {seeds} for each of {} mutants", ALL.len());
-    let place = |planted: &Mutant| match planted.scene {
+    let place = |mutant: &Mutant| match mutant.scene {
         Some(scene) => format!("--scene {scene}"),
         None => asked.course().to_string(),
     };
     let next = AtomicUsize::new(0);
     let work = || {
         let mut found: Vec<Caught> = Vec::new();
-        while let Some(planted) = ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
-            let place = place(planted);
-            let caught = planted.hunt(first, seeds, |name, seed| {
-                in_a_process(seed, &place, mutant, asked.within()).violations
+        while let Some(mutant) = ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let place = place(mutant);
+            let caught = mutant.hunt(first, seeds, |name, seed| {
+                in_a_process(seed, &place, name, asked.within()).violations
             });
             eprintln!("{caught}");
             found.push(caught);
