@@ -105,9 +105,6 @@ pub struct Plan {
 
 /// Measures everything of `plan` and hands over the results after each item. One that fails does not
 /// take the others with it: why it did stands beside the results.
-///
-/// # Errors
-/// Nothing can be measured here, or the results cannot be kept.
 pub async fn run(
     plan: &Plan,
     mut results: Results,

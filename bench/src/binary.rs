@@ -7,9 +7,6 @@ use anyhow::{Context as _, Result, ensure};
 
 /// The one beside this executable. Started by `cargo run`, which builds this one alone, it has
 /// cargo build the other from the same sources first.
-///
-/// # Errors
-/// It cannot be built, or is not there.
 pub fn beside() -> Result<PathBuf> {
     if let Some(cargo) = std::env::var_os("CARGO") {
         let mut command = Command::new(cargo);

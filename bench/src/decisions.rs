@@ -64,9 +64,6 @@ pub struct Row {
 }
 
 /// Measures every number of agents.
-///
-/// # Errors
-/// Something failed that the figures depend on.
 pub async fn run(plan: &Plan) -> Result<Decisions> {
     let root = plan.directory.join("decisions");
     let most = plan.agents.iter().max().copied().unwrap_or(0);

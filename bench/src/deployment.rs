@@ -51,17 +51,11 @@ pub struct Deployment {
 
 impl Deployment {
     /// Runs `quorate init` for a new directory `root`.
-    ///
-    /// # Errors
-    /// It fails, or no ports are free.
     pub fn init(binary: &Path, root: &Path) -> Result<Self> {
         Self::of(Shape::default(), binary, root)
     }
 
     /// The same for a deployment of another shape.
-    ///
-    /// # Errors
-    /// It fails, or no ports are free.
     pub fn of(shape: Shape, binary: &Path, root: &Path) -> Result<Self> {
         let (port, hosts) = match &shape.ground {
             Ground::Loopback => {
@@ -113,9 +107,6 @@ impl Deployment {
     }
 
     /// The files of every coordinator.
-    ///
-    /// # Errors
-    /// Never, unless names have changed their grammar.
     pub fn replicas(&self) -> Result<Vec<Replica>> {
         let replica = |id: u64| -> Result<Replica> {
             Ok(Replica {
@@ -133,9 +124,6 @@ impl Deployment {
     }
 
     /// Where clients reach coordinator `id`.
-    ///
-    /// # Errors
-    /// No coordinator has such an id.
     pub fn endpoint(&self, id: u64) -> Result<Endpoint> {
         let at = u16::try_from(id)?.checked_sub(1).context("ids begin with 1")?;
         let port = match &self.shape.ground {
@@ -165,17 +153,11 @@ impl Deployment {
     }
 
     /// A client as the first operator, of these coordinators.
-    ///
-    /// # Errors
-    /// The operator's TLS files cannot be used.
     pub fn client(&self, ids: impl IntoIterator<Item = u64>) -> Result<Client> {
         self.client_of(&self.operator(self.chair()), ids)
     }
 
     /// A client as the owner of `folder`, of these coordinators.
-    ///
-    /// # Errors
-    /// The owner's TLS files cannot be used.
     pub fn client_of(&self, folder: &Path, ids: impl IntoIterator<Item = u64>) -> Result<Client> {
         let endpoints =
             ids.into_iter().map(|id| self.endpoint(id)).collect::<Result<Vec<Endpoint>>>()?;
@@ -185,9 +167,6 @@ impl Deployment {
     }
 
     /// Starts a coordinator. Its log lines go to `coordinator-<id>.log`.
-    ///
-    /// # Errors
-    /// It cannot be started.
     pub fn start(&mut self, id: u64) -> Result<()> {
         let name = format!("coordinator-{id}");
         let log = self.root.join(format!("{name}.log"));
@@ -201,9 +180,6 @@ impl Deployment {
     }
 
     /// Starts every coordinator and waits until all are ready.
-    ///
-    /// # Errors
-    /// One cannot be started, or is not ready in time.
     pub async fn start_all(&mut self) -> Result<()> {
         for id in self.ids() {
             self.start(id)?;
@@ -215,9 +191,6 @@ impl Deployment {
     }
 
     /// Waits until coordinator `id` answers 200 on `/readyz`; how long after its start.
-    ///
-    /// # Errors
-    /// It ended, or is not ready in time.
     pub async fn ready(&mut self, id: u64, within: Duration) -> Result<Duration> {
         let connector = self.http()?;
         let address = self.endpoint(id)?.address;
@@ -239,9 +212,6 @@ impl Deployment {
     }
 
     /// The process of coordinator `id`.
-    ///
-    /// # Errors
-    /// It does not run.
     pub fn process(&self, id: u64) -> Result<&Daemon> {
         self.running.get(&id).with_context(|| format!("{id} does not run"))
     }
@@ -254,9 +224,6 @@ impl Deployment {
     }
 
     /// The memory of coordinator `id` as it is.
-    ///
-    /// # Errors
-    /// It does not run.
     pub fn memory_now(&self, id: u64) -> Result<Memory> {
         Ok(Memory::of(self.process(id)?.pid())?)
     }
@@ -276,17 +243,11 @@ impl Deployment {
     }
 
     /// Sends coordinator `id` a signal.
-    ///
-    /// # Errors
-    /// It does not run.
     pub fn signal(&self, id: u64, signal: Signal) -> Result<()> {
         Ok(self.process(id)?.signal(signal)?)
     }
 
     /// Stops a coordinator in order.
-    ///
-    /// # Errors
-    /// It does not end in time, or not well.
     pub async fn stop(&mut self, id: u64) -> Result<()> {
         let Some(mut running) = self.running.remove(&id) else { return Ok(()) };
         running.signal(Signal::TERM)?;
@@ -297,9 +258,6 @@ impl Deployment {
     }
 
     /// Stops every coordinator that runs, in order.
-    ///
-    /// # Errors
-    /// One does not end in time, or not well.
     pub async fn stop_all(&mut self) -> Result<()> {
         for id in self.ids() {
             self.stop(id).await?;
@@ -308,26 +266,17 @@ impl Deployment {
     }
 
     /// kill -9.
-    ///
-    /// # Errors
-    /// It does not run.
     pub fn kill(&mut self, id: u64) -> Result<()> {
         self.running.remove(&id).map(drop).with_context(|| format!("{id} does not run"))
     }
 
     /// Exports the whole log from coordinator `id` to `file`; how long it took.
-    ///
-    /// # Errors
-    /// It fails.
     pub async fn export(&self, id: u64, file: &Path) -> Result<Duration> {
         let endpoint = format!("{id}={}", self.endpoint(id)?.address);
         self.quorate(&["--endpoints", &endpoint, "--stale", "log", "export"], file).await
     }
 
     /// Runs `quorate` as the first operator to its end, its output in `to`; how long it took.
-    ///
-    /// # Errors
-    /// It fails.
     pub async fn quorate(&self, arguments: &[&str], to: &Path) -> Result<Duration> {
         let begun = Instant::now();
         let status = tokio::process::Command::new(&self.binary)
@@ -344,9 +293,6 @@ impl Deployment {
 }
 
 /// The TLS files of whoever owns `folder`.
-///
-/// # Errors
-/// They cannot be used.
 pub fn material(folder: &Path) -> Result<TlsMaterial> {
     let file = |name: &str| folder.join(name);
     Ok(TlsMaterial::load(&file("tls.pem"), &file("tls.key"), &file("ca.pem"))?)

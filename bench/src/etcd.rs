@@ -61,9 +61,6 @@ pub struct Etcd {
 
 impl Etcd {
     /// Writes keys for a new cluster in `root`, starts its members and waits for a leader.
-    ///
-    /// # Errors
-    /// There is no etcd, or none of its members leads in time.
     pub async fn start(root: &Path, ground: Ground, timing: Option<Timing>) -> Result<Self> {
         std::fs::create_dir_all(root).with_context(|| root.display().to_string())?;
         let port = match &ground {
@@ -94,9 +91,6 @@ impl Etcd {
     }
 
     /// Starts member `at`, which has run before or not.
-    ///
-    /// # Errors
-    /// It cannot be started.
     pub fn run(&mut self, at: usize) -> Result<()> {
         let (client, peer) = self.urls(at);
         let cluster: Vec<String> =
@@ -135,17 +129,11 @@ impl Etcd {
     }
 
     /// A connection of its own to member `at`; it connects when it is first used.
-    ///
-    /// # Errors
-    /// Never: the address is made here.
     pub fn connect(&self, at: usize) -> Result<Channel> {
         connect(&self.ground.host(at), self.ports(at).0, &self.tls)
     }
 
     /// Who leads, once somebody does and every running member knows it.
-    ///
-    /// # Errors
-    /// Nobody does for too long.
     pub async fn leader(&self) -> Result<usize> {
         let begun = Instant::now();
         let channels = (0..MEMBERS).map(|at| self.connect(at)).collect::<Result<Vec<Channel>>>()?;
@@ -185,25 +173,16 @@ impl Etcd {
     }
 
     /// The process of member `at`.
-    ///
-    /// # Errors
-    /// It does not run.
     pub fn process(&self, at: usize) -> Result<&Daemon> {
         self.running[at].as_ref().with_context(|| format!("member {at} of etcd does not run"))
     }
 
     /// Sends member `at` a signal.
-    ///
-    /// # Errors
-    /// It does not run.
     pub fn signal(&self, at: usize, signal: Signal) -> Result<()> {
         Ok(self.process(at)?.signal(signal)?)
     }
 
     /// kill -9.
-    ///
-    /// # Errors
-    /// It does not run.
     pub fn kill(&mut self, at: usize) -> Result<()> {
         self.running[at].take().map(drop).with_context(|| format!("member {at} does not run"))
     }

@@ -91,9 +91,6 @@ pub struct Row {
 }
 
 /// Measures everything.
-///
-/// # Errors
-/// Something failed that the figures depend on.
 pub async fn run(plan: &Plan) -> Result<Failover> {
     let mut rows = Vec::new();
     let mut not_cut = None;

@@ -80,9 +80,6 @@ struct Group {
 
 /// Writes `decisions` decisions to the pristine store of each of `replicas`. Call it inside a tokio
 /// runtime.
-///
-/// # Errors
-/// A store failed, or the machine refused a command: the figures would mean nothing.
 pub async fn fill(
     world: Arc<World>,
     replicas: &[Replica],
@@ -281,9 +278,6 @@ pub struct Bytes {
 
 impl Bytes {
     /// Measures the files of a closed store.
-    ///
-    /// # Errors
-    /// A file is missing.
     pub fn of(replica: &Replica) -> Result<Self> {
         let length = |file: StoreFile| -> Result<u64> {
             let path = replica.data.join(file.file_name());

@@ -47,9 +47,6 @@ pub struct Plan {
 }
 
 /// Measures every length.
-///
-/// # Errors
-/// Something failed that the figures depend on.
 pub async fn run(plan: &Plan) -> Result<Report> {
     let machine = Machine::now();
     let mut points = Vec::new();

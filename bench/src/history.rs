@@ -98,9 +98,6 @@ impl<'a> History<'a> {
     }
 
     /// The founding, and every agent's first look: everything is up.
-    ///
-    /// # Errors
-    /// A statement of ours is no statement: a defect of this crate.
     pub fn begin(&mut self) -> Result<Vec<Command>> {
         let start = self.pace.start;
         let mut commands = vec![Command::internal(start, Body::Found(self.world.charter.clone()))];
@@ -111,9 +108,6 @@ impl<'a> History<'a> {
     }
 
     /// The commands of the next decision.
-    ///
-    /// # Errors
-    /// A statement of ours is no statement: a defect of this crate.
     pub fn decision(&mut self) -> Result<Vec<Command>> {
         self.decided += 1;
         let number = DecisionNumber::new(self.decided)?;

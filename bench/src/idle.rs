@@ -54,9 +54,6 @@ pub struct Idle {
 }
 
 /// Watches everybody for as long as planned.
-///
-/// # Errors
-/// Something does not run.
 pub async fn run(plan: &Plan) -> Result<Idle> {
     let root = plan.directory.join("idle");
     // The guarded members: something that takes connections is all that an agent's probe asks for.

@@ -33,9 +33,6 @@ pub fn is_possible() -> bool {
 
 impl Instructions {
     /// Counts every path, each in a process of its own: `binary hot NAME`.
-    ///
-    /// # Errors
-    /// There is no valgrind, or it counts nothing.
     pub fn count(binary: &Path, directory: &Path) -> Result<Self> {
         let mut counted = BTreeMap::new();
         for case in CASES {
@@ -62,18 +59,12 @@ impl Instructions {
     }
 
     /// Reads a baseline.
-    ///
-    /// # Errors
-    /// It is not there, or is none.
     pub fn read(path: &Path) -> Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| path.display().to_string())?;
         serde_json::from_str(&text).with_context(|| path.display().to_string())
     }
 
     /// Writes a baseline.
-    ///
-    /// # Errors
-    /// The file cannot be written.
     pub fn write(&self, path: &Path) -> Result<()> {
         crate::report::write_json(path, self)
     }
@@ -102,9 +93,6 @@ impl Instructions {
     }
 
     /// The table.
-    ///
-    /// # Errors
-    /// Standard output is closed.
     pub fn print(&self, baseline: &Self, out: &mut impl Write) -> io::Result<()> {
         let mut table = Table::new();
         table.load_style(presets::ASCII_MARKDOWN);

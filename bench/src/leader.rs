@@ -15,9 +15,6 @@ use crate::deployment::{Deployment, WITHIN, material};
 const LOOK_EVERY: Duration = Duration::from_millis(5);
 
 /// The leader's id, once one is known.
-///
-/// # Errors
-/// Nobody leads for too long.
 pub async fn leader(client: &Client) -> Result<u64> {
     let begun = Instant::now();
     loop {
@@ -33,9 +30,6 @@ pub async fn leader(client: &Client) -> Result<u64> {
 }
 
 /// Waits until coordinator `id` holds a certified head of `size`; answers the size it holds.
-///
-/// # Errors
-/// It does not answer, or holds none for too long.
 pub async fn certified(client: &Client, id: u64, size: u64) -> Result<u64> {
     let begun = Instant::now();
     loop {
@@ -52,9 +46,6 @@ pub async fn certified(client: &Client, id: u64, size: u64) -> Result<u64> {
 
 /// A connection of its own to coordinator `id`, as the owner of `folder`. It connects when it is
 /// first used, and nobody repeats or redirects its calls.
-///
-/// # Errors
-/// The TLS files cannot be used.
 pub fn connect(deployment: &Deployment, id: u64, folder: &Path) -> Result<Channel> {
     let transport = Transport::tls(&material(folder)?)?;
     Ok(channel(&deployment.endpoint(id)?, &transport, ChannelOptions::default(), &tcp())?)

@@ -46,9 +46,6 @@ pub struct Limits {
 }
 
 /// Measures the machine.
-///
-/// # Errors
-/// The disk failed, or the empty service does not answer.
 pub async fn run(plan: &Plan) -> Result<Limits> {
     let lasts = plan.lasts;
     let mut best = Limits { verified: 0.0, verified_on_all: 0.0, synced: 0.0, echoed: 0.0 };

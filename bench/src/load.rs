@@ -49,9 +49,6 @@ struct Seen {
 }
 
 /// Has `clients` call for as long as `lasts`, or until nothing is left.
-///
-/// # Errors
-/// A client panicked.
 pub async fn closed<C: Calls>(calls: Arc<C>, clients: usize, lasts: Duration) -> Result<Load> {
     let mut tasks = JoinSet::new();
     let begun = Instant::now();

@@ -54,9 +54,6 @@ pub struct Report {
 }
 
 /// Measures both sizes in turn, `count` times, in directories under `directory`.
-///
-/// # Errors
-/// A command or a coordinator fails.
 pub async fn run(binary: &Path, directory: &Path, count: usize) -> Result<Report> {
     let machine = Machine::now();
     let mut rounds = SIZES.map(|_| Vec::new());
@@ -179,9 +176,6 @@ impl Report {
     }
 
     /// Prints the figures. Times are judged by their ratio, memory by its value at 200 members.
-    ///
-    /// # Errors
-    /// `out` cannot be written.
     pub fn print(&self, out: &mut impl Write) -> io::Result<()> {
         let (small, large) = (self.small.members, self.large.members);
         writeln!(out, "{}", self.machine)?;

@@ -12,9 +12,6 @@ const TMPFS: u64 = 0x0102_1994;
 const RAMFS: u64 = 0x8584_58f6;
 
 /// Refuses a directory in memory: an fsync costs nothing there, and every ratio would be a lie.
-///
-/// # Errors
-/// It is one, or is not there.
 pub fn on_a_disk(directory: &Path) -> Result<()> {
     let found = statfs(directory).with_context(|| directory.display().to_string())?;
     let kind = u64::try_from(found.f_type).unwrap_or_default();
@@ -28,9 +25,6 @@ pub fn on_a_disk(directory: &Path) -> Result<()> {
 
 /// Lets this process and its children open as many files as this user may: a thousand agents have
 /// three connections each.
-///
-/// # Errors
-/// The kernel does not allow what it said it allows.
 pub fn open_many_files() -> Result<()> {
     let limit = getrlimit(Resource::Nofile);
     let all = Rlimit { current: limit.maximum, maximum: limit.maximum };

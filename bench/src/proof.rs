@@ -33,9 +33,6 @@ fn scattered(at: u64, below: u64) -> u64 {
 }
 
 /// Proofs straight from the store, each over a view of its own as a request makes one.
-///
-/// # Errors
-/// The disk failed, or a node is missing.
 pub fn direct(leaves: &Leaves) -> Result<ProofTimes> {
     let size = leaves.size();
     let (mut inclusion, mut consistency) = (Times::new(), Times::new());
@@ -56,9 +53,6 @@ pub fn direct(leaves: &Leaves) -> Result<ProofTimes> {
 
 /// Proofs over gRPC for a head of `size`, one after the other. Answers are not verified here: that
 /// is the caller's work, not the coordinator's.
-///
-/// # Errors
-/// A call failed, or answered no proof.
 pub async fn by_rpc(client: &Client, size: u64) -> Result<ProofTimes> {
     let stale = Consistency::Stale.into();
     let (mut inclusion, mut consistency) = (Times::new(), Times::new());

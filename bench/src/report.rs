@@ -14,9 +14,6 @@ pub struct Times(Histogram<u64>);
 
 impl Times {
     /// None yet.
-    ///
-    /// # Panics
-    /// Never: the bounds are constants that make a histogram.
     #[must_use]
     #[expect(clippy::expect_used, reason = "the bounds are constants")]
     pub fn new() -> Self {

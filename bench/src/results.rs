@@ -64,18 +64,12 @@ impl Results {
     }
 
     /// Reads a file.
-    ///
-    /// # Errors
-    /// It is not there, or holds something else.
     pub fn read(path: &Path) -> Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| path.display().to_string())?;
         serde_json::from_str(&text).with_context(|| path.display().to_string())
     }
 
     /// Reads a file to which more is added. All ratios are of one machine and one build.
-    ///
-    /// # Errors
-    /// It is not there, holds something else, or comes from elsewhere.
     pub fn go_on(path: &Path) -> Result<Self> {
         let (before, now) = (Self::read(path)?, Machine::now());
         ensure!(

@@ -60,9 +60,6 @@ impl Calls for Writing {
 }
 
 /// Writes for as long as planned, while every processor has something else to do as well.
-///
-/// # Errors
-/// Something failed that the figures depend on.
 pub async fn run(plan: &Plan) -> Result<Steady> {
     let root = plan.directory.join("steady");
     let mut deployment = Deployment::init(&plan.binary, &root)?;

@@ -27,9 +27,6 @@ pub struct Texts {
 
 impl Texts {
     /// Texts of operator `id` under the charter of `world`.
-    ///
-    /// # Errors
-    /// The operator's key cannot be read.
     pub fn of(deployment: &Deployment, world: &World, id: &str) -> Result<Self> {
         let name: KeyName = format!("{NETWORK}/operator/{id}").parse()?;
         let digest = Digest::of(name.as_str().as_bytes());
@@ -53,9 +50,6 @@ impl Texts {
     }
 
     /// The next one, signed.
-    ///
-    /// # Errors
-    /// This machine's clock is before 2001.
     pub fn next(&self) -> Result<Vec<u8>> {
         let mut nonce = [0; 16];
         nonce[..8].copy_from_slice(&self.whose);

@@ -76,9 +76,6 @@ pub struct Row {
 }
 
 /// Measures every number of clients.
-///
-/// # Errors
-/// Something failed that the figures depend on.
 pub async fn run(plan: &Plan) -> Result<Votes> {
     let root = plan.directory.join("votes");
     let mut polls = Polls::start(&plan.binary, &root).await?;

@@ -54,9 +54,6 @@ pub struct World {
 
 impl World {
     /// A world whose keys derive from public strings: nothing is read or written.
-    ///
-    /// # Errors
-    /// Never, unless the text below is no charter any more.
     pub fn of_fixed_keys() -> Result<Self> {
         let operators = OPERATORS
             .iter()
@@ -73,17 +70,11 @@ impl World {
 
     /// The world of a directory that `quorate init` has written, its charter replaced everywhere by
     /// one with generous budgets.
-    ///
-    /// # Errors
-    /// A file cannot be read or written.
     pub fn of_directory(root: &Path) -> Result<Self> {
         Self::changed(root, |_| Ok(()))
     }
 
     /// The same, and `change` has the last word on the charter.
-    ///
-    /// # Errors
-    /// A file cannot be read or written, or the charter is none any more.
     pub fn changed(root: &Path, change: impl FnOnce(&mut Charter) -> Result<()>) -> Result<Self> {
         let path = root.join("charter.leaf");
         let bytes = std::fs::read(&path).with_context(|| path.display().to_string())?;

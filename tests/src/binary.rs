@@ -7,9 +7,6 @@ use std::process::{Command, Output, Stdio};
 pub const VARIABLE: &str = "QUORATE_BINARY";
 
 /// The `quorate` of this build, `target/<profile>/quorate`, or the one that [`VARIABLE`] names.
-///
-/// # Panics
-/// It is not there.
 #[must_use]
 pub fn quorate() -> PathBuf {
     let Some(given) = std::env::var_os(VARIABLE) else { return of_this_build() };
@@ -19,9 +16,6 @@ pub fn quorate() -> PathBuf {
 }
 
 /// The `quorate` of this build, `target/<profile>/quorate`.
-///
-/// # Panics
-/// It is not there.
 #[must_use]
 pub fn of_this_build() -> PathBuf {
     sibling("quorate")
@@ -48,18 +42,12 @@ fn sibling(name: &str) -> PathBuf {
 }
 
 /// The program that counts what is done to it, built with these tests.
-///
-/// # Panics
-/// It is not built.
 #[must_use]
 pub fn counted_target() -> PathBuf {
     sibling("counted-target")
 }
 
 /// Runs `quorate` to its end, without a terminal and without a context of this machine.
-///
-/// # Panics
-/// It cannot be started.
 #[must_use]
 pub fn run(arguments: &[&str], identity: Option<&Identity<'_>>) -> Output {
     let mut command = Command::new(quorate());
@@ -81,9 +69,6 @@ pub struct Identity<'a> {
 }
 
 /// Standard output of a command that must succeed.
-///
-/// # Panics
-/// It ended otherwise; the text says how.
 #[must_use]
 pub fn stdout_of(arguments: &[&str], identity: Option<&Identity<'_>>) -> Vec<u8> {
     let output = run(arguments, identity);

@@ -40,9 +40,6 @@ pub struct Party {
 
 impl Party {
     /// Reads TLS files from `folder` and the signing key from `key`.
-    ///
-    /// # Panics
-    /// One of them cannot be read.
     #[must_use]
     pub fn open(folder: &Path, key: &Path, endpoints: Vec<Endpoint>) -> Self {
         let file = |name: &str| folder.join(name);
@@ -64,9 +61,6 @@ impl Party {
     }
 
     /// A proposal in this party's name, complete but not opened.
-    ///
-    /// # Panics
-    /// The charter has no such cluster, or a word does not parse.
     #[must_use]
     pub fn draft(&self, charter: &Charter, cluster: &ClusterId, of: &Draft<'_>) -> Proposal {
         let adapter = &charter.cluster(cluster).expect("the cluster").adapter;
@@ -93,9 +87,6 @@ impl Party {
     }
 
     /// Opens a proposal.
-    ///
-    /// # Errors
-    /// As the client.
     pub async fn open_proposal(
         &self,
         proposal: &Proposal,
@@ -105,9 +96,6 @@ impl Party {
     }
 
     /// Signs a verdict and submits it.
-    ///
-    /// # Errors
-    /// As the client.
     pub async fn vote(
         &self,
         proposal: &Proposal,
@@ -118,18 +106,12 @@ impl Party {
     }
 
     /// Submits a claim signed by this party.
-    ///
-    /// # Errors
-    /// As the client.
     pub async fn claim(&self, claim: Claim) -> Result<pb::ClaimResponse, CallError> {
         let note = self.signer.signed(claim).to_bytes();
         self.client.claim(pb::ClaimRequest { note, ..Default::default() }).await
     }
 
     /// The proposal as the leader holds it; `None` if it is not remembered.
-    ///
-    /// # Errors
-    /// As the client.
     pub async fn proposal(&self, id: &ProposalId) -> Result<Option<pb::Proposal>, CallError> {
         let request = pb::GetProposalRequest {
             id: id.to_string(),
@@ -144,9 +126,6 @@ impl Party {
     }
 
     /// One decision, with its certificate once there is one.
-    ///
-    /// # Errors
-    /// As the client.
     pub async fn decision(
         &self,
         cluster: &ClusterId,
@@ -161,9 +140,6 @@ impl Party {
     }
 
     /// Waits until a proposal has become a decision, and answers its number.
-    ///
-    /// # Panics
-    /// It ends otherwise, or not within `limit`.
     pub async fn decided(&self, id: &ProposalId, limit: Duration) -> u64 {
         let mut last = None;
         let found = wait::until_or(limit, async || {
@@ -178,9 +154,6 @@ impl Party {
     }
 
     /// Waits until a decision has ended in `state`.
-    ///
-    /// # Panics
-    /// It does not within `limit`.
     pub async fn ends(
         &self,
         cluster: &ClusterId,
@@ -219,9 +192,6 @@ pub fn reason(error: &CallError) -> Option<ErrorCode> {
 }
 
 /// This machine's clock as log time.
-///
-/// # Panics
-/// It is before 2001.
 #[must_use]
 pub fn now() -> LogTime {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).expect("a clock after 1970");
@@ -230,9 +200,6 @@ pub fn now() -> LogTime {
 }
 
 /// Random bytes.
-///
-/// # Panics
-/// The operating system has none.
 #[must_use]
 pub fn random<const N: usize>() -> [u8; N] {
     let mut bytes = [0; N];

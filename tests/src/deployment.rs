@@ -123,18 +123,12 @@ impl Deployment {
     }
 
     /// A coordinator's key name.
-    ///
-    /// # Panics
-    /// Never: the id is a number.
     #[must_use]
     pub fn coordinator_name(&self, id: u64) -> KeyName {
         format!("{}/coordinator/{id}", self.network).parse().expect("a key name")
     }
 
     /// Every coordinator's key, for what no number of lying coordinators can do.
-    ///
-    /// # Panics
-    /// A key cannot be read.
     #[must_use]
     pub fn stolen_keys(&self) -> Vec<CosignSigner> {
         let key = |(id, coordinator): (&u64, &Coordinator)| {
@@ -181,9 +175,6 @@ impl Deployment {
     }
 
     /// Starts everything and waits until the first charter is certified.
-    ///
-    /// # Panics
-    /// It does not become so.
     pub async fn start(&mut self) {
         self.start_members();
         self.start_coordinators();
@@ -203,9 +194,6 @@ impl Deployment {
     }
 
     /// The leader that a majority agrees on.
-    ///
-    /// # Panics
-    /// There is none in time.
     pub async fn leader(&self) -> u64 {
         let majority = self.coordinators.len() / 2 + 1;
         let what = || format!("a leader\n{}", self.logs());
@@ -242,9 +230,6 @@ impl Deployment {
     }
 
     /// Waits until every coordinator has applied and certified the same `size` leaves or more.
-    ///
-    /// # Panics
-    /// They have not in time.
     pub async fn certified(&self, size: u64) {
         let certified = wait::until_or(LEADER_WITHIN, async || {
             // All are to answer, and on a loaded machine a new connection takes its time.

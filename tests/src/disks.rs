@@ -10,9 +10,6 @@ use quorate_store::{Disk, OpenOptions, Store, WriterMode};
 use crate::deployment::Deployment;
 
 /// The head that coordinator `id` signed last, by the sign-once store in `data`: its own or a copy of it.
-///
-/// # Panics
-/// There is none, or it is in use.
 pub async fn last_signed(deployment: &Deployment, id: u64, data: &Path) -> SignedHead {
     let key = deployment.coordinators[&id].folder.join("cosign.pem");
     let secret = key_file::load(&key).expect("the cosigning key");

@@ -14,9 +14,6 @@ pub struct Effect {
 }
 
 /// Keeps the precondition of every target from holding, so that no observer votes by itself.
-///
-/// # Panics
-/// A file cannot be written.
 pub fn unready<'a>(root: &Path, members: impl Iterator<Item = &'a String>) {
     for member in members {
         let file = root.join(format!("effects-{member}.unready"));
@@ -25,9 +22,6 @@ pub fn unready<'a>(root: &Path, members: impl Iterator<Item = &'a String>) {
 }
 
 /// Everything done under one deployment, in the order of each file.
-///
-/// # Panics
-/// The deployment's folder cannot be read.
 #[must_use]
 pub fn all(root: &Path) -> Vec<Effect> {
     let mut found = Vec::new();

@@ -201,9 +201,6 @@ impl Load {
     }
 
     /// Waits until `more` writes were acknowledged from now on, and says how long that took.
-    ///
-    /// # Panics
-    /// They were not within `limit`.
     pub async fn goes_on(&self, more: u64, limit: Duration) -> Duration {
         let (begin, from) = (Instant::now(), self.acknowledged());
         crate::wait::until_true("the load goes on", limit, || self.acknowledged() >= from + more)

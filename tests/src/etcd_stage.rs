@@ -36,9 +36,6 @@ pub struct Stage {
 
 impl Stage {
     /// Everything runs, and the load goes on. Silence counts after `grace_ms`.
-    ///
-    /// # Panics
-    /// It does not start.
     pub async fn start(grace_ms: u64) -> Self {
         let holds = Holds::Short { grace_ms };
         let options = Options { adapter: Adapter::Etcd, holds, ..Options::of(3) };
@@ -102,9 +99,6 @@ impl Stage {
     }
 
     /// kill -9 of the coordinators' leader, which starts again at once.
-    ///
-    /// # Panics
-    /// There is none.
     pub async fn kill_leader(&mut self) {
         let leader = self.deployment.leader().await;
         self.deployment.kill_coordinators(&[leader]);
@@ -139,9 +133,6 @@ impl Stage {
     }
 
     /// Has a member's own agent hold it, and answers what it signs.
-    ///
-    /// # Panics
-    /// It does not sign within a minute.
     pub async fn hold(&self, name: &str) -> String {
         let config = self.deployment.agents[name].folder.join("agent.toml");
         let config = config.display().to_string();
@@ -184,9 +175,6 @@ impl Stage {
     }
 
     /// Runs a command until it succeeds: a leader may be away, a fact not there yet.
-    ///
-    /// # Panics
-    /// It does not within a minute.
     pub async fn until_ok(&self, operator: &str, words: &[String]) -> serde_json::Value {
         let mut last = String::new();
         let done = wait::until_or(WITHIN, async || {
@@ -202,9 +190,6 @@ impl Stage {
     }
 
     /// Opens a proposal and answers its id.
-    ///
-    /// # Panics
-    /// It is not opened.
     pub async fn open(&self, words: &[String]) -> String {
         let answered = self.until_ok("o1", words).await;
         answered["proposal"]["id"].as_str().expect("an id").to_owned()
@@ -212,9 +197,6 @@ impl Stage {
 
     /// Approves; a proposal that was decided meanwhile, by this vote whose answer was lost or without
     /// it, has what it needs.
-    ///
-    /// # Panics
-    /// It is not taken.
     pub async fn approve(&self, operator: &str, id: &str, confirm: &[String]) {
         let mut words = ["vote", "approve", id, "-o", "json"].map(str::to_owned).to_vec();
         words.extend(confirm.iter().cloned());
@@ -231,9 +213,6 @@ impl Stage {
     }
 
     /// Waits until a proposal has become a decision, and answers its number.
-    ///
-    /// # Panics
-    /// It does not become one.
     pub async fn decided(&self, id: &str) -> u64 {
         let id: ProposalId = id.parse().expect("an id");
         let first = self.deployment.operator("o1");
@@ -251,9 +230,6 @@ impl Stage {
     }
 
     /// The outcome of a decision, which must be `effective`.
-    ///
-    /// # Panics
-    /// It is not within a minute.
     pub async fn effective(&self, number: u64) -> Decision {
         let first = self.deployment.operator("o1");
         let found = wait::until_or(WITHIN, async || {
@@ -287,9 +263,6 @@ impl Stage {
     }
 
     /// The same with a process of the caller's making.
-    ///
-    /// # Panics
-    /// It does not join.
     pub async fn join_as(&mut self, name: &str, executor: &str, mut process: Process) {
         let peer_url = self.deployment.seat(name).peer_url();
         let words = [
@@ -325,9 +298,6 @@ impl Stage {
 
     /// How many permissions to start alone were consumed, by the agents' own journals, and how often
     /// gates have started a member alone, by the members' logs. Stops the agents.
-    ///
-    /// # Panics
-    /// A journal cannot be read.
     pub fn started_alone(&mut self) -> (usize, usize) {
         let cluster = self.deployment.cluster.clone();
         let mut consumed = 0;

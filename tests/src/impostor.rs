@@ -14,9 +14,6 @@ pub struct Impostor {
 
 impl Impostor {
     /// Takes the place of the agent whose data lies in `data`.
-    ///
-    /// # Panics
-    /// The socket cannot be bound.
     #[must_use]
     pub fn at(data: &Path, token: &str, certificate: &str) -> Self {
         let socket = data.join("gate.sock");
@@ -35,9 +32,6 @@ impl Impostor {
     }
 
     /// Leaves, and tells how many gates were handed the certificate.
-    ///
-    /// # Panics
-    /// It has failed.
     #[must_use]
     pub fn leaves(mut self) -> usize {
         // Who asks nothing ends it.

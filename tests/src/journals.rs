@@ -6,9 +6,6 @@ use quorate_attest::id::{ClusterId, KeyName};
 use quorate_node::journal::{Entry, Journal, Owner};
 
 /// The journal file in an agent's folder.
-///
-/// # Panics
-/// There is not exactly one redb file.
 #[must_use]
 pub fn file_of(folder: &Path) -> PathBuf {
     let data = folder.join("data");
@@ -24,18 +21,12 @@ pub fn file_of(folder: &Path) -> PathBuf {
 }
 
 /// All entries of a stopped agent's journal.
-///
-/// # Panics
-/// It is missing, damaged, in use, or another agent's.
 #[must_use]
 pub fn entries(folder: &Path, name: &KeyName, cluster: &ClusterId) -> Vec<Entry> {
     open(folder, name, cluster).entries().cloned().collect()
 }
 
 /// The journal of a stopped agent.
-///
-/// # Panics
-/// As [`entries`].
 #[must_use]
 pub fn open(folder: &Path, name: &KeyName, cluster: &ClusterId) -> Journal {
     let file = file_of(folder);

@@ -26,9 +26,6 @@ pub struct WholeLog {
 
 impl WholeLog {
     /// Reads everything below the newest certified head of whom `party` asks, stale or not.
-    ///
-    /// # Panics
-    /// It does not answer.
     pub async fn read(party: &Party) -> Self {
         let consistency = Consistency::Stale.into();
         let asked = GetCheckpointRequest { size: 0, consistency };
@@ -54,9 +51,6 @@ impl WholeLog {
     }
 
     /// The file that `quorate log export` writes.
-    ///
-    /// # Panics
-    /// The log has too many leaves for this machine.
     #[must_use]
     pub fn export(&self) -> Vec<u8> {
         let mut file = format!("{HEADER}\n").into_bytes();
@@ -69,9 +63,6 @@ impl WholeLog {
     }
 
     /// Verifies it against a pinned charter, every signature included.
-    ///
-    /// # Panics
-    /// It does not verify.
     #[must_use]
     pub fn verify(&self, charter: &Charter) -> VerifiedExport {
         verify_export(&self.export(), Root::Pinned(charter.id()))
@@ -79,9 +70,6 @@ impl WholeLog {
     }
 
     /// Its leaves, parsed.
-    ///
-    /// # Panics
-    /// One of them is none.
     #[must_use]
     pub fn parsed(&self) -> Vec<Leaf> {
         self.indexed().into_iter().map(|(leaf, _)| leaf).collect()
@@ -140,9 +128,6 @@ impl WholeLog {
 }
 
 /// Verifies the bytes of an export in this process.
-///
-/// # Errors
-/// The first thing that is wrong.
 pub fn verify_export(bytes: &[u8], root: Root) -> Result<VerifiedExport, ExportRefused> {
     let mut verifier = ExportVerifier::new(root);
     verifier.push(bytes, |_, _| {})?;
@@ -158,9 +143,6 @@ pub struct Heads {
 
 impl Heads {
     /// Keeps a head.
-    ///
-    /// # Panics
-    /// A head of the same size with another root was kept before.
     pub fn keep(&mut self, note: &[u8]) {
         let head = CosignedHead::parse(note).expect("a head");
         let (size, root) = (head.checkpoint.size.get(), head.checkpoint.root);
@@ -170,9 +152,6 @@ impl Heads {
     }
 
     /// All kept heads lie on one log: so every two of them are consistent.
-    ///
-    /// # Panics
-    /// One does not.
     pub fn all_on(&self, log: &WholeLog) {
         let roots = log.roots();
         for (size, root) in &self.by_size {

@@ -13,18 +13,12 @@ fn docs() -> std::path::PathBuf {
 }
 
 /// Reads a page below `docs`.
-///
-/// # Panics
-/// There is none.
 #[must_use]
 pub fn page(name: &str) -> String {
     std::fs::read_to_string(docs().join(name)).expect("a page of the manual")
 }
 
 /// Returns the lines behind `$` in `console` blocks, with the lines that continue them.
-///
-/// # Panics
-/// A block does not begin with a command.
 #[must_use]
 pub fn commands(page: &str) -> Vec<String> {
     let mut commands: Vec<String> = Vec::new();
@@ -45,9 +39,6 @@ pub fn commands(page: &str) -> Vec<String> {
 
 /// Runs `commands` in an empty directory that has `docs`, with this build's `quorate` on the `PATH`.
 /// The last command must end every process; it also runs after a failure.
-///
-/// # Panics
-/// A command fails; the message has the whole output.
 #[must_use]
 pub fn run(commands: &[String]) -> Output {
     let place = tempfile::tempdir().expect("a directory");

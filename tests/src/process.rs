@@ -78,9 +78,6 @@ impl Process {
     }
 
     /// Starts it.
-    ///
-    /// # Panics
-    /// It runs already, or cannot be started.
     pub fn start(&mut self) {
         assert!(!self.is_running(), "{} runs already", self.spec.name);
         self.forget();
@@ -118,9 +115,6 @@ impl Process {
     }
 
     /// Asks it to end, and waits until it has.
-    ///
-    /// # Panics
-    /// It did not end within `limit`.
     pub async fn stop(&mut self, limit: Duration) -> ExitStatus {
         self.signal(Signal::TERM);
         self.ended(limit).await
@@ -133,9 +127,6 @@ impl Process {
     }
 
     /// Waits for its end.
-    ///
-    /// # Panics
-    /// It was not started, or did not end within `limit`.
     pub async fn ended(&mut self, limit: Duration) -> ExitStatus {
         let what = format!("{} ends\n{}", self.spec.name, self.log_tail());
         let child = self.child.as_mut().unwrap_or_else(|| panic!("{} runs", self.spec.name));

@@ -22,9 +22,6 @@ pub fn halt(deployment: &Deployment, proposer: &Party, target: &str, member: &st
 }
 
 /// Has every operator approve `halt` of `target` by `member`'s agent, and answers the decision.
-///
-/// # Panics
-/// It does not come about.
 pub async fn decide(deployment: &Deployment, target: &str, member: &str) -> (Proposal, u64) {
     let first = deployment.operator(&deployment.operators[0]);
     let proposal = halt(deployment, &first, target, member);
@@ -46,9 +43,6 @@ pub async fn decide(deployment: &Deployment, target: &str, member: &str) -> (Pro
 }
 
 /// The same, and waits until its effect is verified and on record.
-///
-/// # Panics
-/// It does not come about.
 pub async fn carry_out(deployment: &Deployment, target: &str, member: &str) -> (Proposal, u64) {
     let (proposal, number) = decide(deployment, target, member).await;
     let first = deployment.operator(&deployment.operators[0]);
@@ -58,9 +52,6 @@ pub async fn carry_out(deployment: &Deployment, target: &str, member: &str) -> (
 }
 
 /// Copies a folder with everything in it.
-///
-/// # Panics
-/// It cannot be read or written.
 pub fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
     std::fs::create_dir_all(to).expect("the new folder");
     for entry in std::fs::read_dir(from).expect("the folder") {
@@ -78,9 +69,6 @@ pub fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
 }
 
 /// Puts a copy in a folder's place: a disk restored from a backup.
-///
-/// # Panics
-/// It cannot be read or written.
 pub fn restore_folder(copy: &std::path::Path, folder: &std::path::Path) {
     std::fs::remove_dir_all(folder).expect("the folder is removed");
     copy_folder(copy, folder);

@@ -30,9 +30,6 @@ impl Seed {
     }
 
     /// The next number below `limit`.
-    ///
-    /// # Panics
-    /// `limit` is 0.
     pub fn below(&mut self, limit: u64) -> u64 {
         self.number() % limit
     }

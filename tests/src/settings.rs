@@ -25,9 +25,6 @@ pub enum Budgets {
 }
 
 /// Reads a signed charter.
-///
-/// # Panics
-/// It is none.
 #[must_use]
 pub fn read_charter(path: &Path) -> Signed<Charter> {
     let bytes = std::fs::read(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -66,9 +63,6 @@ pub fn changed(
 
 /// Takes the holds out of what cannot be undone: no veto window, seconds of a head's age, and this
 /// grace.
-///
-/// # Panics
-/// Never: the word is one.
 pub fn shorten(charter: &mut Charter, grace_ms: u64) {
     charter.max_age = Span::from_millis(4_000);
     charter.skew = Span::from_millis(500);
@@ -81,9 +75,6 @@ pub fn shorten(charter: &mut Charter, grace_ms: u64) {
 }
 
 /// Changes a TOML file in place.
-///
-/// # Panics
-/// It cannot be read or written.
 pub fn edit(path: &Path, change: impl FnOnce(&mut Table)) {
     let text =
         std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -95,9 +86,6 @@ pub fn edit(path: &Path, change: impl FnOnce(&mut Table)) {
 }
 
 /// The table `name` of `table`, made if it is not there.
-///
-/// # Panics
-/// It is there and no table.
 pub fn sub<'a>(table: &'a mut Table, name: &str) -> &'a mut Table {
     let value = table.entry(name).or_insert_with(|| Value::Table(Table::new()));
     value.as_table_mut().unwrap_or_else(|| panic!("{name} is no table"))

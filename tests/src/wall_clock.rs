@@ -9,9 +9,6 @@ use crate::binary;
 use crate::process::Process;
 
 /// The library, as Debian names it on each architecture.
-///
-/// # Errors
-/// It is not installed.
 pub fn library() -> Result<PathBuf, String> {
     let folders = std::fs::read_dir("/usr/lib").map_err(|error| format!("/usr/lib: {error}"))?;
     let inside = |folder: PathBuf| folder.join("faketime/libfaketimeMT.so.1");
@@ -29,9 +26,6 @@ impl WallClock {
     /// Gives a process that is not running a clock, which is right for now. The process is the
     /// `quorate` of this build, whatever [`binary::VARIABLE`] names: nothing is preloaded into a static
     /// one.
-    ///
-    /// # Panics
-    /// The library is not installed.
     #[must_use]
     pub fn of(process: &mut Process) -> Self {
         process.runs_as(binary::of_this_build(), &[]);
@@ -39,9 +33,6 @@ impl WallClock {
     }
 
     /// The same for a process that is a dynamic program already.
-    ///
-    /// # Panics
-    /// The library is not installed.
     #[must_use]
     pub fn of_dynamic(process: &mut Process) -> Self {
         let clock = Self { file: process.log_path().with_extension("clock") };

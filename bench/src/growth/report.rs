@@ -101,9 +101,6 @@ impl Report {
     }
 
     /// The table, one column for each log length.
-    ///
-    /// # Errors
-    /// Standard output is closed.
     pub fn print(&self, out: &mut impl Write) -> io::Result<()> {
         let mut table = Table::new();
         table.load_style(presets::ASCII_MARKDOWN);

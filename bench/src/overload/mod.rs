@@ -54,9 +54,6 @@ pub struct Plan {
 }
 
 /// Measures the whole curve.
-///
-/// # Errors
-/// Something failed that the figures depend on.
 pub async fn run(plan: &Plan) -> Result<Report> {
     let machine = Machine::now();
     let root = plan.directory.join("overload");

@@ -65,9 +65,6 @@ pub struct Report {
 
 impl Report {
     /// The table.
-    ///
-    /// # Errors
-    /// Standard output is closed.
     pub fn print(&self, out: &mut impl Write) -> io::Result<()> {
         let mut table = Table::new();
         table.load_style(presets::ASCII_MARKDOWN);

@@ -11,9 +11,6 @@ const BEGIN: &str = "<!-- figures: written by `quorate-bench report --write` -->
 const END: &str = "<!-- end of figures -->";
 
 /// Replaces what is between the marks of the document at `path` by the tables and links to `plots`.
-///
-/// # Errors
-/// It has no marks, or cannot be written.
 pub fn write_into(path: &Path, results: &Results, plots: &[String]) -> Result<()> {
     let name = || path.display().to_string();
     let document = std::fs::read_to_string(path).with_context(name)?;

@@ -24,9 +24,6 @@ struct Plot {
 }
 
 /// Every plot whose figures are there: its name and its SVG.
-///
-/// # Errors
-/// One cannot be drawn.
 pub fn plots(results: &Results) -> Result<Vec<(&'static str, String)>> {
     let plots = [
         ("throughput", throughput(results)),

@@ -216,7 +216,7 @@ mod tests {
         signed.statement
     }
 
-    /// The incident of the first member, everybody's facts, and how the checks stand.
+    /// Returns the first member's incident, all facts, and the status of the checks.
     fn standing(change: impl Fn(&mut Vec<Said>, &mut BTreeSet<MemberId>)) -> Vec<Standing> {
         let charter = charter();
         let first = charter.agent.first().unwrap();

@@ -162,7 +162,7 @@ mod tests {
     #[test]
     fn agents_get_in_when_votes_do_not_and_questions_take_nobodys_place() {
         let places = Permits::new(256);
-        // A quick disk: people may have as many places as they ever can.
+        // With a fast disk, operators get their maximum number of permits.
         for _ in 0..100 {
             fill(&places, Lane::Texts).0.into_iter().for_each(|permit| permit.leave(true));
         }

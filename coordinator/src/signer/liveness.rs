@@ -190,7 +190,7 @@ mod tests {
             liveness.hear(Some(calm(start, seconds, TERM, 20 + seconds)));
         }
         assert_eq!(liveness.due(21, after(3)).map(|calm| calm.index), Some(21), "the first one");
-        // Whoever said too much is believed when it says less, and its successor at once.
+        // A leader that overstated its index is accepted when it lowers it, and its successor at once.
         liveness.hear(Some(calm(start, 4, TERM, 9)));
         assert_eq!(liveness.due(9, after(6)).map(|calm| calm.index), Some(9));
         liveness.hear(Some(calm(start, 5, TERM, u64::MAX)));

@@ -111,7 +111,7 @@ impl Task {
         }
         let now = Instant::now();
         let is_barred = |suspect: &&Uncertified| {
-            // What was cosigned before a restart had its window then.
+            // A decision cosigned before a restart has already had its veto window.
             let is_new = suspect.index >= self.signed;
             suspect.is_bare_in(judged)
                 && (self.has_refused(suspect.index)

@@ -230,7 +230,7 @@ impl Task {
             if self.handle.leaves().size().get() > self.signed {
                 let _waited = timeout(FLUSH_WAIT, self.handle.flushed()).await;
             }
-            // What else has come is taken in one go: one signature covers all of it.
+            // Drain the queue, so that one signature covers all messages.
             while let Ok(message) = messages.try_recv() {
                 self.receive(message);
             }
@@ -261,7 +261,7 @@ impl Task {
             if let (true, Some(calm)) = (settled, calm) {
                 self.liveness.mark(calm, view.size().get());
             }
-            // What was found out just now may have stopped it.
+            // These messages may have stopped the signer.
             if self.stopped.is_none() {
                 self.cosign(view).await;
             }

@@ -218,7 +218,7 @@ impl Tracker {
         });
         let found = Arc::new(whole.into_iter().chain(found).max_by_key(|found| found.size)?);
         self.certified = Some(Arc::clone(&found));
-        // What lies below can never be certified any more; the newest of each key is kept.
+        // Smaller heads can no longer be certified. Keep the newest cosignature of each key.
         for lines in self.lines.values_mut() {
             let newest = lines.keys().next_back().copied().unwrap_or(0);
             lines.retain(|size, _| *size >= found.size || *size == newest);

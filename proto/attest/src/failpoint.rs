@@ -36,7 +36,7 @@ failpoints! {
     LeavesCommitted,
     /// A conflicting end of the log is gone from memory, not from the disk.
     LogTruncated,
-    /// What a snapshot covers is gone from memory, not from the disk.
+    /// The entries that a snapshot covers are gone from memory, but not from the disk.
     LogPurged,
 
     // Raft between coordinators.

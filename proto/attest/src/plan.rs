@@ -26,7 +26,7 @@ pub struct Plan {
     pub text: String,
     /// SHA-256 of the text: the `plan` line of the proposal.
     pub digest: Digest,
-    /// The digest of the planned way back, if the kind has one: the proposal's `param rollback`.
+    /// The digest of the planned rollback, if the kind has one: the proposal's `param rollback`.
     pub rollback: Option<Digest>,
 }
 
@@ -48,7 +48,7 @@ pub enum PlanDiffers {
         /// In the proposal.
         theirs: Digest,
     },
-    /// The way back differs, is missing, or is named where the kind has none.
+    /// The rollback differs, is missing, or is named for a kind that has none.
     #[error("the way back computed here is {here}, the proposal's is {theirs}")]
     Rollback {
         /// Computed here, `none` if the kind has none.
@@ -60,8 +60,8 @@ pub enum PlanDiffers {
 
 /// Computes the plan of an action under the charter's `adapter`.
 ///
-/// The parameters of a playbook's rung are left out: they say where an action stands, not what it
-/// does. A parameter `rollback` is left out, so that a proposal can carry the digest of its own way back.
+/// A playbook's parameters are left out, because they give the action's place in a sequence and not its effect. So is
+/// `rollback`, so that a proposal can carry the digest of its own rollback.
 pub fn plan(adapter: &AdapterName, kind: Kind, target: &Word, params: &[Param]) -> Plan {
     let rollback =
         undo_of(kind).map(|undo| Digest::of(text(adapter, undo, target, &[], None).as_bytes()));
@@ -86,11 +86,10 @@ pub fn check(here: &Plan, theirs: Digest, rollback: Option<Digest>) -> Result<()
     Ok(())
 }
 
-/// The kind that takes `kind` back, if a plan of `kind` names a way back.
+/// Returns the kind that rolls `kind` back, if its plan names a rollback.
 ///
-/// Only kinds whose undo needs nothing but the target: everything else is another decision. A kind
-/// that is its own undo is taken back by its own adapter: a declaration's survivor is stopped and its
-/// forensic copy put back, while the tombstones stay.
+/// Only kinds whose undo needs nothing but the target have one. A declaration is its own undo: its adapter stops the
+/// survivor and restores the forensic copy, while the tombstones stay.
 pub const fn undo_of(kind: Kind) -> Option<Kind> {
     match kind {
         Kind::BanPeer => Some(Kind::UnbanPeer),
@@ -208,7 +207,7 @@ mod tests {
     #[test]
     fn what_may_end_by_itself_is_what_has_a_way_back() {
         for kind in Kind::ALL {
-            // A declaration's way back is for the harm it did, not for the end of a time.
+            // A declaration is rolled back after harm, never after a time to live.
             let has_end = undo_of(*kind).is_some() && *kind != Kind::DeclareDead;
             assert_eq!(kind.may_end_by_itself(), has_end, "{kind}");
         }

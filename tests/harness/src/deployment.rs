@@ -73,9 +73,6 @@ impl Deployment {
     }
 
     /// Runs the command line in the deployment's parent directory, by default as `ana`.
-    ///
-    /// # Panics
-    /// The program cannot be started.
     #[must_use]
     pub fn quorate(&self, arguments: &[&str]) -> Output {
         let mut command = Command::new(&self.program);

@@ -37,9 +37,6 @@ fn said_by_ip(words: &[&str]) -> Result<String, String> {
 
 impl Namespaces {
     /// `count` machines and a bridge to them.
-    ///
-    /// # Errors
-    /// This user or this system makes none.
     pub fn new(count: u8) -> Result<Self, String> {
         let nth = COUNT.fetch_add(1, Ordering::Relaxed);
         let pid = std::process::id();
@@ -104,9 +101,6 @@ impl Namespaces {
     }
 
     /// Cuts two machines from each other, both ways.
-    ///
-    /// # Panics
-    /// It cannot be done.
     pub fn cut(&self, one: u8, other: u8) {
         for (from, to) in [(one, other), (other, one)] {
             let to = format!("{}/32", self.address(to));
@@ -122,9 +116,6 @@ impl Namespaces {
     }
 
     /// Loses everything on its way from one end to the other, until [`Self::mend`].
-    ///
-    /// # Errors
-    /// This system has no nftables for bridges.
     pub fn lose(&self, from: End, to: End) -> Result<(), String> {
         let port = |end| match end {
             End::Machine(at) => format!("port{at}"),
@@ -138,9 +129,6 @@ impl Namespaces {
     }
 
     /// How many frames were lost since the last [`Self::mend`].
-    ///
-    /// # Panics
-    /// Nothing was ever to be lost.
     #[must_use]
     pub fn lost(&self) -> u64 {
         let listed = self.nft("list table bridge lost").expect("the table of losses");
@@ -149,9 +137,6 @@ impl Namespaces {
     }
 
     /// Everything arrives again.
-    ///
-    /// # Panics
-    /// Nothing was ever to be lost.
     pub fn mend(&self) {
         drop(self.nft("delete table bridge lost").expect("the table of losses"));
     }

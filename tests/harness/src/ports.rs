@@ -14,9 +14,6 @@ const HIGHEST: u16 = 32_000;
 static TAKEN: AtomicU16 = AtomicU16::new(0);
 
 /// The first of `count` free ports in a row.
-///
-/// # Panics
-/// There are none.
 #[must_use]
 pub fn block(count: u16) -> u16 {
     let span = HIGHEST - LOWEST;

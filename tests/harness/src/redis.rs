@@ -30,9 +30,6 @@ pub struct Guarded {
 
 impl Guarded {
     /// Starts everything in `dir`. `variables`, each `NAME=value`, are set for the agents.
-    ///
-    /// # Panics
-    /// Redis or the deployment does not start.
     #[must_use]
     pub fn start(quorate: &Path, dir: &Path, variables: &[&str]) -> Self {
         let (dir, first_port) = (dir.canonicalize().expect("a directory"), ports::block(3));
@@ -83,9 +80,6 @@ impl Guarded {
     }
 
     /// Freezes a member with SIGSTOP.
-    ///
-    /// # Panics
-    /// It does not run.
     pub fn freeze(&self, member: &str) {
         self.signal(member, Signal::STOP).expect("a running member");
     }

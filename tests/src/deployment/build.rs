@@ -115,9 +115,6 @@ impl Options {
     }
 
     /// Writes the deployment; nothing is started.
-    ///
-    /// # Panics
-    /// It cannot be written.
     #[must_use]
     pub fn build(&self) -> Deployment {
         Builder::new(self).build()

@@ -97,18 +97,12 @@ pub fn gate_command(config: &Path, command: &[String]) -> Vec<String> {
 
 impl Deployment {
     /// Where a member runs, or a fresh one may.
-    ///
-    /// # Panics
-    /// There is no such seat.
     #[must_use]
     pub fn seat(&self, name: &str) -> &Seat {
         self.seats.iter().find(|seat| seat.name == name).expect("a seat")
     }
 
     /// Starts coordinators and agents, and the members when their gates let them.
-    ///
-    /// # Panics
-    /// They do not become a cluster.
     pub async fn start_etcd(&mut self) {
         self.start_coordinators();
         self.start_agents();
@@ -150,9 +144,6 @@ impl Deployment {
     }
 
     /// kill -9 of a member whose data directory is lost with it.
-    ///
-    /// # Panics
-    /// The directory cannot be removed.
     pub async fn lose(&mut self, name: &str) {
         self.members.get_mut(name).expect("a member").kill();
         let data = self.seat(name).data.clone();

@@ -45,17 +45,11 @@ impl Deployment {
     }
 
     /// Starts one member.
-    ///
-    /// # Panics
-    /// There is no such member.
     pub fn start_member(&mut self, name: &str) {
         self.members.get_mut(name).expect("a member").start();
     }
 
     /// Waits until a member answers.
-    ///
-    /// # Panics
-    /// It does not within `limit`.
     pub async fn member_answers(&self, name: &str, limit: Duration) {
         let member = &self.members[name];
         let what = format!("member {name} answers\n{}", self.logs());

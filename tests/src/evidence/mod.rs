@@ -40,9 +40,6 @@ impl Evidence {
     }
 
     /// Returns `page` with regenerated tables.
-    ///
-    /// # Errors
-    /// The page lacks a marker.
     pub fn write_into(&self, page: &str) -> Result<String, &'static str> {
         let (before, rest) = page.split_once(BEGIN).ok_or("the page has no first mark")?;
         let (_, after) = rest.split_once(END).ok_or("the page has no second mark")?;

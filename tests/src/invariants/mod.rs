@@ -131,9 +131,6 @@ trait Guarantee: Send {
     fn name(&self) -> &'static str;
 
     /// Is told of an event.
-    ///
-    /// # Errors
-    /// What the guarantee excludes has happened.
     fn see(&mut self, event: &Event<'_>) -> Result<(), String>;
 }
 

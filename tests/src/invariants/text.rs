@@ -27,9 +27,6 @@ pub struct Part {
 
 impl Leaf {
     /// Reads the bytes of a leaf.
-    ///
-    /// # Panics
-    /// They are no text.
     #[must_use]
     pub fn read(index: u64, bytes: &[u8]) -> Self {
         let text = std::str::from_utf8(bytes).expect("a leaf is a text");

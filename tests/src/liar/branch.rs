@@ -31,9 +31,6 @@ pub struct Branch {
 
 impl Branch {
     /// A log that begins in `term` with the voters of `charter`, and with that charter.
-    ///
-    /// # Panics
-    /// The machine does not take the charter.
     #[must_use]
     pub fn founded(term: u64, charter: &Signed<Charter>) -> Self {
         let mut branch = Self::unfounded(term, &charter.statement);
@@ -60,17 +57,11 @@ impl Branch {
     }
 
     /// Appends a command that the machine accepts.
-    ///
-    /// # Panics
-    /// It rejects it.
     pub fn take(&mut self, body: Body) -> Outcome {
         self.take_at(now(), body)
     }
 
     /// The same, stamped with any time.
-    ///
-    /// # Panics
-    /// The machine rejects it.
     pub fn take_at(&mut self, time: LogTime, body: Body) -> Outcome {
         let applied = self.push(Command::internal(time, body));
         applied.outcome.unwrap_or_else(|rejection| panic!("the machine rejects: {rejection}"))
@@ -126,9 +117,6 @@ impl Branch {
     }
 
     /// The last decision.
-    ///
-    /// # Panics
-    /// There is none.
     #[must_use]
     pub fn decision(&self) -> (u64, Decision) {
         let mut found = None;
@@ -147,9 +135,6 @@ impl Branch {
     }
 
     /// The head of `size` leaves.
-    ///
-    /// # Panics
-    /// There are not so many.
     #[must_use]
     pub fn checkpoint(&self, size: u64) -> Checkpoint {
         let size = TreeSize::new(size).expect("a small log");
@@ -158,9 +143,6 @@ impl Branch {
     }
 
     /// The certificate of a leaf under `head`, with whatever lines that has.
-    ///
-    /// # Panics
-    /// The head is of another size.
     #[must_use]
     pub fn certificate(&self, index: u64, head: CosignedHead) -> Vec<u8> {
         let at = usize::try_from(index).expect("a small log");

@@ -69,9 +69,6 @@ impl Feed {
     }
 
     /// Waits until everything given has been taken.
-    ///
-    /// # Panics
-    /// It is refused, or not taken in time.
     pub async fn taken(&self) {
         let count = self.entries.borrow().len() as u64;
         let what =
@@ -86,9 +83,6 @@ impl Feed {
     }
 
     /// Waits until the follower has answered so many heartbeats more.
-    ///
-    /// # Panics
-    /// It does not in time.
     pub async fn beats(&self, count: u64) {
         let before = self.progress().answers;
         let what = format!("coordinator {} answers {count} heartbeats", self.to);
@@ -99,9 +93,6 @@ impl Feed {
     }
 
     /// Waits until the follower refuses what was given, and says with which words.
-    ///
-    /// # Panics
-    /// It does not in time.
     pub async fn refused(&self) -> (tonic::Code, String) {
         let what = format!("coordinator {} refuses", self.to);
         wait::until(&what, TAKEN_WITHIN, || async { self.progress().refused }).await

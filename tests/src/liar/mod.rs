@@ -66,9 +66,6 @@ pub struct Liar {
 
 impl Liar {
     /// Takes the place of coordinator 1, whose process must not run.
-    ///
-    /// # Panics
-    /// Its files or its port cannot be used.
     pub async fn of(deployment: &Deployment) -> Self {
         let folder = &deployment.coordinators[&LIAR].folder;
         let file = |name: &str| folder.join(name);
@@ -100,9 +97,6 @@ impl Liar {
     }
 
     /// Gets every honest vote for `term`, in which nothing was written before.
-    ///
-    /// # Panics
-    /// It is not elected.
     pub async fn is_elected(&mut self, term: u64) {
         for to in self.peers.keys() {
             let what = format!("coordinator {to} votes for the liar");
@@ -133,9 +127,6 @@ impl Liar {
     }
 
     /// Feeds `branch` to these followers, and waits until they have taken it as committed.
-    ///
-    /// # Panics
-    /// One of them does not.
     pub async fn feed(&self, to: &[u64], branch: &Branch) {
         self.give(to, branch);
         for to in to {
@@ -157,12 +148,6 @@ impl Liar {
     }
 
     /// Sends one follower a snapshot of everything in `branch`, with whatever state.
-    ///
-    /// # Errors
-    /// It refuses it.
-    ///
-    /// # Panics
-    /// The membership cannot be written.
     pub async fn sends_snapshot(
         &self,
         to: u64,
@@ -200,12 +185,6 @@ impl Liar {
     }
 
     /// Forwards a command to one coordinator, as a follower does for `caller`.
-    ///
-    /// # Errors
-    /// What it answers.
-    ///
-    /// # Panics
-    /// The command cannot be encoded.
     pub async fn forwards(&self, to: u64, body: &Body, caller: &str) -> Result<(), Status> {
         let request = ProposeRequest {
             envelope: self.envelope(to),
@@ -218,9 +197,6 @@ impl Liar {
     }
 
     /// From now on it refuses every command that is forwarded to it, as if its machine said so.
-    ///
-    /// # Panics
-    /// The refusal cannot be encoded.
     pub fn rejects(&self, rejection: Rejection) {
         let reply = (Err::<Outcome, _>(rejection), 0_u64, 0_u64);
         let reply = Bytes::from(borsh::to_vec(&reply).expect("a reply"));
@@ -281,9 +257,6 @@ impl Liar {
 
     /// Makes the best certificate it can of the leaf at `index` and shows it to an agent, who pins
     /// the charter and nothing else.
-    ///
-    /// # Errors
-    /// What the agent answers.
     pub async fn shows(
         &self,
         branch: &Branch,
@@ -306,9 +279,6 @@ impl Liar {
 
 impl Liar {
     /// Shows an agent the leaf at `index` under signatures of these keys: all coordinators lie.
-    ///
-    /// # Errors
-    /// What the agent answers.
     pub fn shows_with(
         &self,
         branch: &Branch,

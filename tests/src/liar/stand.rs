@@ -43,9 +43,6 @@ pub struct Stand {
 
 impl Stand {
     /// Listens on `address` with the TLS identity of a real coordinator.
-    ///
-    /// # Panics
-    /// The port is taken, or the TLS files do not work.
     pub async fn open(address: &str, tls: &TlsMaterial) -> Self {
         let config = tls.server_config(ClientAuth::Required).expect("a coordinator's TLS");
         let listener = TcpListener::bind(address).await.expect("the liar's port");

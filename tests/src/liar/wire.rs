@@ -67,9 +67,6 @@ pub fn append(message: &Append<'_>) -> Vec<u8> {
 
 /// The same AppendEntries with other commands in it. `alter` is told the term of whoever sends it, and each
 /// command with its place.
-///
-/// # Errors
-/// The bytes are no AppendEntries.
 pub fn rewritten(
     bytes: &[u8],
     mut alter: impl FnMut(u64, Place, Command) -> Command,
@@ -124,9 +121,6 @@ fn copy_membership(from: &mut Reader<'_>, to: &mut Writer) -> Result<(), CodecEr
 }
 
 /// How many entries an AppendEntries carries; a heartbeat has none.
-///
-/// # Errors
-/// The bytes are no AppendEntries.
 pub fn entries(bytes: &[u8]) -> Result<usize, CodecError> {
     let mut from = open(bytes, Kind::AppendEntries)?;
     skip_vote(&mut from)?;
@@ -145,9 +139,6 @@ pub fn vote_request(term: u64, candidate: u64, last: Option<Place>) -> Vec<u8> {
 }
 
 /// Whether the answer to a request for a vote grants it.
-///
-/// # Errors
-/// The bytes are no such answer.
 pub fn is_granted(bytes: &[u8]) -> Result<bool, CodecError> {
     let mut from = open(bytes, Kind::VoteResponse)?;
     skip_vote(&mut from)?;
@@ -164,9 +155,6 @@ pub enum Appended {
 }
 
 /// Reads the answer to an AppendEntries.
-///
-/// # Errors
-/// The bytes are no such answer.
 pub fn appended(bytes: &[u8]) -> Result<Appended, CodecError> {
     let mut from = open(bytes, Kind::StreamAppendAnswer)?;
     if from.u8("answer")? != MATCHED {

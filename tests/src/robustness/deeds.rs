@@ -25,9 +25,6 @@ pub struct Deed {
 
 impl Deed {
     /// None if it was never started.
-    ///
-    /// # Panics
-    /// The journal holds a report that is none.
     #[must_use]
     pub fn read(agent: &str, entry: &Entry) -> Option<Self> {
         let report = entry.report.as_ref().filter(|_| entry.phase == Phase::Done);

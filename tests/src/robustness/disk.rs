@@ -33,12 +33,6 @@ pub struct SmallDisk {
 
 impl SmallDisk {
     /// Puts what is in `folder` on a disk of its own. Nobody may use it meanwhile.
-    ///
-    /// # Errors
-    /// This user or this system mounts none.
-    ///
-    /// # Panics
-    /// The content cannot be copied.
     pub fn under(folder: &Path) -> Result<Self, String> {
         let image = folder.with_extension("image");
         let file = File::create(&image).map_err(|error| error.to_string())?;
@@ -66,9 +60,6 @@ impl SmallDisk {
     }
 
     /// Takes every free block.
-    ///
-    /// # Panics
-    /// The file that takes them cannot be made.
     pub fn fill(&self) {
         let hog = File::create(self.hog()).expect("the file that fills the disk");
         let mut size = 0;
@@ -81,9 +72,6 @@ impl SmallDisk {
     }
 
     /// Gives them back.
-    ///
-    /// # Panics
-    /// The disk was not filled.
     pub fn clear(&self) {
         std::fs::remove_file(self.hog()).expect("the file that filled the disk");
     }
@@ -126,12 +114,6 @@ pub struct FailingSync {
 
 impl FailingSync {
     /// From its next start on the process, a dynamic program, syncs through a library that can fail.
-    ///
-    /// # Errors
-    /// There is no C compiler.
-    ///
-    /// # Panics
-    /// The source cannot be written.
     pub fn of(process: &mut Process) -> Result<Self, String> {
         let base = process.log_path();
         let (source, library) = (base.with_extension("c"), base.with_extension("so"));
@@ -145,9 +127,6 @@ impl FailingSync {
     }
 
     /// Every sync fails from now on.
-    ///
-    /// # Panics
-    /// It cannot be told.
     pub fn fail(&self) {
         std::fs::write(&self.file, "").expect("the file that makes it fail");
     }
@@ -159,9 +138,6 @@ impl FailingSync {
     }
 
     /// The disk works again.
-    ///
-    /// # Panics
-    /// It did not fail.
     pub fn heal(&self) {
         std::fs::remove_file(&self.file).expect("the file that made it fail");
     }

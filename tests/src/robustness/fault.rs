@@ -40,9 +40,6 @@ pub enum Tool {
 
 impl Tool {
     /// Prepares one fault.
-    ///
-    /// # Errors
-    /// This system cannot have it.
     pub fn of(fault: Fault, stage: &mut Stage) -> Result<Self, String> {
         if matches!(
             fault,
@@ -66,9 +63,6 @@ impl Tool {
 }
 
 /// Tries once whatever a fault may need, before any run.
-///
-/// # Errors
-/// This system or this user lacks something.
 pub fn probe() -> Result<(), String> {
     let mut stage = Stage::new(3)?;
     for fault in [Fault::FullDisk(Victim::Agent), Fault::FailedSync(Victim::Agent)] {

@@ -42,9 +42,6 @@ pub struct Orders(PathBuf);
 
 impl Orders {
     /// A new folder.
-    ///
-    /// # Panics
-    /// It cannot be made.
     #[must_use]
     pub fn new(root: &Path) -> Self {
         let folder = root.join("failpoints");
@@ -58,9 +55,6 @@ impl Orders {
     }
 
     /// Gives an order. It replaces one that nobody has obeyed yet.
-    ///
-    /// # Panics
-    /// It cannot be written.
     pub fn give(&self, order: Order) {
         let deed = match order.deed {
             Deed::Kill => "kill",

@@ -90,12 +90,6 @@ impl fmt::Display for Verdict {
 }
 
 /// Runs a plan.
-///
-/// # Errors
-/// This system cannot: what it lacks.
-///
-/// # Panics
-/// The deployment does not start, does not heal, or breaks a rule; its directory is kept then.
 pub async fn run(plan: Plan) -> Result<Verdict, String> {
     let begun = Instant::now();
     let mut stage = Stage::new(plan.coordinators)?;

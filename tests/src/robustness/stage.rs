@@ -33,12 +33,6 @@ pub struct Stage {
 
 impl Stage {
     /// Writes it; nothing is started.
-    ///
-    /// # Errors
-    /// This user or this system makes no namespaces.
-    ///
-    /// # Panics
-    /// It cannot be written.
     pub fn new(coordinators: u16) -> Result<Self, String> {
         let machines = Arc::new(Namespaces::new(u8::try_from(coordinators).expect("few"))?);
         let options = Options {
@@ -95,9 +89,6 @@ impl Stage {
     }
 
     /// The process of a victim, and where it keeps what it must not lose.
-    ///
-    /// # Panics
-    /// There is no such process.
     pub fn victim(&mut self, who: Victim) -> (&mut Process, PathBuf) {
         let (process, folder) = match who {
             Victim::Coordinator => {
@@ -113,9 +104,6 @@ impl Stage {
     }
 
     /// A coordinator.
-    ///
-    /// # Panics
-    /// There is none of this id.
     pub fn coordinator(&mut self, id: u64) -> &mut Coordinator {
         self.deployment.coordinators.get_mut(&id).expect("a coordinator")
     }

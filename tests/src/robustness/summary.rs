@@ -36,9 +36,6 @@ impl Summary {
     /// Runs the `wanted` seeds from `first` on. For one that proves nothing another one with the same fault is run
     /// behind the others, so that no failpoint is passed over, until half as many more runs were made.
     /// [`probe`](super::fault::probe) says before whether this system can: here nothing may be missing.
-    ///
-    /// # Panics
-    /// Never: runs tell how they ended.
     #[must_use]
     pub fn of(first: u64, wanted: usize) -> Self {
         let begun = Instant::now();

@@ -38,9 +38,6 @@ pub struct Found {
 }
 
 /// Waits until everybody is level, then looks everywhere. The agents are killed for it.
-///
-/// # Panics
-/// They do not become level, or the log does not verify.
 pub async fn find(stage: &mut Stage, told: &[Operation]) -> Found {
     let states = level(stage).await;
     let mut replicas = BTreeMap::new();

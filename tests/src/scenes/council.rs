@@ -68,18 +68,12 @@ pub struct Council {
 
 impl Council {
     /// Founds a log of three coordinators with the simulation's charter, changed by `change`.
-    ///
-    /// # Panics
-    /// The machine refuses that charter.
     #[must_use]
     pub fn found(chance: Seed, change: impl FnOnce(&mut Charter)) -> Self {
         Self::begin(Founding::new(3, 0, None), chance, change)
     }
 
     /// The same with four coordinators, one of which may lie.
-    ///
-    /// # Panics
-    /// As [`Council::found`].
     #[must_use]
     pub fn with_a_liar(chance: Seed) -> Self {
         Self::begin(Founding::new(4, 1, None), chance, |_| {})
@@ -124,9 +118,6 @@ impl Council {
     }
 
     /// Everybody applies one entry.
-    ///
-    /// # Errors
-    /// What the machine refuses.
     pub fn apply(&mut self, body: Body) -> Result<Outcome, Rejection> {
         self.look();
         self.entries += 1;
@@ -201,9 +192,6 @@ impl Council {
     }
 
     /// The certificate of the newest decision, as it was first to be had.
-    ///
-    /// # Panics
-    /// Nothing was decided.
     #[must_use]
     pub fn certificate(&self) -> Vec<u8> {
         let index = self.decisions.last().expect("a decision").0;

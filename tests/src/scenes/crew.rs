@@ -47,9 +47,6 @@ pub struct Crew {
 
 impl Crew {
     /// Enrols the agent with a council, which has decided nothing yet.
-    ///
-    /// # Panics
-    /// Its journal cannot be made.
     #[must_use]
     pub fn enrol(mut council: Council) -> Self {
         let folder = council.founding.agent_folder(LABEL);
@@ -76,9 +73,6 @@ impl Crew {
 
     /// One life of the process: it carries out what was decided last and reports, unless it is killed
     /// before. The answer is what it made of the order; none if it was killed.
-    ///
-    /// # Panics
-    /// It cannot start.
     #[must_use]
     pub fn live(&self, killed_after: Option<Duration>) -> Option<Settled> {
         runtime().block_on(async {
@@ -88,9 +82,6 @@ impl Crew {
     }
 
     /// Another life, in which it takes back whatever has had its time.
-    ///
-    /// # Panics
-    /// It cannot start.
     pub fn undo_what_is_due(&self) {
         let undone = runtime()
             .block_on(async { run_due(&self.executor().await, &mut Retries::default()).await });
@@ -98,9 +89,6 @@ impl Crew {
     }
 
     /// Starts the agent, which checks up to `count` bans and applies those that it lacks.
-    ///
-    /// # Panics
-    /// It cannot start.
     pub fn reapply_bans(&self, count: usize) {
         runtime().block_on(async {
             let (executor, mut checks) = (self.executor().await, Checks::default());
@@ -149,9 +137,6 @@ impl Crew {
     }
 
     /// What the judges found.
-    ///
-    /// # Panics
-    /// Somebody still holds the desk.
     #[must_use]
     pub fn adjourn(self) -> Vec<String> {
         let Self { desk, .. } = self;

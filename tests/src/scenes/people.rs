@@ -38,9 +38,6 @@ impl Council {
     }
 
     /// Somebody votes.
-    ///
-    /// # Errors
-    /// The machine's.
     pub fn vote(&mut self, by: &str, proposal: &Proposal, verdict: Verdict) -> Answered {
         let vote = self.founding.signers[by].signed(Vote::on(proposal, verdict));
         self.apply(Body::Vote(vote))
@@ -146,9 +143,6 @@ impl Council {
     }
 
     /// An agent claims a decision, with a journal that is new to the coordinators each time.
-    ///
-    /// # Errors
-    /// The machine's.
     pub fn claim(&mut self, by: &str, decision: &Decision) -> Answered {
         let signer = &self.founding.signers[by];
         let claim = signer.signed(Claim {
@@ -189,9 +183,6 @@ impl Council {
     }
 
     /// Coordinators refuse to certify a decision: with two of three it is void.
-    ///
-    /// # Errors
-    /// The machine's.
     pub fn refuse(&mut self, decision: &Decision, leaf: LeafIndex) -> Answered {
         let refusal = Refusal {
             origin: decision.origin.clone(),
@@ -211,9 +202,6 @@ impl Council {
     }
 
     /// Operators lift one rule for one proposal, for a minute.
-    ///
-    /// # Errors
-    /// The machine's.
     pub fn lift(&mut self, rule: &str, proposal: &Proposal) -> Answered {
         let statement = Override {
             origin: proposal.origin.clone(),

@@ -67,9 +67,6 @@ pub struct AgentMachine {
 
 impl AgentMachine {
     /// A machine with the journal that enrolment makes.
-    ///
-    /// # Panics
-    /// The journal cannot be made.
     #[must_use]
     pub fn new(stage: &Stage, label: &str, mut chance: Seed) -> Self {
         let folder = stage.founding.agent_folder(label);

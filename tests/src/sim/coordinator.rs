@@ -37,9 +37,6 @@ pub struct Machine {
 
 impl Machine {
     /// A new machine with the empty store that `quorate init` makes.
-    ///
-    /// # Panics
-    /// The store refuses.
     #[must_use]
     pub fn new(stage: &Stage, id: u64, fsync: Duration) -> Self {
         let disk = TornDisk::default();

@@ -27,9 +27,6 @@ pub struct Draft<'a> {
 
 impl Draft<'_> {
     /// The proposal under `charter`, with the plan that every agent computes for itself.
-    ///
-    /// # Panics
-    /// A word of it is none.
     #[must_use]
     pub fn write(
         &self,

@@ -16,9 +16,6 @@ use super::stage::{Phase, Stage};
 use crate::seed::Seed;
 
 /// Works until the run is over.
-///
-/// # Errors
-/// Never.
 pub async fn work(stage: Rc<Stage>, mut chance: Seed) -> turmoil::Result {
     let person = |label| Party::new(&stage, Role::Operator, label, Seed::fixed(chance.number()));
     let at_hand = if stage.is_recovery { recovery::AT_HAND } else { OPERATORS.len() };

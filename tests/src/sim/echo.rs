@@ -29,9 +29,6 @@ pub enum Said {
 }
 
 /// Repeats until the run is over.
-///
-/// # Errors
-/// Never.
 pub async fn work(stage: Rc<Stage>, mut chance: Seed) -> turmoil::Result {
     let operator = Party::new(&stage, Role::Operator, OPERATORS[2], Seed::fixed(chance.number()));
     let agent = |label| Party::new(&stage, Role::Agent, label, Seed::fixed(chance.number()));

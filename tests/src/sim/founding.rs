@@ -113,9 +113,6 @@ impl Founding {
     }
 
     /// The data directory of an agent.
-    ///
-    /// # Panics
-    /// It cannot be made.
     #[must_use]
     pub fn agent_folder(&self, label: &str) -> PathBuf {
         let folder = self.folder.path().join(label);
@@ -137,9 +134,6 @@ impl Founding {
     }
 
     /// TLS identities of everybody, by URI: whoever has them can pose as anybody.
-    ///
-    /// # Panics
-    /// One cannot be made.
     #[must_use]
     pub fn everybody(&self) -> BTreeMap<String, TlsMaterial> {
         let people = OPERATORS.iter().map(|label| Identity::new(network(), Role::Operator, *label));
@@ -212,9 +206,6 @@ pub fn host(id: u64) -> String {
 }
 
 /// The guarded cluster's id.
-///
-/// # Panics
-/// Never: it is one.
 #[must_use]
 pub fn cluster() -> ClusterId {
     CLUSTER.parse().expect("a cluster")

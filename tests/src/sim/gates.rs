@@ -64,9 +64,6 @@ impl Gates {
 }
 
 /// Leaves on the agent's disk what it believes, whenever that has changed.
-///
-/// # Panics
-/// The disk fails.
 pub async fn keep_state(member: String, folder: PathBuf, mut view: watch::Receiver<View>) {
     loop {
         if let Some(state) = state(&member, &view.borrow_and_update()) {
@@ -94,9 +91,6 @@ fn state(member: &str, view: &View) -> Option<GateState> {
 }
 
 /// The configuration of a member's agent, which its gate reads too.
-///
-/// # Panics
-/// It cannot be written.
 #[must_use]
 pub fn configure(founding: &Founding, member: &str) -> Config {
     let folder = founding.agent_folder(member);

@@ -27,9 +27,6 @@ pub async fn work(operator: Party) -> turmoil::Result {
 }
 
 /// Has a coordinator replaced, in the middle of everything else, and tries until it is.
-///
-/// # Errors
-/// Never.
 pub async fn amend(operator: Party, successor: Signed<Charter>) -> turmoil::Result {
     operator.rest(2_000, 30_000).await;
     while operator.stage.phase() < Phase::Calm

@@ -44,9 +44,6 @@ pub struct Party {
 
 impl Party {
     /// Somebody on the stage, with chance of their own.
-    ///
-    /// # Panics
-    /// The founding knows nobody of that name.
     #[must_use]
     pub fn new(stage: &Rc<Stage>, role: Role, label: &str, chance: Seed) -> Self {
         let transport = stage.founding.transport(role, label);
@@ -102,9 +99,6 @@ impl Party {
     }
 
     /// A proposal of this party, not opened yet.
-    ///
-    /// # Panics
-    /// Never: every word of it is one.
     #[must_use]
     pub fn draft(&self, kind: Kind, target: &str, executors: &[&str], params: &[&str]) -> Proposal {
         let nonce = self.nonce();

@@ -29,9 +29,6 @@ pub const AT_HAND: usize = 2;
 const SURVIVOR: &str = MEMBERS[0];
 
 /// Copies every number and rule from a charter that the real `quorate init` writes.
-///
-/// # Panics
-/// `quorate init` fails.
 pub fn use_shipped_defaults(charter: &mut Charter) {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let root = folder.path().join("deployment");
@@ -77,9 +74,6 @@ impl Losses {
 }
 
 /// Declares the lost members dead, then rejoins each of them, with two operators and no override.
-///
-/// # Errors
-/// Never.
 pub async fn work(stage: Rc<Stage>, mut chance: Seed) -> turmoil::Result {
     let person =
         |label: &&str| Party::new(&stage, Role::Operator, label, Seed::fixed(chance.number()));

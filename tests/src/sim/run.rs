@@ -31,9 +31,6 @@ const START_WITHIN: Duration = Duration::from_secs(20);
 const AUDIT_WITHIN: Duration = Duration::from_secs(120);
 
 /// Runs one seed and returns its verdict and its trace.
-///
-/// # Panics
-/// The simulation itself fails.
 #[must_use]
 pub fn run(seed: u64, course: Course) -> (Verdict, String) {
     quorate_store::runtime::seed(seed);

@@ -230,9 +230,6 @@ impl Stage {
 }
 
 /// The true time as log time, for whoever has a clock that is right.
-///
-/// # Panics
-/// Never: every run begins long after 2001.
 #[must_use]
 pub fn log_time() -> LogTime {
     let ms = u64::try_from(since_1970().as_millis()).expect("a time within this age");

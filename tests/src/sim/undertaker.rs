@@ -17,9 +17,6 @@ use crate::seed::Seed;
 pub const RUNS_ONE_IN: u64 = 3;
 
 /// Declares, and has all operators approve.
-///
-/// # Errors
-/// Never.
 pub async fn work(stage: Rc<Stage>, mut chance: Seed) -> turmoil::Result {
     let person = |label| Party::new(&stage, Role::Operator, label, Seed::fixed(chance.number()));
     let people: Vec<Party> = OPERATORS.into_iter().map(person).collect();

@@ -56,9 +56,6 @@ impl Verdict {
     }
 
     /// One line of JSON.
-    ///
-    /// # Panics
-    /// Never: all of it is plain data.
     #[must_use]
     pub fn to_json(&self) -> String {
         serde_json::to_string(self).expect("plain data")

@@ -273,7 +273,7 @@ mod tests {
         );
         let refused = declare(&[], &members[2..], &[]).unwrap_err();
         assert!(refused.message.contains("roster"), "{}", refused.message);
-        // A reseat is carried out beside its seat too.
+        // The readmitted member's agent also executes a reseat.
         let seat = ["method reseat".into(), format!("member {}", members[1])];
         let seat = [&seat[..], &["host h".into(), "directory /d".into()]].concat();
         let proposal = declare(&[], &members[1..], &seat).unwrap();

@@ -172,7 +172,7 @@ impl<'a> TextReader<'a> {
     }
 }
 
-/// What follows `key`, if that is the first word of the line.
+/// Returns the rest of the line, if its first word is `key`.
 fn value_of<'a>(line: &'a str, key: &str) -> Option<&'a str> {
     let rest = line.strip_prefix(key)?;
     if rest.is_empty() { Some(rest) } else { rest.strip_prefix(' ') }

@@ -22,9 +22,6 @@ pub struct Guarded {
 
 impl Guarded {
     /// Starts everything in `dir` with the program `quorate`, and waits until every agent runs.
-    ///
-    /// # Panics
-    /// The chain or the deployment does not start.
     #[must_use]
     pub fn start(quorate: &Path, dir: &Path, options: Options) -> Self {
         let network = Network::start(dir, options);
@@ -58,9 +55,6 @@ impl Guarded {
     }
 
     /// Runs the command line in the directory given to [`Self::start`], by default as `ana`.
-    ///
-    /// # Panics
-    /// The program cannot be started.
     #[must_use]
     pub fn quorate(&self, arguments: &[&str]) -> Output {
         self.deployment.quorate(arguments)

@@ -37,9 +37,6 @@ pub struct Network {
 
 impl Network {
     /// Starts the validators with their files in `dir`, and waits for the first block.
-    ///
-    /// # Panics
-    /// neo-go is missing, namespaces cannot be created, or the chain does not start.
     #[must_use]
     pub fn start(dir: &Path, options: Options) -> Self {
         let dir = dir.canonicalize().expect("an existing directory");
@@ -127,9 +124,6 @@ impl Network {
     }
 
     /// Returns a validator's process id.
-    ///
-    /// # Panics
-    /// It was killed.
     #[must_use]
     pub fn pid(&self, at: usize) -> u32 {
         self.processes[at].as_ref().expect("a running validator").pid()
@@ -154,9 +148,6 @@ impl Network {
     }
 
     /// Returns just after a block, when validator `at` is the next primary and none has committed.
-    ///
-    /// # Panics
-    /// The chain makes no blocks.
     pub fn wait_for_turn_of(&self, at: usize) {
         let mut last = self.height();
         wait_until("the validator's turn as primary", TIMEOUT, || {
@@ -168,9 +159,6 @@ impl Network {
 
     /// Stops the consensus service of these validators. RPC and P2P go on, and the next SIGUSR2 or a
     /// restart brings the service back.
-    ///
-    /// # Panics
-    /// One of them does not stop it.
     pub fn stick(&self, validators: &[usize]) {
         const STOPPED: &str = "stopping consensus service";
         let mut before = Vec::new();
@@ -193,9 +181,6 @@ impl Network {
     }
 
     /// Returns a line with a Commit of view 0 that a validator's key signs for a random block.
-    ///
-    /// # Panics
-    /// neo-go or OpenSSL fails.
     #[must_use]
     pub fn sign_commit(&self, at: usize, height: u64) -> String {
         let mut command = Command::new("bash");
