@@ -7,13 +7,14 @@ use std::{env, fs};
 use prost::Message;
 
 /// One file per service, and the shared types.
-const FILES: [&str; 12] = [
+const FILES: [&str; 13] = [
     "quorate/raft/v1/raft.proto",
     "quorate/v1/agent.proto",
     "quorate/v1/automation.proto",
     "quorate/v1/charter.proto",
     "quorate/v1/evidence.proto",
     "quorate/v1/executor.proto",
+    "quorate/v1/hosts.proto",
     "quorate/v1/log.proto",
     "quorate/v1/proposal.proto",
     "quorate/v1/quorum.proto",

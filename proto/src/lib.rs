@@ -8,6 +8,7 @@
 //! * [`identity`], [`tls`], [`authority`], [`key_file`]: identities, certificates and keys.
 //! * [`file`](mod@file), [`resolve`], [`blocking`], [`shell`]: files, name lookups, blocking work
 //!   and shell quoting.
+//! * [`hosts`], [`uptime`]: the wait after a break on shared hosts, and its clock.
 //! * [`foreign`]: APIs of guarded systems.
 //! * `client`: follows the leader and resumes watches (feature `client`).
 //!
@@ -26,6 +27,7 @@ pub mod exit_code;
 pub mod file;
 pub mod foreign;
 pub mod grpc_code;
+pub mod hosts;
 pub mod identity;
 pub mod key_file;
 pub mod page;
@@ -36,6 +38,7 @@ pub mod resolve;
 #[cfg(feature = "grpc")]
 mod status;
 pub mod tls;
+pub mod uptime;
 pub mod wkt;
 
 pub use quorate_attest::shell;

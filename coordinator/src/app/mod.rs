@@ -132,6 +132,7 @@ async fn assemble(
         calm: skew_check.calm(),
     };
     let signer = signer::start(signer_parts, stop.clone()).await?;
+    signer.hosts().follow(&charter);
     let verifiers = Verifiers::new();
     let server = RaftServer::new(
         replica.handle.clone(),
@@ -276,6 +277,9 @@ impl Assembled {
         let leaves = handle.leaves().watch();
         self.tasks.spawn(membership::reconcile(handle.clone(), leaves, stop.clone()));
         self.tasks.spawn(raft::time_reset::compact_after_resets(handle.clone(), stop.clone()));
+        let (wait, readiness) = (self.signer.hosts().clone(), self.served.readiness.clone());
+        let confirming = crate::tasks::hosts::confirm(wait, handle.clone(), readiness);
+        self.tasks.spawn(stop.clone().run_until_cancelled_owned(Box::pin(confirming)));
         self.tasks.spawn(crate::tasks::alarms::tell(handle.clone(), stop.clone()));
         self.tasks.spawn(crate::tasks::timers::tell(handle.clone(), stop.clone()));
         self.tasks.spawn(crate::telemetry::count_samples(stop.clone()));

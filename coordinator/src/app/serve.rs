@@ -11,6 +11,7 @@ use quorate_proto::{
         exchange_server::ExchangeServer as ExchangeService, raft_server,
         reachability_server::ReachabilityServer,
     },
+    pb::v1::hosts_server::HostsServer,
     tls::{ClientAuth, TlsMaterial},
 };
 use quorate_store::{CommitObserver, codec::MESSAGE_BYTES_MAX};
@@ -223,7 +224,10 @@ impl Plan<'_> {
         );
         let reachability =
             ReachabilityServer::new(prober).max_decoding_message_size(grpc::SMALL_BYTES_MAX);
+        let hosts =
+            HostsServer::new(self.context.clone()).max_decoding_message_size(grpc::SMALL_BYTES_MAX);
         let routes = Routes::new(raft)
+            .add_service(hosts)
             .add_service(exchange)
             .add_service(amendments)
             .add_service(evidence)

@@ -28,6 +28,11 @@ pub(crate) fn check_call(
     if caller.role() == Role::Coordinator || access::is_read(path) {
         return Ok(());
     }
+    // These work without a quorum, and an agent of a replaced incarnation learns so from them. They
+    // take nothing from a caller that the charter does not list.
+    if path.starts_with("/quorate.v1.Hosts/") {
+        return Ok(());
+    }
     // This method has always refused a removed operator with another reason.
     if path.ends_with("/ReissueAction") {
         return check_operator(handle, Some(&caller.key_name()));

@@ -39,6 +39,7 @@ use quorate_attest::{
     signed::Signed,
     vote::Veto,
 };
+use quorate_proto::hosts::Wait;
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::Instant,
@@ -110,9 +111,15 @@ pub struct SignerHandle {
     certified: watch::Receiver<Option<Arc<Certified>>>,
     state: watch::Receiver<SignerState>,
     signed_time: watch::Receiver<Option<CosignTime>>,
+    hosts: Wait,
 }
 
 impl SignerHandle {
+    /// Returns the wait for shared hosts, during which nothing is signed.
+    pub(crate) fn hosts(&self) -> &Wait {
+        &self.hosts
+    }
+
     /// Returns the newest certified head; changes when it grows or is refreshed.
     pub fn certified(&self) -> watch::Receiver<Option<Arc<Certified>>> {
         self.certified.clone()

@@ -18,6 +18,7 @@ use quorate_attest::{
     refusal::Refusal,
     signed::Signed,
 };
+use quorate_proto::hosts::Wait;
 use quorate_store::{SignOnce, SignRefused};
 use tokio::{
     sync::{mpsc, watch},
@@ -79,7 +80,9 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
     let certified = watch::Sender::new(None);
     let state = watch::Sender::new(SignerState::default());
     let signed_time = watch::Sender::new(signed.as_ref().map(|head| head.cosignature.time));
+    let hosts = Wait::new(parts.own.clone(), &parts.charter, &parts.data_dir);
     let handle = SignerHandle {
+        hosts: hosts.clone(),
         inbox,
         certified: certified.subscribe(),
         state: state.subscribe(),
@@ -100,6 +103,7 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
         own: parts.own,
         outbox: parts.outbox,
         permitted: parts.permitted,
+        hosts,
         calm: parts.calm,
         liveness: Liveness::default(),
         clocks: PeerClocks::default(),
@@ -173,6 +177,7 @@ pub(super) struct Task {
     pub(super) claims: ConfirmedClaims,
     pub(super) outbox: watch::Sender<Outbox>,
     pub(super) permitted: watch::Receiver<bool>,
+    pub(super) hosts: Wait,
     pub(super) calm: watch::Receiver<Option<IdleLeader>>,
     pub(super) liveness: Liveness,
     pub(super) clocks: PeerClocks,
@@ -256,7 +261,8 @@ impl Task {
         // compared it.
         let is_own = *self.restored.borrow() == self.compared;
         let may_sign = has_examined && !more && is_own && *self.permitted.borrow();
-        if self.stopped.is_none() && may_sign {
+        self.hosts.follow(&self.charter);
+        if self.stopped.is_none() && may_sign && self.hosts.status().is_open() {
             let settled = self.refuse_suspects().await;
             if let (true, Some(calm)) = (settled, calm) {
                 self.liveness.mark(calm, view.size().get());

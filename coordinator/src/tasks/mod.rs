@@ -2,6 +2,7 @@
 
 pub(crate) mod alarms;
 pub(crate) mod handover;
+pub(crate) mod hosts;
 pub mod leader;
 pub mod presence;
 pub(crate) mod timers;

@@ -23,6 +23,7 @@ use quorate_proto::{
         exchange_client::ExchangeClient, raft_client::RaftClient,
         reachability_client::ReachabilityClient,
     },
+    pb::v1::hosts_client::HostsClient,
     resolve,
 };
 use quorate_store::codec::MESSAGE_BYTES_MAX;
@@ -197,6 +198,11 @@ impl Peers {
         peer: u64,
     ) -> Result<ReachabilityClient<Channel>, UnknownPeer> {
         Ok(ReachabilityClient::new(self.channel(peer, Lane::Exchange)?))
+    }
+
+    /// Returns a client that exchanges confirmations with `peer`.
+    pub(crate) fn hosts(&self, peer: u64) -> Result<HostsClient<Channel>, UnknownPeer> {
+        Ok(HostsClient::new(self.channel(peer, Lane::Exchange)?))
     }
 
     fn channel(&self, peer: u64, lane: Lane) -> Result<Channel, UnknownPeer> {

@@ -193,7 +193,8 @@ impl Agent {
         let coordinators = Coordinators::new(&config, &charter.statement, transport)?;
         let link = Link::new(coordinators.client());
         let quorum = Arc::new(link.clone());
-        let offline = OfflineTasks::new(&config, &tls, coordinators.client())?;
+        let newest = trust.view().history().map_or(&charter.statement, |it| it.charter()).clone();
+        let offline = OfflineTasks::new(&config, &tls, coordinators.client(), &newest)?;
         let (journal, thread) = JournalHandle::spawn(journal).map_err(AgentError::Thread)?;
         let (keeper, inbox, view) =
             TrustKeeper::new(trust, config.cluster.clone(), journal.clone(), clock.clone());
@@ -221,7 +222,8 @@ impl Agent {
         checks::files(&config, &parts::guard(&config, &signer), holding.can_hold)?;
         let gate = Gatekeeper::bind(context, config.data_dir.clone(), view.clone())
             .map_err(|source| AgentError::Gate { path: config.data_dir.clone(), source })?
-            .holding(Some(holding));
+            .holding(Some(holding))
+            .confirming(offline.wait());
 
         let mut running = Running {
             stop: CancellationToken::new(),

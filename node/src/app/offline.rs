@@ -1,10 +1,13 @@
-//! The agent's tasks for starts without a fresh head: giving statements and logging used permits.
+//! The agent's tasks for starts without a fresh head: giving statements, logging used permits, and
+//! confirming shared hosts.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, MemberId};
 use quorate_proto::client::Client;
+use quorate_proto::hosts::Wait;
 use quorate_proto::tls::TlsMaterial;
 use tokio::sync::watch;
 
@@ -12,7 +15,7 @@ use super::shared::Shared;
 use super::{AgentError, Running};
 use crate::config::Config;
 use crate::host::GateConfig;
-use crate::offline::{Giver, PermitFiles, Server, Statements, log_permits};
+use crate::offline::{Confirmer, Giver, PermitFiles, Server, Statements, TlsPeers, log_permits};
 
 /// The tasks, prepared and not yet started.
 pub(super) struct OfflineTasks {
@@ -21,14 +24,16 @@ pub(super) struct OfflineTasks {
     permits: PermitFiles,
     client: Client,
     place: GateConfig,
+    confirmer: Confirmer,
 }
 
 impl OfflineTasks {
-    /// Prepares them. Call it only while holding the journal.
+    /// Prepares them, under the newest verified `charter`. Call it only while holding the journal.
     pub(super) fn new(
         config: &Config,
         tls: &TlsMaterial,
         client: Client,
+        charter: &Charter,
     ) -> Result<Self, AgentError> {
         let statements = Statements::new(&config.data_dir);
         let path = config.data_dir.clone();
@@ -38,9 +43,20 @@ impl OfflineTasks {
             server: table.map(|table| Server::new(table.listen, tls)).transpose()?,
             statements,
             permits: PermitFiles::new(&config.data_dir),
+            confirmer: Confirmer {
+                name: config.name.clone(),
+                wait: Wait::new(config.name.clone(), charter, &config.data_dir),
+                client: client.clone(),
+                peers: TlsPeers::of(config).map(Arc::new),
+            },
             client,
             place: config.gate.clone(),
         })
+    }
+
+    /// Returns the agent's wait for shared hosts.
+    pub(super) fn wait(&self) -> Wait {
+        self.confirmer.wait.clone()
     }
 
     /// Starts them as tasks of `running`.
@@ -50,7 +66,12 @@ impl OfflineTasks {
         shared: &Shared,
         fenced: watch::Receiver<BTreeMap<MemberId, Digest>>,
     ) {
-        let Self { server, statements, permits, client, place } = self;
+        let Self { server, statements, permits, client, place, confirmer } = self;
+        let (stop, wait, view) = (running.stopper(), confirmer.wait.clone(), shared.view.clone());
+        running.spawn("hosts", async move {
+            stop.run_until_cancelled(Box::pin(confirmer.run(view))).await;
+            Ok(())
+        });
         let stop = running.stopper();
         running.spawn("permits", async move {
             stop.run_until_cancelled(Box::pin(log_permits(permits, client))).await;
@@ -60,7 +81,7 @@ impl OfflineTasks {
         let giver = Giver::new(Arc::clone(&shared.signer), statements, shared.view.clone(), fenced);
         let stop = running.stopper();
         running.spawn("statements", async move {
-            stop.run_until_cancelled(server.run(giver.on_host(place))).await;
+            stop.run_until_cancelled(server.run(giver.on_host(place), wait)).await;
             Ok(())
         });
     }

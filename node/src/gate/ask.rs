@@ -9,6 +9,7 @@ use std::sync::mpsc;
 use std::thread;
 
 use quorate_attest::number::FencingToken;
+use quorate_proto::pb::v1::HostReport;
 
 use thiserror::Error;
 
@@ -74,7 +75,7 @@ pub struct Answered {
     pub hold: Option<Hold>,
 }
 
-/// A failed request about a hold.
+/// A failed request to the agent.
 #[derive(Debug, Error)]
 pub enum AskFailed {
     /// No agent serves the socket.
@@ -112,6 +113,26 @@ pub fn ask_standing(data_dir: &Path) -> Result<Answered, AskFailed> {
     about_hold(data_dir, Question::Standing)
 }
 
+/// Sends `report`, and a signed host permit if there is one, to the running agent of `data_dir`.
+/// Returns the agent's answer.
+///
+/// # Errors
+/// [`AskFailed`].
+pub fn ask_confirmations(
+    data_dir: &Path,
+    report: HostReport,
+    permit: Option<String>,
+) -> Result<HostReport, AskFailed> {
+    let answer = Agent::begin(data_dir, Question::Hosts { report: Box::new(report), permit })?.1;
+    if let Answer::Failed { why } = answer {
+        return Err(AskFailed::Refused { why });
+    }
+    let Answer::Hosts { report } = answer else {
+        return Err(io::Error::other("the agent sent an unexpected answer").into());
+    };
+    Ok(*report)
+}
+
 fn about_hold(data_dir: &Path, question: Question) -> Result<Answered, AskFailed> {
     let unasked = || io::Error::other("the agent sent an unexpected answer").into();
     match Agent::begin(data_dir, question)?.1 {
@@ -125,6 +146,7 @@ fn about_hold(data_dir: &Path, question: Question) -> Result<Answered, AskFailed
         | Answer::Reserved { .. }
         | Answer::Held { .. }
         | Answer::Alone { .. }
+        | Answer::Hosts { .. }
         | Answer::Taken
         | Answer::Gone { .. } => Err(unasked()),
     }

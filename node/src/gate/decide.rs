@@ -14,6 +14,7 @@ use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
 use quorate_attest::offline_start::StartRequest;
 use quorate_attest::signed::Signed;
+use quorate_proto::hosts::WaitStatus;
 
 use super::ask::Agent;
 use super::judge::{Who, judge_alone, judge_start};
@@ -28,7 +29,7 @@ use crate::host::held::{self, HeldFile, Starting};
 use crate::host::hold::Hold;
 use crate::host::{GateConfig, Place};
 use crate::log::trust::{Anchor, View};
-use crate::offline::{PeerAgents, Uptime};
+use crate::offline::{PeerAgents, TlsPeers, Uptime};
 
 /// The ways in which the gate can start the member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +78,7 @@ pub struct Gate {
     charter: Signed<Charter>,
     clock: Clock,
     offline: Offline,
+    other_hosts: Option<TlsPeers>,
 }
 
 impl Gate {
@@ -92,6 +94,7 @@ impl Gate {
             charter,
             clock,
             offline: Offline::of(config),
+            other_hosts: TlsPeers::of(config),
         }
     }
 
@@ -117,6 +120,16 @@ impl Gate {
         let nonce = draw_nonce().map_err(|why| Refusal::AgentFailed { why: why.to_string() })?;
         let request = StartRequest::new(history, cluster, member, nonce);
         Ok(self.offline.request.insert(request).clone())
+    }
+
+    /// Checks once that this host is neither suspended, nor retired, nor waiting for other hosts.
+    /// The member may start only if the status is open and [`Self::decide`] allows it.
+    #[must_use]
+    pub fn check_hosts(&self) -> WaitStatus {
+        let known = self.known(LogTime::MAX).ok();
+        let history = known.as_ref().and_then(|known| known.view.history());
+        let charter = history.map_or(&self.charter.statement, |history| history.charter());
+        super::hosts::check(&self.who.agent, charter, &self.data_dir, self.other_hosts.as_ref())
     }
 
     /// Decides once. After [`Start::Alone`] the caller must start the member at once; the decision
@@ -152,7 +165,11 @@ impl Gate {
             Ok((_, Answer::Failed { why })) => return Err(Refusal::AgentFailed { why }),
             Ok((
                 _,
-                Answer::Held { .. } | Answer::Hold { .. } | Answer::Taken | Answer::Gone { .. },
+                Answer::Held { .. }
+                | Answer::Hold { .. }
+                | Answer::Hosts { .. }
+                | Answer::Taken
+                | Answer::Gone { .. },
             )) => {
                 warnings.push("the agent sent an unexpected answer; judged by gate.state".into());
                 Start::Ordinary
@@ -303,6 +320,7 @@ impl Gate {
                 | Answer::Reserved { .. }
                 | Answer::Held { .. }
                 | Answer::Hold { .. }
+                | Answer::Hosts { .. }
                 | Answer::Alone { .. },
             ) => {
                 return Err(gone("the agent sent an unexpected answer".into()));

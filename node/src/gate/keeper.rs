@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::number::{FencingToken, TreeSize};
+use quorate_proto::hosts::Wait;
+use quorate_proto::pb::v1::HostReport;
 use thiserror::Error;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
@@ -69,6 +71,7 @@ pub struct Gatekeeper {
     heard: Option<Boot>,
     written: Option<Written>,
     holding: Option<Holding>,
+    hosts: Option<Wait>,
 }
 
 /// What `gate.state` says already.
@@ -108,13 +111,28 @@ impl Gatekeeper {
         let dead_since = before.as_ref().and_then(|state| state.dead_since);
         let heard = before.and_then(|state| state.heard);
         let written = None;
-        Ok(Self { context, data_dir, listener, view, dead_since, heard, written, holding: None })
+        Ok(Self {
+            context,
+            data_dir,
+            listener,
+            view,
+            dead_since,
+            heard,
+            written,
+            holding: None,
+            hosts: None,
+        })
     }
 
     /// Enables holds, for an agent that can stop its member and confirm the stop.
     #[must_use]
     pub fn holding(self, holding: Option<Holding>) -> Self {
         Self { holding, ..self }
+    }
+
+    /// Lets gates ask for the confirmations that `wait` holds.
+    pub(crate) fn confirming(self, wait: Wait) -> Self {
+        Self { hosts: Some(wait), ..self }
     }
 
     /// Serves until `stop`.
@@ -127,37 +145,38 @@ impl Gatekeeper {
         let _kept = self.keep_state().await;
         loop {
             tokio::select! {
-                () = stop.cancelled() => break,
-                changed = self.view.changed() => {
-                    if changed.is_err() {
-                        break;
-                    }
-                    let _kept = self.keep_state().await;
-                }
-                Some(reply) = flushes.recv() => {
-                    let _gone = reply.send(self.keep_state().await);
-                }
-                accepted = self.listener.accept() => match accepted {
-                    // One more than there is place for is hung up on: its gate goes by the state.
-                    Ok(_) if talks.len() >= GATES_MAX => {}
-                    Ok((stream, _)) => {
-                        let place = Place {
-                            context: self.context.clone(),
-                            view: self.view.clone(),
-                            holding: self.holding.clone(),
-                        };
-                        talks.spawn(converse(stream, place, flush.clone()));
-                    }
-                    Err(failure) => {
-                        tracing::warn!(%failure, "cannot accept a connection from a gate");
-                        tokio::time::sleep(PAUSE).await;
-                    }
-                },
-                Some(talked) = talks.join_next() => {
-                    // A conversation that panicked answered nobody, which is a refusal.
-                    talked.unwrap_or(Ok(()))?;
-                }
-            }
+                            () = stop.cancelled() => break,
+                            changed = self.view.changed() => {
+                                if changed.is_err() {
+                                    break;
+                                }
+                                let _kept = self.keep_state().await;
+                            }
+                            Some(reply) = flushes.recv() => {
+                                let _gone = reply.send(self.keep_state().await);
+                            }
+                            accepted = self.listener.accept() => match accepted {
+                                // One more than there is place for is hung up on: its gate goes by the state.
+                                Ok(_) if talks.len() >= GATES_MAX => {}
+                                Ok((stream, _)) => {
+                                    let place = Place {
+                                        context: self.context.clone(),
+                                        view: self.view.clone(),
+                                        holding: self.holding.clone(),
+            hosts: self.hosts.clone(),
+                                    };
+                                    talks.spawn(converse(stream, place, flush.clone()));
+                                }
+                                Err(failure) => {
+                                    tracing::warn!(%failure, "cannot accept a connection from a gate");
+                                    tokio::time::sleep(PAUSE).await;
+                                }
+                            },
+                            Some(talked) = talks.join_next() => {
+                                // A conversation that panicked answered nobody, which is a refusal.
+                                talked.unwrap_or(Ok(()))?;
+                            }
+                        }
         }
         // Gates that ask from now on find nobody, and go by the state.
         let _gone = std::fs::remove_file(socket_path(&self.data_dir));
@@ -216,9 +235,24 @@ struct Place {
     context: GatekeeperContext,
     view: watch::Receiver<View>,
     holding: Option<Holding>,
+    hosts: Option<Wait>,
 }
 
 impl Place {
+    /// Takes a permit, if there is one, and answers a gate's report.
+    fn confirm(&self, report: &HostReport, permit: Option<&str>) -> Answer {
+        let Some(wait) = &self.hosts else {
+            return Answer::Failed { why: "this agent holds no confirmations".into() };
+        };
+        if let Some(permit) = permit {
+            if let Err(why) = wait.permit(permit.as_bytes()) {
+                return Answer::Failed { why: why.to_string() };
+            }
+            tracing::warn!(?permit, "received a permit to go on without the missing hosts");
+        }
+        Answer::Hosts { report: Box::new(wait.answer(&self.context.who.agent, report)) }
+    }
+
     fn hold_requests(&self) -> HoldRequests<'_> {
         HoldRequests {
             who: &self.context.who,
@@ -282,6 +316,7 @@ async fn talk(stream: UnixStream, place: &Place, flush: &mpsc::Sender<Flush>) ->
             Ok(Question::Hold { reason }) => {
                 place.hold_requests().hold(&reason).await.map_err(Hung::Halt)?
             }
+            Ok(Question::Hosts { report, permit }) => place.confirm(&report, permit.as_deref()),
             Ok(Question::Release) => place.hold_requests().release().await.map_err(Hung::Halt)?,
             Ok(Question::Standing) => place.hold_requests().standing().await.map_err(Hung::Halt)?,
             Ok(Question::Take { token }) => take(context, &token).await.map_err(Hung::Halt)?,

@@ -15,6 +15,7 @@
 mod ask;
 mod decide;
 mod hold_requests;
+mod hosts;
 mod join;
 mod judge;
 mod keeper;
@@ -25,7 +26,7 @@ pub mod stopper;
 pub(crate) mod used;
 mod wire;
 
-pub use self::ask::{Answered, AskFailed, ask_hold, ask_release, ask_standing};
+pub use self::ask::{Answered, AskFailed, ask_confirmations, ask_hold, ask_release, ask_standing};
 pub use self::decide::{Allowed, Gate, Means, Start};
 pub use self::hold_requests::{Holding, Progress};
 pub use self::join::join_only;

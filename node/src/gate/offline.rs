@@ -55,9 +55,7 @@ pub(super) struct Offline {
 
 impl Offline {
     pub(super) fn of(config: &Config) -> Self {
-        let peers = config.peer_statements.clone().map(|table| {
-            Arc::new(TlsPeers { config: table, files: config.tls.clone() }) as Arc<dyn PeerAgents>
-        });
+        let peers = TlsPeers::of(config).map(|peers| Arc::new(peers) as Arc<dyn PeerAgents>);
         let permits = PermitFiles::new(&config.data_dir);
         Self { peers, uptime: Uptime::system(), request: None, permits }
     }

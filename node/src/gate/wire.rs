@@ -11,14 +11,17 @@
 //! agent  {"answer":"taken"}  or  {"answer":"gone","why":"…"}
 //! person {"ask":"hold","reason":"…"}  {"ask":"release"}  {"ask":"standing"}
 //! agent  {"answer":"hold","progress":"signed","hold":"…"}
+//! gate   {"ask":"hosts","report":{…},"permit":null}            an operator adds a signed permit
+//! agent  {"answer":"hosts","report":{…}}
 //! ```
 //!
-//! The agent cannot open the gate, only keep it closed: the gate verifies `gate.state` and the
+//! The agent cannot open the gate against the log: the gate verifies `gate.state` and the
 //! certificate itself.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use quorate_proto::pb::v1::HostReport;
 use serde::{Deserialize, Serialize};
 
 use super::hold_requests::Progress;
@@ -31,7 +34,7 @@ pub(super) const ANSWER_BYTES_MAX: u64 = 8 << 20;
 pub(super) const CONVERSATION: Duration = Duration::from_secs(5);
 
 /// What a gate asks.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) enum Question {
     /// May this member start, and how?
@@ -46,6 +49,13 @@ pub(super) enum Question {
         /// Why.
         reason: String,
     },
+    /// Exchange confirmations of shared hosts.
+    Hosts {
+        /// The gate's report.
+        report: Box<HostReport>,
+        /// A signed permit for the agent's own wait.
+        permit: Option<String>,
+    },
     /// End the hold.
     Release,
     /// How far has the hold come?
@@ -58,7 +68,7 @@ pub(super) enum Question {
 }
 
 /// What an agent answers.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "answer", rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) enum Answer {
     /// Nothing but the state decides, and it is as new as what the agent knows.
@@ -86,6 +96,11 @@ pub(super) enum Answer {
         token: String,
         /// The certificate, as the agent verified it.
         certificate: String,
+    },
+    /// The agent's confirmations.
+    Hosts {
+        /// Its report.
+        report: Box<HostReport>,
     },
     /// The permission is the gate's, and nobody gets it again.
     Taken,

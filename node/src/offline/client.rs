@@ -8,7 +8,9 @@ use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
 use quorate_attest::id::KeyName;
+use quorate_proto::hosts::Wait;
 use quorate_proto::identity::Identity;
+use quorate_proto::pb::v1::HostReport;
 use quorate_proto::tls::{TlsError, TlsMaterial, certificates};
 use quorate_proto::{file, key_file, resolve};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -20,12 +22,14 @@ use rustls::{
     ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme,
     StreamOwned,
 };
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
-use super::wire::{EXCHANGE, LINE_BYTES_MAX};
+use super::wire::{EXCHANGE, HostsRequest, LINE_BYTES_MAX};
 use super::{StatementReply, StatementRequest};
 use crate::config::peer_statements::agent_id;
-use crate::config::{PeerStatementsConfig, TlsFiles};
+use crate::config::{Config, PeerStatementsConfig, TlsFiles};
 
 /// A way to reach the other members' agents.
 pub trait PeerAgents: fmt::Debug + Send + Sync {
@@ -50,8 +54,38 @@ impl PeerAgents for TlsPeers {
         agents: &[KeyName],
         request: &StatementRequest,
     ) -> Vec<Result<StatementReply, String>> {
+        self.ask_each(agents, request)
+    }
+}
+
+impl TlsPeers {
+    /// Returns the peers that `config` lists, or `None` if it has no `[peer_statements]`.
+    pub(crate) fn of(config: &Config) -> Option<Self> {
+        Some(Self { config: config.peer_statements.clone()?, files: config.tls.clone() })
+    }
+
+    /// Asks the agents on shared hosts, other than `own`, for their confirmations.
+    pub(crate) fn collect_confirmations(&self, own: &KeyName, wait: &Wait) {
+        let charter = wait.charter();
+        let agents = charter.node_ids().flat_map(|id| charter.agents_on_host(id));
+        let agents: Vec<KeyName> =
+            agents.map(|line| line.key.name().clone()).filter(|name| name != own).collect();
+        let replies = self.ask_each::<HostReport>(&agents, &HostsRequest { hosts: wait.report() });
+        for (agent, reply) in agents.iter().zip(replies) {
+            match reply {
+                Ok(reply) => drop(wait.answer(agent, &reply)),
+                Err(why) => tracing::debug!(%agent, %why, "no confirmation arrived"),
+            }
+        }
+    }
+
+    fn ask_each<R: DeserializeOwned + Send + 'static>(
+        &self,
+        agents: &[KeyName],
+        request: &impl Serialize,
+    ) -> Vec<Result<R, String>> {
         let started: Vec<_> = agents.iter().map(|agent| self.start(agent, request)).collect();
-        let finish = |started: Result<(&str, Reply), String>| {
+        let finish = |started: Result<(&str, Reply<R>), String>| {
             let (address, Reply { resolved, reply }) = started?;
             // The lookup has its own limit, and the exchange's time starts after it.
             let deadline = resolved.recv().unwrap_or_else(|_| Instant::now()) + EXCHANGE;
@@ -65,25 +99,30 @@ impl PeerAgents for TlsPeers {
 }
 
 /// The results of one exchange, in the order in which they arrive.
-struct Reply {
+struct Reply<R> {
     /// The time at which the name lookup ended.
     resolved: mpsc::Receiver<Instant>,
-    reply: mpsc::Receiver<io::Result<StatementReply>>,
+    reply: mpsc::Receiver<io::Result<R>>,
 }
 
 impl TlsPeers {
     /// Starts one exchange on its own thread, so that a peer or a resolver that hangs delays no other.
-    fn start(&self, agent: &KeyName, request: &StatementRequest) -> Result<(&str, Reply), String> {
+    fn start<R: DeserializeOwned + Send + 'static>(
+        &self,
+        agent: &KeyName,
+        request: &impl Serialize,
+    ) -> Result<(&str, Reply<R>), String> {
         let address = self.config.address(agent).ok_or_else(|| {
             format!("peer_statements.peers has no entry with agent = \"{}\"", agent_id(agent))
         })?;
         let tls = self.tls(agent).map_err(|why| format!("cannot load the TLS files: {why}"))?;
         let ((sender, reply), (looked_up, resolved)) = (mpsc::channel(), mpsc::channel());
-        let (target, request) = (address.to_owned(), request.clone());
+        let request = serde_json::to_vec(request).map_err(|why| why.to_string())?;
+        let target = address.to_owned();
         let spawned = std::thread::Builder::new().name("statement".into()).spawn(move || {
             let addresses = resolve::lookup_blocking(&target);
             let _late = looked_up.send(Instant::now());
-            let _late = sender.send(addresses.and_then(|all| exchange(&all, tls, &request)));
+            let _late = sender.send(addresses.and_then(|all| exchange(&all, tls, request)));
         });
         spawned
             .map(|_detached| (address, Reply { resolved, reply }))
@@ -113,18 +152,17 @@ impl TlsPeers {
     }
 }
 
-fn exchange(
+fn exchange<R: DeserializeOwned>(
     addresses: &[SocketAddr],
     tls: ClientConfig,
-    request: &StatementRequest,
-) -> io::Result<StatementReply> {
+    mut line: Vec<u8>,
+) -> io::Result<R> {
     let socket = connect(addresses)?;
     socket.set_read_timeout(Some(EXCHANGE))?;
     socket.set_write_timeout(Some(EXCHANGE))?;
     let name = ServerName::from(socket.peer_addr()?.ip());
     let connection = ClientConnection::new(Arc::new(tls), name).map_err(io::Error::other)?;
     let mut stream = StreamOwned::new(connection, socket);
-    let mut line = serde_json::to_vec(request)?;
     line.push(b'\n');
     stream.write_all(&line)?;
     stream.flush()?;

@@ -8,24 +8,27 @@
 //! * **The emergency permit.** Two operators sign the request of a waiting gate. [`PermitFiles`]
 //!   carry it to the gate and from there to the agent, which submits it to the log.
 //!
-//! The gate's side of both is in `gate/offline.rs`.
+//! The gate's side of both is in `gate/offline.rs`. The same listener carries the confirmations of
+//! shared hosts (`hosts`).
 
 mod client;
 mod giver;
+mod hosts;
 mod permit;
 mod roster;
 mod server;
 mod statements;
-mod uptime;
 mod wire;
+
+pub use quorate_proto::uptime::Uptime;
 
 pub use self::client::PeerAgents;
 pub(crate) use self::client::TlsPeers;
 pub use self::giver::Giver;
+pub(crate) use self::hosts::Confirmer;
 pub use self::permit::PermitFiles;
 pub(crate) use self::permit::log_permits;
 pub use self::roster::report_roster;
 pub(crate) use self::server::Server;
 pub use self::statements::Statements;
-pub use self::uptime::Uptime;
 pub use self::wire::{StatementReply, StatementRequest};

@@ -5,7 +5,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_attest::id::KeyName;
 use quorate_proto::blocking;
+use quorate_proto::hosts::Wait;
 use quorate_proto::identity::Identity;
 use quorate_proto::tls::{ClientAuth, TlsError, TlsMaterial};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -13,8 +15,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
 
-use super::wire::{EXCHANGE, LINE_BYTES_MAX};
-use super::{Giver, StatementReply};
+use super::wire::{EXCHANGE, HostsRequest, LINE_BYTES_MAX};
+use super::{Giver, StatementReply, StatementRequest};
 
 /// The most open connections. One more closes the oldest, so idle ones cannot lock a gate out. After a
 /// power loss the gates of all other members ask at once.
@@ -37,7 +39,7 @@ impl Server {
     }
 
     /// Serves until the future is dropped.
-    pub(crate) async fn run(self, giver: Giver) {
+    pub(crate) async fn run(self, giver: Giver, wait: Wait) {
         let (listener, giver) = (self.bind().await, Arc::new(giver));
         let mut exchanges = JoinSet::new();
         let mut open: Vec<AbortHandle> = Vec::new();
@@ -55,7 +57,8 @@ impl Server {
             if open.len() >= CONNECTIONS_MAX {
                 open.remove(0).abort();
             }
-            let exchange = exchange(stream, self.acceptor.clone(), Arc::clone(&giver));
+            let exchange =
+                exchange(stream, self.acceptor.clone(), Arc::clone(&giver), wait.clone());
             open.push(exchanges.spawn(async move {
                 if let Ok(Err(why)) = tokio::time::timeout(EXCHANGE, exchange).await {
                     tracing::debug!(%from, %why, "a request for a peer statement failed");
@@ -89,7 +92,12 @@ impl Server {
     }
 }
 
-async fn exchange(stream: TcpStream, acceptor: TlsAcceptor, giver: Arc<Giver>) -> io::Result<()> {
+async fn exchange(
+    stream: TcpStream,
+    acceptor: TlsAcceptor,
+    giver: Arc<Giver>,
+    wait: Wait,
+) -> io::Result<()> {
     let stream = acceptor.accept(stream).await?;
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let certificate = certificate.ok_or_else(|| io::Error::other("no client certificate"))?;
@@ -98,7 +106,22 @@ async fn exchange(stream: TcpStream, acceptor: TlsAcceptor, giver: Arc<Giver>) -
     let mut stream = BufReader::new(stream);
     let mut line = Vec::new();
     (&mut stream).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await?;
-    let request = serde_json::from_slice(&line)?;
+    let mut line = match serde_json::from_slice(&line) {
+        Ok(HostsRequest { hosts }) => serde_json::to_vec(&wait.answer(&caller, &hosts))?,
+        Err(_) => {
+            serde_json::to_vec(&statement(giver, caller, serde_json::from_slice(&line)?).await?)?
+        }
+    };
+    line.push(b'\n');
+    stream.write_all(&line).await?;
+    stream.shutdown().await
+}
+
+async fn statement(
+    giver: Arc<Giver>,
+    caller: KeyName,
+    request: StatementRequest,
+) -> io::Result<StatementReply> {
     let name = caller.clone();
     let reply = blocking::run(move || giver.reply(&name, &request)).await?;
     match &reply {
@@ -107,8 +130,5 @@ async fn exchange(stream: TcpStream, acceptor: TlsAcceptor, giver: Arc<Giver>) -
             tracing::warn!(%caller, %why, "refused a peer statement");
         }
     }
-    let mut line = serde_json::to_vec(&reply)?;
-    line.push(b'\n');
-    stream.write_all(&line).await?;
-    stream.shutdown().await
+    Ok(reply)
 }

@@ -5,16 +5,25 @@
 //! agent  {"reply":"given","note":"…"}          a signed `quorate-peer-statement/v1`
 //!        {"reply":"dead","why":"…"}            it knows that this member must not start
 //!        {"reply":"withheld","why":"…"}        it cannot say now
+//! peer   {"hosts":{…}}                          a `HostReport` of an agent or gate
+//! agent  {…}                                    its own, in answer
 //! ```
 
 use std::time::Duration;
 
+use quorate_proto::pb::v1::HostReport;
 use serde::{Deserialize, Serialize};
 
 /// The longest line in either direction.
-pub(super) const LINE_BYTES_MAX: u64 = 8_192;
+pub(super) const LINE_BYTES_MAX: u64 = 64 << 10;
 /// The time limit of one exchange, on either side.
 pub(super) const EXCHANGE: Duration = Duration::from_secs(5);
+
+/// A request for the confirmations of shared hosts.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct HostsRequest {
+    pub(super) hosts: HostReport,
+}
 
 /// A gate's request for a statement.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,7 +23,7 @@
 //! 2. The Merkle log: [`merkle`], [`checkpoint`], [`cosignature`], [`head`], [`proof`]; for other
 //!    tools, [`tiles`] and [`policy`].
 //! 3. Statements: [`text`], [`signed`], [`charter`], [`proposal`], [`vote`], [`agent_statement`],
-//!    [`operator_statement`], [`offline_start`], [`refusal`].
+//!    [`operator_statement`], [`offline_start`], [`host_permit`], [`refusal`].
 //! 4. Approval: [`remediation`], [`quorum`], [`ladder`].
 //! 5. Leaves and their validation: [`leaf`], [`declaration`], [`evidence`], [`history`],
 //!    [`certificate`], [`export`].
@@ -46,6 +46,7 @@ pub mod export;
 pub mod failpoint;
 pub mod head;
 pub mod history;
+pub mod host_permit;
 pub mod id;
 pub mod incarnation;
 pub mod key;

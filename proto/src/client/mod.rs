@@ -12,6 +12,7 @@ mod error;
 mod evidence;
 mod exclude;
 mod executors;
+mod hosts;
 mod methods;
 mod nodes;
 mod round;

@@ -38,6 +38,7 @@ fn there_is_one_service_for_each_noun() {
         "Charters",
         "Evidence",
         "Executors",
+        "Hosts",
         "Log",
         "Proposals",
         "Quorum",

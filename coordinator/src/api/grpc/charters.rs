@@ -109,6 +109,7 @@ impl Charters for Context {
             return Err(verify::wrong_origin(&signed.statement.origin, &old.origin).into());
         }
         signed.statement.check_growth(&old).map_err(|error| malformed("note", error))?;
+        self.check_hosts_confirmed()?;
         self.expect(request.expect, None).await?;
         let signed = verify::operators_signed(&self.verifiers, signed, &old).await?;
         let tallies = (tally(&old, &signed), tally(&signed.statement, &signed));

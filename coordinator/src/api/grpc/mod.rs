@@ -17,6 +17,7 @@ mod explain;
 mod facts;
 pub(crate) mod feed;
 mod history;
+mod hosts;
 mod incidents;
 mod leaves;
 mod log;
@@ -118,7 +119,7 @@ pub(crate) fn routes(
     use pb::v1::{
         agents_server::AgentsServer, automation_server::AutomationServer,
         charters_server::ChartersServer, evidence_server::EvidenceServer,
-        executors_server::ExecutorsServer, log_server::LogServer,
+        executors_server::ExecutorsServer, hosts_server::HostsServer, log_server::LogServer,
         proposals_server::ProposalsServer, quorum_server::QuorumServer,
         status_server::StatusServer, votes_server::VotesServer,
     };
@@ -137,6 +138,7 @@ pub(crate) fn routes(
         .add_service(limited!(ChartersServer, REQUEST_BYTES_MAX))
         .add_service(limited!(EvidenceServer, REQUEST_BYTES_MAX))
         .add_service(limited!(ExecutorsServer, SMALL_BYTES_MAX))
+        .add_service(limited!(HostsServer, SMALL_BYTES_MAX))
         .add_service(limited!(LogServer, REQUEST_BYTES_MAX))
         .add_service(limited!(ProposalsServer, REQUEST_BYTES_MAX))
         .add_service(limited!(QuorumServer, SMALL_BYTES_MAX))
@@ -153,6 +155,7 @@ pub(crate) fn routes(
         ChartersServer::<Context>::NAME,
         EvidenceServer::<Context>::NAME,
         ExecutorsServer::<Context>::NAME,
+        HostsServer::<Context>::NAME,
         LogServer::<Context>::NAME,
         ProposalsServer::<Context>::NAME,
         QuorumServer::<Context>::NAME,

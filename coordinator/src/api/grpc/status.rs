@@ -222,6 +222,11 @@ impl Context {
         if let Some(why) = self.signer.state().borrow().stopped.clone() {
             alarms.push(alarm("divergence", format!("this coordinator stopped cosigning: {why}")));
         }
+        let hosts = self.signer.hosts().status();
+        if !hosts.is_open() {
+            let own = self.handle.own();
+            alarms.push(alarm("hosts", format!("coordinator {own} cosigns nothing: {hosts}")));
+        }
         if let Some(fault) = self.handle.faulted() {
             alarms.push(alarm("fault", fault));
         }

@@ -6,6 +6,7 @@ use axum::{
     extract::{RawQuery, State},
     http::StatusCode,
 };
+use quorate_proto::hosts::WaitStatus;
 
 use super::HttpState;
 
@@ -33,7 +34,8 @@ pub(super) async fn leaderz(State(state): State<HttpState>) -> Answer {
     }
 }
 
-/// 200 when a leader is known and this replica is current. `?verbose` lists the checks,
+/// 200 when a leader is known, this replica is current, and it waits for no shared host.
+/// `?verbose` lists the checks,
 /// `?exclude=NAME` drops one, `?noleader` drops the leader's.
 pub(super) async fn readyz(State(state): State<HttpState>, RawQuery(query): RawQuery) -> Answer {
     let query = query.unwrap_or_default();
@@ -43,15 +45,17 @@ pub(super) async fn readyz(State(state): State<HttpState>, RawQuery(query): RawQ
             || (name == "leader" && words.contains(&"noleader"))
     };
     let trails = state.handle.trails_commit();
+    let hosts = state.signer.hosts().status();
     let checks = [
         ("serving", state.readiness.is_ready()),
         ("store", state.handle.faulted().is_none()),
         ("leader", state.handle.leader().is_some()),
         ("raft", trails <= TRAILS_MAX),
     ];
+    let shared = (hosts != WaitStatus::NotShared).then_some(("hosts", hosts.is_open()));
     let mut page = String::new();
     let mut ready = true;
-    for (name, good) in checks {
+    for (name, good) in checks.into_iter().chain(shared) {
         if is_excluded(name) {
             page += &format!("[+]{name} excluded\n");
             continue;
@@ -60,6 +64,10 @@ pub(super) async fn readyz(State(state): State<HttpState>, RawQuery(query): RawQ
         let mark = if good { "[+]" } else { "[-]" };
         let word = if good { "ok" } else { "failed" };
         page += &format!("{mark}{name} {word}\n");
+        if name == "hosts" && !good {
+            // The page needs no certificate, so the details are left to the command.
+            page += "    run `quorate hosts status` for the cause and the next step\n";
+        }
     }
     let code = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let verbose = words.iter().any(|word| *word == "verbose" || word.starts_with("verbose="));

@@ -6,6 +6,7 @@
 //! that the loss of one operator or member would block.
 
 mod address;
+mod hosts;
 mod limits;
 mod line;
 mod reach;
@@ -20,6 +21,7 @@ use std::collections::BTreeMap;
 
 pub use crate::capacity::ClusterLimits;
 pub use address::{CoordinatorAddress, MemberAddress};
+pub use hosts::HOST_RULE_PREFIX;
 pub use limits::{Excess, Limit};
 pub use line::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, ClassLine, ClassPolicy, ClusterLine, Gate,

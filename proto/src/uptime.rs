@@ -1,10 +1,10 @@
-//! The clock by which statements expire: monotonic, and counting the time a host is suspended.
+//! A monotonic clock that counts the time for which a host is suspended.
 
 use std::sync::Arc;
 use std::time::Duration;
 use std::{fmt, io};
 
-use quorate_proto::file;
+use crate::file;
 
 /// Linux shows `CLOCK_BOOTTIME` here, in hundredths of a second.
 const PROC_UPTIME: &str = "/proc/uptime";
