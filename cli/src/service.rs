@@ -5,8 +5,10 @@ mod log_format;
 mod log_queue;
 mod logging;
 mod settings;
+mod suspension;
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use quorate_coordinator::Coordinator;
 use quorate_ops::failure::{Failure, LocalReason, chain};
@@ -14,10 +16,13 @@ use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use self::logging::Log;
-use self::settings::Settings;
+use self::settings::{InUse, Settings};
 use crate::exit::{Done, Exit};
 
 pub(crate) use self::logging::{LogFormat, finish};
+
+/// The time that a suspended coordinator's blocking tasks get to end.
+const TASKS_END_WITHIN: Duration = Duration::from_secs(10);
 
 /// The kind of deployment that a daemon belongs to. Demo keys must never sign for a real one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,19 +43,25 @@ struct Process {
 impl Process {
     /// Sets them up. It runs before any file is read, so that an early SIGHUP is not fatal.
     fn start(format: Option<LogFormat>) -> Result<Self, Failure> {
-        let start = || {
-            let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-            let hangup = runtime.block_on(async {
-                // With a handler, a log file at the size limit fails the write and not the process.
-                drop(signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?);
-                signal(SignalKind::hangup())
-            })?;
-            Ok(Self { runtime, log: Log::start(format)?, hangup })
-        };
-        start().map_err(|error: std::io::Error| {
-            Failure::local(LocalReason::FileFailed, format!("cannot start the runtime: {error}"))
-        })
+        let (runtime, hangup) = Self::runtime()?;
+        Ok(Self { runtime, log: Log::start(format).map_err(no_runtime)?, hangup })
     }
+
+    /// Builds a runtime with its reload signal.
+    fn runtime() -> Result<(Runtime, Signal), Failure> {
+        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
+        let runtime = runtime.map_err(no_runtime)?;
+        let hangup = runtime.block_on(async {
+            // With a handler, a log file at the size limit fails the write and not the process.
+            drop(signal(SignalKind::from_raw(rustix::process::Signal::XFSZ.as_raw()))?);
+            signal(SignalKind::hangup())
+        });
+        Ok((runtime, hangup.map_err(no_runtime)?))
+    }
+}
+
+fn no_runtime(error: std::io::Error) -> Failure {
+    Failure::local(LocalReason::FileFailed, format!("cannot start the runtime: {error}"))
 }
 
 /// Refuses a demo's charter in a real daemon, and the reverse.
@@ -203,42 +214,74 @@ fn not_reloaded(error: &dyn std::error::Error) -> Failure {
 
 /// Runs a coordinator until SIGTERM, Ctrl-C or a fault of its disk.
 pub(crate) fn coordinator(config: &Path, format: Option<LogFormat>, purpose: Purpose) -> Done {
-    let Process { runtime, log, mut hangup } = Process::start(format)?;
+    let Process { mut runtime, log, mut hangup } = Process::start(format)?;
     let (loaded, settings) = load_coordinator(config)?;
     check_purpose(&loaded.charter, purpose)?;
     let in_use = settings.start(log);
-    let (server, id) = (Server::coordinator(&loaded), loaded.id);
     quorate_coordinator::telemetry::recorder();
     quorate_coordinator::telemetry::set_dropped_log_lines(0);
-    runtime.block_on(async {
-        let running = Coordinator::start(loaded).await.map_err(|error| {
-            if error.is_data_lost() {
-                return server.data_lost(id, &error);
-            }
-            if error.is_in_use() { server.in_use() } else { server.not_started(&error) }
-        })?;
-        let reload = || {
-            let result = load_coordinator(config).and_then(|(new, settings)| {
-                Ok((settings, running.renew_certificate(&new.tls).map_err(|e| not_reloaded(&e))?))
-            });
-            in_use.reloaded("tls.certificate, tls.key, tls.ca", result);
-        };
-        tokio::select! {
-            signal = reload_until_stopped(&mut hangup, reload) => {
-                signal.map_err(|error| Failure::file(config, error))?;
-            }
-            fault = running.faulted() => {
-                let message = format!("this replica stopped: {fault}");
-                return Err(Failure::local(LocalReason::ServerFailed, message)
-                    .help("repair the disk, then start it again"));
-            }
+    loop {
+        if let Some(exit) = runtime.block_on(serve(config, &loaded, &in_use, &mut hangup))? {
+            return Ok(exit);
         }
+        // Ending the runtime also ends the tasks of an unfinished start, which hold the store.
+        let (next, signal) = Process::runtime()?;
+        hangup = signal;
+        std::mem::replace(&mut runtime, next).shutdown_timeout(TASKS_END_WITHIN);
+    }
+}
+
+/// Starts a coordinator once its host is not suspended. Returns `None` at the next suspension.
+async fn serve(
+    config: &Path,
+    loaded: &quorate_coordinator::Config,
+    in_use: &InUse,
+    hangup: &mut Signal,
+) -> Result<Option<Exit>, Failure> {
+    let server = Server::coordinator(loaded);
+    let start = async {
+        suspension::ended(&loaded.data_dir).await;
         tokio::select! {
-            () = running.shutdown() => Ok(Exit::Ok),
-            // A second signal ends the process at once.
-            _ = stop_signal() => Ok(Exit::Terminated),
+            started = Coordinator::start(loaded.clone()) => Some(started),
+            // Without its peers, a coordinator never finishes the rollback check.
+            () = suspension::begun(&loaded.data_dir) => None,
         }
-    })
+    };
+    let started = tokio::select! {
+        started = start => started,
+        _ = stop_signal() => return Ok(Some(Exit::Ok)),
+    };
+    let running = match started {
+        Some(Ok(running)) => running,
+        None => return Ok(None),
+        Some(Err(_)) if quorate_ops::recover::is_suspended(&loaded.data_dir) => return Ok(None),
+        Some(Err(error)) if error.is_data_lost() => return Err(server.data_lost(loaded.id, &error)),
+        Some(Err(error)) if error.is_in_use() => return Err(server.in_use()),
+        Some(Err(error)) => return Err(server.not_started(&error)),
+    };
+    let reload = || {
+        let result = load_coordinator(config).and_then(|(new, settings)| {
+            Ok((settings, running.renew_certificate(&new.tls).map_err(|e| not_reloaded(&e))?))
+        });
+        in_use.reloaded("tls.certificate, tls.key, tls.ca", result);
+    };
+    let exit = tokio::select! {
+        signal = reload_until_stopped(hangup, reload) => {
+            signal.map_err(|error| Failure::file(config, error))?;
+            Some(Exit::Ok)
+        }
+        () = suspension::begun(&loaded.data_dir) => None,
+        fault = running.faulted() => {
+            let message = format!("this replica stopped: {fault}");
+            return Err(Failure::local(LocalReason::ServerFailed, message)
+                .help("repair the disk, then start it again"));
+        }
+    };
+    tokio::select! {
+        () = running.shutdown() => Ok(exit),
+        // A second signal ends the process at once.
+        _ = stop_signal() => Ok(Some(Exit::Terminated)),
+    }
 }
 
 /// Runs an agent until SIGTERM, Ctrl-C or the failure of one of its tasks.

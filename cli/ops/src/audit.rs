@@ -10,9 +10,10 @@ use quorate_attest::charter::Charter;
 use quorate_attest::export::{
     ExportRefused, ExportVerifier, HEADER, Root, VerifiedExport, export_leaf,
 };
-use quorate_attest::leaf::CanonicalLeaf;
+use quorate_attest::leaf::{CanonicalLeaf, Leaf};
 use quorate_attest::log_time::{CosignTime, Span};
 use quorate_attest::number::LeafIndex;
+use quorate_attest::proof::TlogProof;
 use quorate_coordinator::replay::{Replay, ReplayError, Replayed};
 use quorate_proto::pb::v1::{GetCheckpointRequest, ListLeavesRequest, View};
 
@@ -113,8 +114,40 @@ pub fn verify_export(
 
 /// Verifies a certificate against a trusted charter. A failure names the step.
 pub fn verify_certificate(bytes: &[u8], charter: Charter) -> Result<Certificate, Failure> {
-    let now = clock::now()?;
-    certificate::verify_certificate(bytes, &Trusted::pin(charter), now).map_err(|error| {
+    let named = TlogProof::parse(bytes).map(|proof| proof.head().checkpoint.origin.clone());
+    let is_later = named.is_ok_and(|it| it != charter.origin && it.continues(&charter.origin));
+    verify_by(bytes, &Trusted::pin(charter)).map_err(|failure| {
+        if !is_later {
+            return failure;
+        }
+        failure.help("its head is from after a recovery; add --log FILE from `quorate log export`")
+    })
+}
+
+/// Verifies a certificate against the charters in the export `log`, one of which must be `pinned`.
+/// This spans amendments and incarnations.
+pub fn verify_certificate_in(
+    bytes: &[u8],
+    pinned: &Charter,
+    log: &Path,
+) -> Result<Certificate, Failure> {
+    let (mut trusted, mut is_pinned) = (None::<Trusted>, false);
+    verify_export(open(log)?, &[], log, Root::OwnCharter, |index, leaf| {
+        if let Leaf::Charter(signed) = &**leaf {
+            let charter = signed.statement.clone();
+            is_pinned |= charter == *pinned;
+            trusted = Some(match trusted.take() {
+                Some(earlier) => earlier.then(index, charter),
+                None => Trusted::pin(charter),
+            });
+        }
+    })?;
+    let lacks = || Failure::unverified(format!("{}: lacks the trusted charter", log.display()));
+    verify_by(bytes, &trusted.filter(|_| is_pinned).ok_or_else(lacks)?)
+}
+
+fn verify_by(bytes: &[u8], trusted: &Trusted) -> Result<Certificate, Failure> {
+    certificate::verify_certificate(bytes, trusted, clock::now()?).map_err(|error| {
         Failure::unverified(format!("step {}: {}", error.step(), chain(&error)))
             .with("step", error.step())
     })

@@ -93,6 +93,8 @@ local_reasons! {
     NotConfirmed = "NOT_CONFIRMED", NotConfirmed, "a dangerous action was not confirmed";
     NotServed = "NOT_SERVED", Error, "the address is not a coordinator's client port";
     PortBusy = "PORT_BUSY", Error, "a port that the demo needs is taken";
+    RecoveryRefused = "RECOVERY_REFUSED", Precondition,
+        "this host or this plan does not allow that step of `recover`; the message says why";
     ServerFailed = "SERVER_FAILED", Error, "a server could not start, or a fault stopped it";
     SshAgentFailed = "SSH_AGENT_FAILED", Error,
         "ssh-agent is unreachable, lacks the key, or refused to sign";

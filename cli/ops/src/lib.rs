@@ -5,7 +5,7 @@
 //!
 //! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`], [`tls`],
 //! [`session`], [`signing`], [`amendment`], [`audit`], [`evidence`], [`checklist`], [`deployment`], [`proposal`],
-//! [`recovery`], [`upgrade`], [`backup`]. Start with [`Session::open`].
+//! [`recovery`], [`recover`], [`upgrade`], [`backup`]. Start with [`Session::open`].
 
 pub mod amendment;
 pub mod audit;
@@ -18,6 +18,7 @@ pub mod failure;
 pub mod files;
 pub mod names;
 pub mod proposal;
+pub mod recover;
 pub mod recovery;
 pub mod session;
 pub mod signing;

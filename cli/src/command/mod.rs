@@ -22,6 +22,7 @@ mod permit;
 mod playbook;
 mod proposal;
 mod quorum;
+mod recover;
 mod status;
 mod tls;
 mod vote;
@@ -91,6 +92,9 @@ pub(crate) enum Command {
     /// Request, issue, install and renew TLS certificates, and replace their authority
     #[command(subcommand)]
     Tls(tls::Verb),
+    /// Continue the log with the surviving coordinators after their quorum is lost for good
+    #[command(subcommand)]
+    Recover(recover::Verb),
     /// Show rate limits and reset circuit breakers
     #[command(subcommand)]
     Budget(budget::Verb),
@@ -142,6 +146,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Automation(verb) => block_on(automation::run(verb, &env)),
         Command::Charter(verb) => block_on(charter::run(verb, &env)),
         Command::Quorum(verb) => block_on(quorum::run(verb, &env)),
+        Command::Recover(verb) => recover::run(verb, &env),
         Command::Budget(verb) => block_on(budget::run(verb, &env)),
         Command::Status(args) => block_on(status::run(args, &env)),
         Command::Overrides(verb) => block_on(overrides::run(verb, &env)),

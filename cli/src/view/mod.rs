@@ -10,6 +10,7 @@ mod leaf;
 mod preflight;
 pub(crate) mod proposal;
 mod quorum;
+pub(crate) mod recover;
 mod recovery;
 pub(crate) mod status;
 mod tally;

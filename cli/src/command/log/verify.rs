@@ -3,7 +3,7 @@
 mod evidence;
 
 use std::io::Read;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_attest::charter::Charter;
@@ -31,7 +31,7 @@ pub(crate) struct VerifyArgs {
     /// The charter you trust; without it, an export is checked only for internal consistency
     #[arg(long, value_name = "FILE")]
     charter: Option<PathBuf>,
-    /// Also check an evidence file against this export, for later charters, omissions and its close
+    /// Take later charters from this export; for an evidence file, also check omissions and its close
     #[arg(long, value_name = "EXPORT")]
     log: Option<PathBuf>,
 }
@@ -152,7 +152,7 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> Done {
         file.take(limit)
             .read_to_end(&mut bytes)
             .map_err(|error| Failure::file(&args.file, error))?;
-        env.printer.print(&certificate(&bytes, charter)?)?;
+        env.printer.print(&certificate(&bytes, charter, args.log.as_deref())?)?;
         return Ok(Exit::Ok);
     }
     if File::begins(&begin) {
@@ -167,7 +167,7 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> Done {
         return Ok(Exit::Ok);
     }
     if args.log.is_some() {
-        return Err(Failure::usage("--log applies only to evidence files, and this is not one"));
+        return Err(Failure::usage("--log applies only to certificates and evidence files"));
     }
     let root = charter.as_ref().map_or(Root::OwnCharter, |charter| Root::Pinned(charter.id()));
     let mut counts = Counts::default();
@@ -242,8 +242,15 @@ fn log_view(verified: &VerifiedExport, root: Root, counts: &Counts) -> LogView {
     }
 }
 
-fn certificate(bytes: &[u8], charter: Charter) -> Result<CertificateView, Failure> {
-    let verified = audit::verify_certificate(bytes, charter)?;
+fn certificate(
+    bytes: &[u8],
+    charter: Charter,
+    log: Option<&Path>,
+) -> Result<CertificateView, Failure> {
+    let verified = match log {
+        Some(log) => audit::verify_certificate_in(bytes, &charter, log)?,
+        None => audit::verify_certificate(bytes, charter)?,
+    };
     let decision = &verified.decision;
     let last = |name: &quorate_attest::id::KeyName| crate::view::last(name.as_str()).to_owned();
     Ok(CertificateView {

@@ -65,8 +65,8 @@ fn cluster(leaf: &Leaf) -> Option<String> {
     leaf.cluster().map(ToString::to_string)
 }
 
-/// Returns a one-line summary.
-fn summary(leaf: &Leaf) -> String {
+/// Returns a one-line summary of a leaf.
+pub fn summary(leaf: &Leaf) -> String {
     match leaf {
         Leaf::Charter(charter) => format!("charter of epoch {}", charter.statement.epoch),
         Leaf::Decision(decision) => {

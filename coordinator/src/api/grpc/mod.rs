@@ -55,6 +55,7 @@ use tonic::{Request, Status, server::NamedService as _, service::Routes};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use self::feed::Feed;
+pub use self::leaves::summary as leaf_summary;
 use crate::{
     admission::{Verifiers, Watches, access::Admitted},
     replica::{

@@ -1,0 +1,55 @@
+//! `recover abort`: ends a suspension without an incarnation, and proves that to the operators.
+
+use std::path::{Path, PathBuf};
+
+use quorate_attest::charter::Charter;
+use quorate_attest::incarnation::{Abort, Release};
+use quorate_attest::signed::Signed;
+use quorate_proto::hosts::HostState;
+
+use super::host::{Host, refused};
+use crate::failure::{Failure, chain};
+use crate::{clock, files};
+
+/// Returns the host to its old incarnation, and signs that. A repeat signs the same abort again.
+///
+/// # Errors
+/// The host was never suspended, or an incarnation was committed for its suspension.
+pub fn abort(config: &Path) -> Result<Signed<Abort>, Failure> {
+    let host = Host::open(config, false)?;
+    host.check_not_committed()?;
+    let record = host.record()?.ok_or_else(|| refused("this host is not suspended"))?;
+    if matches!(record.state, HostState::Retired) {
+        return Err(refused(format!("{} was replaced, which cannot be undone", record.origin))
+            .help("check the new incarnation with `quorate recover verify`"));
+    }
+    host.resume(&record.origin)?;
+    let abort = Abort { origin: record.origin, suspension: record.suspension };
+    Ok(host.signer.abort(abort, clock::now()?.to_cosign_time()))
+}
+
+/// Verifies the aborts in `aborts` with the coordinators' keys in `charter`.
+///
+/// # Errors
+/// A file is no abort, or no coordinator of the charter signed it.
+pub fn release(
+    aborts: &[PathBuf],
+    survivor_destroyed: bool,
+    charter: &Charter,
+) -> Result<Release, Failure> {
+    let mut release = Release::default();
+    release.survivor_destroyed = survivor_destroyed;
+    for path in aborts {
+        let invalid = |why: &str| {
+            Failure::unverified(format!("{}: {why}", path.display()))
+                .help("`quorate recover abort --out FILE` on the survivor writes its abort")
+        };
+        let signed = Signed::<Abort>::parse(&files::read_note(path)?)
+            .map_err(|why| invalid(&format!("is no signed abort: {}", chain(&why))))?;
+        let key = charter.coordinator.iter().find(|key| signed.is_signed_by(key));
+        let id = key.and_then(|key| charter.node_id(key.name()));
+        let id = id.ok_or_else(|| invalid("no coordinator of the charter signed it"))?;
+        release.aborted.insert((id, signed.statement.suspension));
+    }
+    Ok(release)
+}

@@ -1,0 +1,160 @@
+//! The collection file: a format line, one line of JSON about the survivor, then an export of its log.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::path::Path;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::export::{Root, VerifiedExport};
+use quorate_attest::id::CharterId;
+use quorate_attest::leaf::{CanonicalLeaf, Leaf};
+use serde::{Deserialize, Serialize};
+
+use crate::audit;
+use crate::failure::Failure;
+
+const FORMAT_PREFIX: &str = "quorate-collection/";
+const FORMAT: &str = "quorate-collection/v1\n";
+/// The longest line of JSON.
+const SUMMARY_BYTES_MAX: u64 = 16 << 20;
+
+/// A survivor's unsigned summary of its state.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Collection {
+    /// The coordinator's id.
+    pub coordinator: u64,
+    /// Its cosigning key.
+    pub key: String,
+    /// The nonce of its host's suspension.
+    pub suspension: String,
+    /// The log's origin.
+    pub origin: String,
+    /// The number of certified entries, which the export holds.
+    pub certified: u64,
+    /// The time of their head, in Unix milliseconds.
+    pub certified_ms: u64,
+    /// The number of entries on its disk, certified or not.
+    pub stored: u64,
+    /// The size of the largest certified head that it knows, even without its entries.
+    pub largest_head: u64,
+    /// The first hundred leaves after the certified ones.
+    pub uncertified: Vec<LostLeaf>,
+    /// The number of open proposals.
+    pub open_proposals: usize,
+    /// The agents that were suspended with it.
+    pub agents: Vec<String>,
+    /// The agents' signed positions, unverified. An agent may have several.
+    pub positions: Vec<String>,
+    /// Damage that was found and skipped.
+    pub warnings: Vec<String>,
+}
+
+/// A leaf that a new incarnation does not keep.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct LostLeaf {
+    /// Its index in the old log.
+    pub index: u64,
+    /// Its content in one line.
+    pub summary: String,
+}
+
+impl LostLeaf {
+    pub(super) fn of(index: u64, leaf: &Leaf) -> Self {
+        let cluster = leaf.cluster().map(|cluster| format!("{cluster}: ")).unwrap_or_default();
+        let summary = quorate_coordinator::api::grpc::leaf_summary(leaf);
+        Self { index, summary: format!("{cluster}{summary}") }
+    }
+}
+
+impl Collection {
+    /// Writes the two lines before the export.
+    pub(super) fn write(&self, out: &mut impl Write) -> std::io::Result<()> {
+        writeln!(out, "{FORMAT}{}", serde_json::to_string(self)?)
+    }
+}
+
+/// A verified log from a collection or a plain export.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Log {
+    /// The survivor's summary; `None` for a plain export.
+    pub collection: Option<Collection>,
+    /// The state after its last leaf, and its head.
+    pub export: VerifiedExport,
+    charters: Vec<CharterId>,
+}
+
+impl Log {
+    /// Reads and verifies a file.
+    ///
+    /// # Errors
+    /// It is unreadable, truncated, or breaks a rule of the log.
+    pub fn read(path: &Path) -> Result<Self, Failure> {
+        Self::read_with(path, |_| ())
+    }
+
+    /// Like [`Self::read`]. `on_leaf` sees each leaf, which is valid only if this succeeds.
+    pub(super) fn read_with(
+        path: &Path,
+        mut on_leaf: impl FnMut(&CanonicalLeaf),
+    ) -> Result<Self, Failure> {
+        let mut file = BufReader::new(audit::open(path)?);
+        let mut line = |max| {
+            let mut line = Vec::new();
+            let read = file.by_ref().take(max).read_until(b'\n', &mut line);
+            read.map(|_| line).map_err(|why| Failure::file(path, why))
+        };
+        let damaged = |why: String| {
+            Failure::unverified(format!("{}: {why}", path.display()))
+                .help("copy the file from `quorate recover collect` again, unchanged")
+        };
+        let mut begin = line(64)?;
+        let mut collection = None;
+        if begin == FORMAT.as_bytes() {
+            let summary = serde_json::from_slice(&line(SUMMARY_BYTES_MAX)?);
+            collection = Some(summary.map_err(|why| damaged(format!("its summary: {why}")))?);
+            begin.clear();
+        } else if begin.starts_with(FORMAT_PREFIX.as_bytes()) {
+            return Err(damaged("it was altered, or written by a newer release".to_owned()));
+        } else if !begin.starts_with(quorate_attest::export::HEADER.as_bytes()) {
+            return Err(damaged("it is neither a collection nor an export of the log".to_owned()));
+        }
+        let mut charters = Vec::new();
+        let export = audit::verify_export(file, &begin, path, Root::OwnCharter, |_, leaf| {
+            if let Leaf::Charter(signed) = &**leaf {
+                charters.push(signed.statement.id());
+            }
+            on_leaf(leaf);
+        });
+        let export = export.map_err(|failure| damaged(failure.message.clone()))?;
+        Ok(Self { collection, export, charters })
+    }
+
+    /// Checks that this is the log of a trusted charter.
+    ///
+    /// # Errors
+    /// The charter is not in the log, and is no later amendment under the log's origin.
+    pub fn check_pinned(&self, pinned: &Charter, path: &Path) -> Result<(), Failure> {
+        let history = &self.export.history;
+        let is_later = pinned.origin == *history.origin() && pinned.epoch > history.epoch();
+        if is_later || self.charters.contains(&pinned.id()) {
+            return Ok(());
+        }
+        Err(Failure::unverified(format!(
+            "{}: its log {} does not contain the pinned charter of {}",
+            path.display(),
+            history.origin(),
+            pinned.origin
+        ))
+        .help("use the files and the configuration of one deployment"))
+    }
+}
+
+/// Returns whether the file begins like a collection.
+pub(super) fn is_collection(path: &Path) -> bool {
+    let mut begin = [0; FORMAT.len()];
+    let read = std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut begin));
+    read.is_ok() && begin == FORMAT.as_bytes()
+}

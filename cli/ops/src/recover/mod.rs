@@ -1,0 +1,27 @@
+//! Recovery from the loss of the coordinators' own quorum, by a new incarnation of the log.
+//!
+//! [`collect`] suspends a surviving host and copies its certified log. [`plan`] chooses the longest
+//! one, the operators [sign](Plan::sign) the plan, and [`apply`] replaces each survivor's store.
+//! Until then [`abort`] returns a host to the old incarnation. Only [`verify`] uses the network.
+//!
+//! For advice on recovering a guarded cluster, see [`crate::recovery`].
+
+mod abort;
+mod apply;
+mod collect;
+mod collection;
+mod host;
+mod plan;
+mod plan_file;
+mod report;
+mod verify;
+
+pub use self::abort::{abort, release};
+pub use self::apply::{Applied, apply};
+pub use self::collect::{Collect, collect};
+pub use self::collection::{Collection, Log, LostLeaf};
+pub use self::host::is_suspended;
+pub use self::plan::{history, plan};
+pub use self::plan_file::Plan;
+pub use self::report::{OpenSlot, Report};
+pub use self::verify::{Verified, verify};

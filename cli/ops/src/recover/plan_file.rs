@@ -1,0 +1,294 @@
+//! The plan file: an incarnation and its charter, the operators' signatures, and the report.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{KeyName, Origin};
+use quorate_attest::incarnation::Release;
+use quorate_attest::key::VerifierKey;
+use quorate_attest::operator_statement::IncarnationStatement;
+use quorate_attest::quorum::{Electorate, coordinator_threshold};
+use quorate_attest::signed::{Signatures, Signed};
+use quorate_attest::text::Statement;
+use quorate_node::vote::{Guard, GuardError};
+use quorate_proto::file::{self, Replace};
+use serde::{Deserialize, Serialize};
+
+use super::host::refused;
+use super::report::Report;
+use crate::failure::{Failure, LocalReason, chain};
+use crate::signing::Signer;
+
+const FORMAT: &str = "quorate-recovery-plan/v1";
+/// The largest plan: it holds two charters of up to a mebibyte each.
+const BYTES_MAX: u64 = 16 << 20;
+
+/// A plan whose charter differs from the previous one only as [`successor`] allows, and whose
+/// signatures are valid. It may have too few.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    incarnation: Signed<IncarnationStatement>,
+    charter: Signed<Charter>,
+    previous: Charter,
+    report: Report,
+}
+
+/// The stored form. A statement is its text until it is signed, and then a note.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Stored {
+    format: String,
+    incarnation: String,
+    charter: String,
+    previous_charter: String,
+    report: Report,
+}
+
+/// Returns the charter that follows `old` under `origin`, with only these coordinators.
+pub(super) fn successor(
+    old: &Charter,
+    origin: Origin,
+    coordinator: Vec<VerifierKey>,
+) -> Result<Charter, Failure> {
+    let count = u32::try_from(coordinator.len()).unwrap_or(u32::MAX);
+    let faults = old.faults.min(count.saturating_sub(1) / 3);
+    let charter = Charter {
+        origin,
+        epoch: old.epoch.next().unwrap_or(old.epoch),
+        previous: Some(old.id()),
+        faults,
+        threshold: coordinator_threshold(count, faults),
+        coordinator,
+        // A log key is named like its origin.
+        log: Vec::new(),
+        ..old.clone()
+    };
+    Charter::parse(&charter.text()).map_err(|why| {
+        refused(format!("the survivors give no valid charter: {}", chain(&why)))
+            .help("plan with the collections of 1 to 5, or 7, different coordinators")
+    })
+}
+
+impl Plan {
+    pub(super) fn new(
+        incarnation: IncarnationStatement,
+        charter: Charter,
+        previous: Charter,
+        report: Report,
+    ) -> Self {
+        let incarnation = Signed::new(incarnation, Vec::new());
+        Self { incarnation, charter: Signed::new(charter, Vec::new()), previous, report }
+    }
+
+    /// Reads a plan and verifies its signatures.
+    ///
+    /// # Errors
+    /// The file is unreadable, is no plan, or was altered.
+    pub fn read(path: &Path) -> Result<Self, Failure> {
+        let text = file::read_edited(path, BYTES_MAX).map_err(|why| Failure::file(path, why))?;
+        Self::parse(&text).map_err(|why| {
+            Failure::unverified(format!("{}: is no valid recovery plan: {why}", path.display()))
+                .help("use the unchanged file from `quorate recover plan`")
+        })
+    }
+
+    fn parse(text: &str) -> Result<Self, String> {
+        let value: serde_json::Value = serde_json::from_str(text).map_err(|why| why.to_string())?;
+        if value.get("format").and_then(serde_json::Value::as_str) != Some(FORMAT) {
+            return Err(format!("this release reads only the format {FORMAT}"));
+        }
+        let stored: Stored = serde_json::from_value(value).map_err(|why| why.to_string())?;
+        let previous = Charter::parse(&stored.previous_charter).map_err(|why| chain(&why))?;
+        let plan = Self {
+            incarnation: from_text(&stored.incarnation, &previous)?,
+            charter: from_text(&stored.charter, &previous)?,
+            previous,
+            report: stored.report,
+        };
+        let (statement, charter) = (plan.incarnation(), plan.charter());
+        let derived =
+            successor(&plan.previous, statement.origin.clone(), charter.coordinator.clone());
+        let suspended: BTreeSet<u64> = statement.suspensions().iter().map(|(id, _)| *id).collect();
+        let is_consistent = derived.is_ok_and(|derived| derived == *charter)
+            && (statement.charter, statement.epoch) == (charter.id(), charter.epoch)
+            && statement.old_origin == plan.previous.origin
+            && suspended == charter.node_ids().collect();
+        if is_consistent {
+            Ok(plan)
+        } else {
+            Err("its incarnation and charters do not belong together".to_owned())
+        }
+    }
+
+    /// Writes the plan. An existing file must hold the same plan, whose signatures are kept.
+    ///
+    /// # Errors
+    /// Another file exists there, or the disk failed.
+    pub fn write(&mut self, path: &Path) -> Result<(), Failure> {
+        self.merge_existing(path)?;
+        let stored = Stored {
+            format: FORMAT.to_owned(),
+            incarnation: to_text(&self.incarnation),
+            charter: to_text(&self.charter),
+            previous_charter: self.previous.text(),
+            report: self.report.clone(),
+        };
+        let text = serde_json::to_string_pretty(&stored).map_err(|why| Failure::file(path, why))?;
+        file::replace(path, format!("{text}\n").as_bytes(), Replace::DURABLE)
+            .map_err(|why| Failure::file(path, why))
+    }
+
+    /// Adds the signatures in the file at `path`, if there is one.
+    ///
+    /// # Errors
+    /// The file holds anything but this plan.
+    fn merge_existing(&mut self, path: &Path) -> Result<(), Failure> {
+        if !path.exists() || Self::read(path).is_ok_and(|other| self.merge(&other).is_ok()) {
+            return Ok(());
+        }
+        let message =
+            format!("{}: exists, is not this plan, and is not overwritten", path.display());
+        Err(Failure::local(LocalReason::FileExists, message).help("name another file with --out"))
+    }
+
+    /// Adds the signatures of another copy of this plan.
+    ///
+    /// # Errors
+    /// `other` is a different plan.
+    fn merge(&mut self, other: &Self) -> Result<(), Failure> {
+        if self.incarnation() != other.incarnation() {
+            let (one, other) = (&self.incarnation().origin, &other.incarnation().origin);
+            return Err(refused(format!("the plans for {one} and {other} differ"))
+                .help("all operators must sign copies of one plan"));
+        }
+        if other.missing_signatures() == 0 {
+            self.incarnation.clone_from(&other.incarnation);
+            self.charter.clone_from(&other.charter);
+        } else {
+            self.add(&other.incarnation, &other.charter);
+        }
+        Ok(())
+    }
+
+    /// Checks that `signer` is an operator of the charter.
+    ///
+    /// # Errors
+    /// It is not.
+    pub fn check_signer(&self, signer: &Signer) -> Result<(), Failure> {
+        if self.previous.operator.iter().any(|line| line.key == *signer.inner().vkey()) {
+            return Ok(());
+        }
+        let message = format!("{} is not an operator's key in the kept charter", signer.name());
+        Err(Failure::usage(message).help("sign with an operator's key: --key FILE"))
+    }
+
+    /// Signs the incarnation through the operator's guard, and then its charter.
+    ///
+    /// # Errors
+    /// The key is no operator's, or has signed another incarnation that `release` does not cover.
+    pub fn sign(
+        &mut self,
+        signer: &Signer,
+        guard: &Guard,
+        release: &Release,
+    ) -> Result<(), Failure> {
+        self.check_signer(signer)?;
+        let signed =
+            guard.sign_incarnation_after(signer.inner(), self.incarnation().clone(), release);
+        let signed = signed.map_err(|error| {
+            let is_conflict = matches!(error, GuardError::SignedOtherwise { .. });
+            let failure = Failure::from(error);
+            if !is_conflict {
+                return failure;
+            }
+            failure.help(
+                "apply that plan instead. To give it up, run `quorate recover abort --out FILE` on \
+                 each of its survivors, collect and plan again, and sign with `--abort FILE`; if \
+                 they are destroyed, sign with `--survivor-destroyed`",
+            )
+        })?;
+        self.add(&signed, &signer.sign(self.charter().clone()));
+        Ok(())
+    }
+
+    /// Adds signatures until there are enough. They are part of the two leaves, so a further one
+    /// would give the survivor that applies it another log than the others.
+    fn add(&mut self, incarnation: &Signed<IncarnationStatement>, charter: &Signed<Charter>) {
+        if self.missing_signatures() > 0 {
+            join(&mut self.incarnation, incarnation);
+            join(&mut self.charter, charter);
+        }
+    }
+
+    /// Returns the operators who have signed.
+    pub fn signers(&self) -> BTreeSet<KeyName> {
+        let both = self
+            .incarnation
+            .lines
+            .iter()
+            .filter(|line| self.charter.lines.iter().any(|other| other.name == line.name));
+        let keys = both.filter_map(|line| self.previous.operator_of_line(line));
+        keys.map(|key| key.name().clone()).collect()
+    }
+
+    /// Returns the number of operators who still have to sign.
+    pub fn missing_signatures(&self) -> u32 {
+        let none = BTreeSet::new();
+        Electorate::of_charter(&self.previous).map_or(u32::MAX, |electorate| {
+            let tally = electorate.tally(&self.signers(), &none, &none);
+            let operators = tally.operators_need.saturating_sub(tally.operators_have);
+            tally.need.saturating_sub(tally.have).max(operators)
+        })
+    }
+
+    /// Returns the incarnation.
+    pub fn incarnation(&self) -> &IncarnationStatement {
+        &self.incarnation.statement
+    }
+
+    /// Returns the new charter.
+    pub fn charter(&self) -> &Charter {
+        &self.charter.statement
+    }
+
+    /// Returns the last charter of the kept log.
+    pub fn previous_charter(&self) -> &Charter {
+        &self.previous
+    }
+
+    /// Returns the report.
+    pub fn report(&self) -> &Report {
+        &self.report
+    }
+
+    /// Returns the two new leaves.
+    pub(super) fn signed(&self) -> (&Signed<IncarnationStatement>, &Signed<Charter>) {
+        (&self.incarnation, &self.charter)
+    }
+}
+
+/// Adds the signatures of keys that have not signed `own`.
+fn join<S: Statement + Clone>(own: &mut Signed<S>, other: &Signed<S>) {
+    let new = other.lines.iter().filter(|line| own.lines.iter().all(|it| it.name != line.name));
+    let lines = own.lines.iter().chain(new).cloned().collect();
+    *own = Signed::new(own.statement.clone(), lines);
+}
+
+fn to_text<S: Statement>(signed: &Signed<S>) -> String {
+    if signed.lines.is_empty() {
+        return signed.statement.text();
+    }
+    String::from_utf8_lossy(&signed.to_bytes()).into_owned()
+}
+
+/// Parses a statement, and verifies that each signature is by an operator of `charter`.
+fn from_text<S: Statement>(text: &str, charter: &Charter) -> Result<Signed<S>, String> {
+    if !text.contains("\n\n") {
+        return S::parse(text).map(|it| Signed::new(it, Vec::new())).map_err(|why| chain(&why));
+    }
+    let signed = Signed::<S>::parse(text.as_bytes()).map_err(|why| chain(&why))?;
+    let verified = signed.verify_strict(Signatures::Verify, |line| charter.operator_of_line(line));
+    verified.map_err(|why| chain(&why))?;
+    Ok(signed)
+}

@@ -1,0 +1,285 @@
+//! `quorate recover`: continue the log after the coordinators have lost their quorum for good.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use clap::{Args, Subcommand};
+use quorate_ops::failure::{Failure, FailureKind};
+use quorate_ops::files::{self, COORDINATOR_CONFIG};
+use quorate_ops::recover::{self, Collect, Plan};
+use quorate_ops::signing::Signer;
+use quorate_proto::file::{self, Replace};
+use quorate_proto::shell;
+
+use crate::args::{Confirmation, Wait};
+use crate::confirm::{Danger, Question};
+use crate::env::{Env, block_on};
+use crate::exit::{Done, Exit};
+use crate::output::View as _;
+use crate::view::recover::{Aborted, PlanView, Step};
+
+/// The pause between two attempts of `verify --wait`.
+const VERIFY_AGAIN: Duration = Duration::from_millis(500);
+
+/// Subcommands of `recover`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Verb {
+    /// Suspend a surviving coordinator's host, and copy its certified log
+    #[command(after_help = "\
+Examples:
+  quorate recover collect --out host1.collection
+  quorate recover collect --config prod/coordinator-1/coordinator.toml --out host1.collection
+
+Run it on each surviving coordinator's host. The host then cosigns nothing and starts no member
+until `recover apply` or `recover abort`. A running coordinator pauses and resumes by itself.")]
+    Collect(CollectArgs),
+    /// Plan a new incarnation from the longest certified log, and report what it loses
+    #[command(after_help = "\
+Examples:
+  quorate recover plan host1.collection --out recovery.plan --reason 'two hosts burned'
+  quorate recover plan host1.collection host4.collection --out recovery.plan --sign")]
+    Plan(PlanArgs),
+    /// Add an operator's signature to a plan; a key signs only one recovery of a log
+    #[command(after_help = "\
+Examples:
+  quorate recover sign recovery.plan
+  quorate recover sign recovery.plan --key ben.pem --confirm=example.org/prod
+
+By signing you attest that every other coordinator's host is powered off, or suspended by its own
+`recover collect`. A disconnected or paused host is not enough: it could go on cosigning.")]
+    Sign(SignArgs),
+    /// Replace a survivor's store by that of a signed plan; safe to repeat after a crash
+    #[command(after_help = "\
+Examples:
+  quorate recover apply recovery.plan
+  quorate recover apply recovery.plan --log host4.collection")]
+    Apply(ApplyArgs),
+    /// Check that the coordinators certify the recovered log, and which agents follow it
+    #[command(after_help = "\
+Examples:
+  quorate recover verify recovery.plan --wait
+  quorate recover verify -o json")]
+    Verify(VerifyArgs),
+    /// End a host's suspension without a recovery, and sign a proof of that
+    #[command(after_help = "\
+Examples:
+  quorate recover abort
+  quorate recover abort --out host1.abort")]
+    Abort(AbortArgs),
+}
+
+/// Arguments of `recover collect`.
+#[derive(Debug, Args)]
+pub(crate) struct CollectArgs {
+    /// The surviving coordinator's configuration
+    #[arg(long, value_name = "FILE", default_value = COORDINATOR_CONFIG)]
+    config: PathBuf,
+    /// The configuration of an agent on this host, unless it is in the usual place
+    #[arg(long, value_name = "FILE")]
+    agent_config: Vec<PathBuf>,
+    /// A newer head than this coordinator has: an agent's gate.state, or a certificate
+    #[arg(long, value_name = "FILE")]
+    head: Vec<PathBuf>,
+    /// Write the collection to this file; it holds no secret
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+}
+
+/// Arguments of `recover plan`.
+#[derive(Debug, Args)]
+pub(crate) struct PlanArgs {
+    /// The collection of each survivor, and any newer `log export`
+    #[arg(required = true, value_name = "COLLECTION")]
+    collections: Vec<PathBuf>,
+    /// The reason, which becomes part of the log
+    #[arg(long, value_name = "SENTENCE", default_value = "quorum lost")]
+    reason: String,
+    /// Write the plan to this file
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+    /// Also sign it, as `recover sign` does
+    #[arg(long)]
+    sign: bool,
+    #[command(flatten)]
+    signing: Signing,
+}
+
+/// Arguments of `recover sign`.
+#[derive(Debug, Args)]
+pub(crate) struct SignArgs {
+    /// The plan, which is updated in place
+    plan: PathBuf,
+    #[command(flatten)]
+    signing: Signing,
+}
+
+/// The options of an operator who signs a plan.
+#[derive(Debug, Args)]
+struct Signing {
+    /// The key to sign with [default: key.pem of the identity]
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    /// The abort of each survivor of a plan that this key signed before
+    #[arg(long, value_name = "FILE")]
+    abort: Vec<PathBuf>,
+    /// Attest that the survivors of a plan that this key signed before are destroyed
+    #[arg(long)]
+    survivor_destroyed: bool,
+    #[command(flatten)]
+    confirmation: Confirmation,
+}
+
+/// Arguments of `recover apply`.
+#[derive(Debug, Args)]
+pub(crate) struct ApplyArgs {
+    /// The signed plan; all survivors must get copies of one file
+    plan: PathBuf,
+    /// The surviving coordinator's configuration
+    #[arg(long, value_name = "FILE", default_value = COORDINATOR_CONFIG)]
+    config: PathBuf,
+    /// The collection with the kept log, if this host's own is shorter
+    #[arg(long, value_name = "FILE")]
+    log: Option<PathBuf>,
+}
+
+/// Arguments of `recover verify`.
+#[derive(Debug, Args)]
+pub(crate) struct VerifyArgs {
+    /// The plan that must be in force [default: any recovery]
+    plan: Option<PathBuf>,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+/// Arguments of `recover abort`.
+#[derive(Debug, Args)]
+pub(crate) struct AbortArgs {
+    /// The suspended coordinator's configuration
+    #[arg(long, value_name = "FILE", default_value = COORDINATOR_CONFIG)]
+    config: PathBuf,
+    /// Write the signed abort to this file, for operators who have signed a plan
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+/// Runs the subcommand.
+pub(crate) fn run(verb: Verb, env: &Env) -> Done {
+    match verb {
+        Verb::Collect(args) => collect(args, env),
+        Verb::Plan(args) => plan(&args, env),
+        Verb::Sign(args) => {
+            let mut plan = Plan::read(&args.plan)?;
+            sign(&mut plan, &args.signing, env)?;
+            save(&mut plan, &args.plan, env)
+        }
+        Verb::Apply(args) => apply(&args, env),
+        Verb::Verify(args) => block_on(verify(&args, env)),
+        Verb::Abort(args) => abort(&args, env),
+    }
+}
+
+fn collect(args: CollectArgs, env: &Env) -> Done {
+    let mut request = Collect::default();
+    request.config = args.config;
+    request.agent_configs = args.agent_config;
+    request.heads = args.head;
+    request.out = Some(args.out.clone());
+    let result = recover::collect(&request)?;
+    let next = shell::quorate("recover plan").argument(args.out.display());
+    let next = next.option("--out", "recovery.plan").flag("--sign");
+    env.printer.print(&Step { result, next_steps: vec![next.into()] })?;
+    Ok(Exit::Ok)
+}
+
+fn plan(args: &PlanArgs, env: &Env) -> Done {
+    let pinned = env.context()?.charter.as_deref().map(files::read_charter).transpose()?;
+    let mut plan = recover::plan(&args.collections, &args.reason, pinned.as_ref())?;
+    if args.sign {
+        // Before the guard records a signature that could not be saved.
+        plan.write(&args.out)?;
+        sign(&mut plan, &args.signing, env)?;
+    }
+    save(&mut plan, &args.out, env)
+}
+
+/// Shows the plan, asks for the attestation, and signs.
+fn sign(plan: &mut Plan, args: &Signing, env: &Env) -> Result<(), Failure> {
+    let signer = Signer::of(args.key.as_deref(), &env.context()?)?;
+    plan.check_signer(&signer)?;
+    // A restored survivor may have a key that only the new charter lists.
+    let mut keys = plan.previous_charter().clone();
+    keys.coordinator.extend(plan.charter().coordinator.iter().cloned());
+    let release = recover::release(&args.abort, args.survivor_destroyed, &keys)?;
+    let guard = env.guard(&signer)?;
+    let view = PlanView::of(plan);
+    if args.confirmation.confirm.is_none() {
+        let mut paper = env.printer.aside();
+        view.draw(&mut paper);
+        env.printer.explain_page(paper);
+    }
+    let question = Question {
+        danger: Danger::Irreversible,
+        cluster: plan.charter().origin.network.to_string(),
+        act: format!("replacing the coordinators of {}", plan.charter().origin.network),
+        impact: view.attestation(),
+        answering: None,
+    };
+    question.settle(&args.confirmation, None, &env.printer)?;
+    plan.sign(&signer, &guard, &release)
+}
+
+/// Writes the plan, and prints it with the next step.
+fn save(plan: &mut Plan, path: &Path, env: &Env) -> Done {
+    plan.write(path)?;
+    let next = if plan.missing_signatures() > 0 { "recover sign" } else { "recover apply" };
+    let next_steps = vec![shell::quorate(next).argument(path.display()).into()];
+    env.printer.print(&Step { result: PlanView::of(plan), next_steps })?;
+    Ok(Exit::Ok)
+}
+
+fn apply(args: &ApplyArgs, env: &Env) -> Done {
+    let plan = Plan::read(&args.plan)?;
+    let result = recover::apply(&plan, args.log.as_deref(), &args.config)?;
+    let next = shell::quorate("recover verify").argument(args.plan.display()).flag("--wait");
+    env.printer.print(&Step { result, next_steps: vec![next.into()] })?;
+    Ok(Exit::Ok)
+}
+
+async fn verify(args: &VerifyArgs, env: &Env) -> Done {
+    let plan = args.plan.as_deref().map(Plan::read).transpose()?;
+    let session = env.session()?;
+    let deadline = args.wait.span().map(|span| Instant::now() + span);
+    let result = loop {
+        match recover::verify(&session, plan.as_ref()).await {
+            Ok(verified) => break verified,
+            Err(failure) => {
+                let may_pass = matches!(
+                    failure.kind,
+                    FailureKind::NoQuorum | FailureKind::Negative | FailureKind::Precondition
+                );
+                if !may_pass || deadline.is_none_or(|deadline| Instant::now() > deadline) {
+                    return Err(failure);
+                }
+            }
+        }
+        tokio::time::sleep(VERIFY_AGAIN).await;
+    };
+    let next_steps = result.open_slots.iter().map(|slot| slot.abandon.clone()).collect();
+    env.printer.print(&Step { result, next_steps })?;
+    Ok(Exit::Ok)
+}
+
+fn abort(args: &AbortArgs, env: &Env) -> Done {
+    let signed = recover::abort(&args.config)?;
+    if let Some(out) = &args.out {
+        // Only an earlier abort is overwritten.
+        if files::read_note(out).is_ok_and(|bytes| bytes.starts_with(b"quorate-abort/")) {
+            file::replace(out, &signed.to_bytes(), Replace::DURABLE)
+                .map_err(|why| Failure::file(out, why))?;
+        } else {
+            files::create(out, &signed.to_bytes())?;
+        }
+    }
+    env.printer.print(&Aborted::of(&signed))?;
+    Ok(Exit::Ok)
+}

@@ -1,0 +1,213 @@
+//! The results of `quorate recover`.
+
+use quorate_attest::incarnation::Abort;
+use quorate_attest::signed::Signed;
+use quorate_ops::recover::{Applied, Collection, OpenSlot, Plan, Report, Verified};
+use serde::Serialize;
+
+use super::last;
+use crate::output::{Paper, Tone, View};
+
+/// A step's result, and the commands that follow it.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Step<T> {
+    #[serde(flatten)]
+    pub result: T,
+    pub next_steps: Vec<String>,
+}
+
+impl<T: View> View for Step<T> {
+    fn draw(&self, paper: &mut Paper) {
+        self.result.draw(paper);
+        if !self.next_steps.is_empty() {
+            paper.heading("Next");
+        }
+        self.next_steps.iter().for_each(|step| paper.line(format_args!("  {step}")));
+    }
+}
+
+fn list<T: ToString>(items: &[T]) -> String {
+    let words: Vec<String> = items.iter().map(ToString::to_string).collect();
+    if words.is_empty() { "none".to_owned() } else { words.join(", ") }
+}
+
+fn names(keys: &[String]) -> String {
+    list(&keys.iter().map(|key| last(key)).collect::<Vec<_>>())
+}
+
+fn slots(slots: &[OpenSlot]) -> String {
+    let line = |slot: &OpenSlot| format!("{} {}: {}", slot.cluster, slot.token, slot.action);
+    list(&slots.iter().map(line).collect::<Vec<_>>())
+}
+
+fn warn(paper: &mut Paper, warnings: &[String]) {
+    for warning in warnings {
+        paper.line(paper.tone(Tone::Warn, format!("warning: {warning}")));
+    }
+}
+
+impl View for Collection {
+    fn draw(&self, paper: &mut Paper) {
+        paper.line(format_args!(
+            "Coordinator {} is suspended until `recover apply` or `recover abort`.",
+            self.coordinator
+        ));
+        paper.facts(&[
+            ("suspended agents", names(&self.agents)),
+            ("origin", self.origin.clone()),
+            ("certified", format!("{} entries, {}", self.certified, paper.time(self.certified_ms))),
+            ("uncertified", format!("{} entries", self.stored.saturating_sub(self.certified))),
+        ]);
+        warn(paper, &self.warnings);
+    }
+}
+
+/// A plan, as operators review it.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PlanView {
+    origin: String,
+    old_origin: String,
+    epoch: u64,
+    reason: String,
+    kept: u64,
+    root: String,
+    coordinators: Vec<u64>,
+    removed_coordinators: Vec<u64>,
+    /// Cosigning keys that the old charter does not list.
+    new_keys: Vec<String>,
+    faults: u32,
+    signed_by: Vec<String>,
+    missing_signatures: u32,
+    report: Report,
+}
+
+impl PlanView {
+    /// Summarises `plan`.
+    pub(crate) fn of(plan: &Plan) -> Self {
+        let (statement, new, old) = (plan.incarnation(), plan.charter(), plan.previous_charter());
+        let removed = old.coordinator.iter().filter(|key| !new.coordinator.contains(key));
+        let added = new.coordinator.iter().filter(|key| !old.coordinator.contains(key));
+        Self {
+            origin: statement.origin.to_string(),
+            old_origin: statement.old_origin.to_string(),
+            epoch: statement.epoch.get(),
+            reason: statement.reason.to_text(),
+            kept: statement.size.get(),
+            root: super::hex(statement.root.as_bytes()),
+            coordinators: new.node_ids().collect(),
+            removed_coordinators: removed.filter_map(|key| old.node_id(key.name())).collect(),
+            new_keys: added.map(ToString::to_string).collect(),
+            faults: new.faults,
+            signed_by: plan.signers().iter().map(ToString::to_string).collect(),
+            missing_signatures: plan.missing_signatures(),
+            report: plan.report().clone(),
+        }
+    }
+
+    /// Returns the facts that an operator attests by signing.
+    pub(crate) fn attestation(&self) -> Vec<String> {
+        vec![
+            format!(
+                "You attest that the hosts of the removed coordinators ({}) are powered off,",
+                list(&self.removed_coordinators)
+            ),
+            "or suspended by `recover collect`. Disconnected or paused is not enough.".to_owned(),
+        ]
+    }
+}
+
+impl View for PlanView {
+    fn draw(&self, paper: &mut Paper) {
+        let report = &self.report;
+        let (kept, time) = (self.kept, paper.time(report.certified_ms));
+        let (entries, proposals) = (report.lost_entries, report.open_proposals);
+        paper.facts(&[
+            ("old origin", self.old_origin.clone()),
+            ("new origin", format!("{}, epoch {}", self.origin, self.epoch)),
+            ("reason", self.reason.clone()),
+            ("coordinators", format!("{} (f = {})", list(&self.coordinators), self.faults)),
+            ("removed", list(&self.removed_coordinators)),
+            ("new keys", list(&self.new_keys)),
+            ("kept", format!("{kept} entries from {}, certified {time}", report.source)),
+            ("lost", format!("{entries} later entries, {proposals} open proposals")),
+            ("unknown", "anything that only the removed coordinators certified".to_owned()),
+            ("tombstones kept", list(&report.tombstones)),
+            ("open slots", slots(&report.open_slots)),
+            ("signed by", names(&self.signed_by)),
+            ("signatures missing", self.missing_signatures.to_string()),
+        ]);
+        for leaf in &report.lost {
+            paper.line(format_args!("lost entry {}: {}", leaf.index, leaf.summary));
+        }
+        warn(paper, &report.warnings);
+        if self.missing_signatures > 0 {
+            let removed = list(&self.removed_coordinators);
+            paper.line(format_args!(
+                "Power off these coordinators' hosts before signing: {removed}"
+            ));
+        }
+    }
+}
+
+impl View for Applied {
+    fn draw(&self, paper: &mut Paper) {
+        paper.line(format_args!(
+            "Coordinator {} is in the new incarnation. If it is not running, start it.",
+            self.coordinator
+        ));
+        paper.facts(&[
+            ("origin", format!("{}, epoch {}", self.origin, self.epoch)),
+            ("kept", format!("{} entries", self.kept)),
+            ("old store", self.old_store.display().to_string()),
+        ]);
+    }
+}
+
+impl View for Verified {
+    fn draw(&self, paper: &mut Paper) {
+        let trust =
+            if self.pinned { "against the pinned charter" } else { "without a pinned charter" };
+        paper.line(paper.tone(Tone::Good, format!("✔ recovered log verified {trust}")));
+        paper.facts(&[
+            ("origin", format!("{}, epoch {}", self.origin, self.epoch)),
+            ("entries", format!("{}, of which {} were kept", self.size, self.kept)),
+            ("coordinators", list(&self.coordinators)),
+            ("agents following", names(&self.agents_following)),
+            ("agents not heard yet", names(&self.agents_silent)),
+            ("tombstones", list(&self.tombstones)),
+            ("open slots", slots(&self.open_slots)),
+        ]);
+        if self.coordinators.len() < 3 {
+            let advice = "these coordinators tolerate no failure; add more with `quorate join`";
+            warn(paper, &[advice.to_owned()]);
+        }
+    }
+}
+
+/// A signed abort.
+#[derive(Serialize)]
+pub(crate) struct Aborted {
+    origin: String,
+    suspension: String,
+    note: String,
+}
+
+impl Aborted {
+    /// Describes `signed`.
+    pub(crate) fn of(signed: &Signed<Abort>) -> Self {
+        Self {
+            origin: signed.statement.origin.to_string(),
+            suspension: signed.statement.suspension.to_string(),
+            note: String::from_utf8_lossy(&signed.to_bytes()).into_owned(),
+        }
+    }
+}
+
+impl View for Aborted {
+    fn draw(&self, paper: &mut Paper) {
+        paper.line("The suspension has ended. No plan that names it can be applied.");
+        paper.facts(&[("origin", self.origin.clone()), ("suspension", self.suspension.clone())]);
+    }
+}
