@@ -24,10 +24,10 @@ impl History {
             return Err(LeafRefused::OutcomeStale { found: number });
         };
         let differs = |what| Err(LeafRefused::ReportDiffers { what });
-        // A report names its decision's origin, which the proposal's id binds.
-        if !outcome.origin.continues(&report.origin)
-            || report.origin.incarnation != slot.token.incarnation
-        {
+        // After a recovery, a report may name its decision's origin, which the proposal's id binds.
+        let is_of_decision = outcome.origin.continues(&report.origin)
+            && report.origin.incarnation == slot.token.incarnation;
+        if report.origin != outcome.origin && !is_of_decision {
             return differs("origin");
         }
         if report.epoch != slot.epoch {
