@@ -43,6 +43,14 @@ impl IncarnationStatement {
         let list = list.and_then(|(_, list)| list.strip_suffix(']'));
         list.and_then(|list| list.split(' ').map(parse).collect()).unwrap_or_default()
     }
+
+    /// Returns whether a coordinator may apply this incarnation: only during the very suspension
+    /// that it names, because the host may have cosigned after that one ended.
+    #[must_use]
+    pub fn may_apply(&self, coordinator: u64, suspension: Option<Nonce>) -> bool {
+        suspension.is_some_and(|nonce| self.suspensions().contains(&(coordinator, nonce)))
+            || crate::mutant::is("apply-ignores-suspension")
+    }
 }
 
 /// `quorate-abort/v1`: a coordinator's statement that a suspension ended without an incarnation.

@@ -122,7 +122,9 @@ pub fn seeds_for_all_points() -> usize {
 
 /// Where a run can kill or stop somebody.
 pub fn points() -> impl Iterator<Item = Failpoint> {
-    Failpoint::ALL.iter().copied().filter(|point| !OF_THE_GATE.contains(point))
+    // Later ones belong to the gate and to commands, which have tests of their own.
+    let is_of_daemon = |point: &Failpoint| *point < Failpoint::RecoverySuspended;
+    Failpoint::ALL.iter().copied().filter(is_of_daemon).filter(|point| !OF_THE_GATE.contains(point))
 }
 
 fn at_point(number: u64, chance: &mut Seed) -> Fault {

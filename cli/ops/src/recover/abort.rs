@@ -18,13 +18,14 @@ use crate::{clock, files};
 pub fn abort(config: &Path) -> Result<Signed<Abort>, Failure> {
     let host = Host::open(config, false)?;
     host.check_not_committed()?;
-    let record = host.record()?.ok_or_else(|| refused("this host is not suspended"))?;
+    let never = || refused("this host is not suspended");
+    let record = host.record()?.ok_or_else(never)?;
     if matches!(record.state, HostState::Retired) {
         return Err(refused(format!("{} was replaced, which cannot be undone", record.origin))
             .help("check the new incarnation with `quorate recover verify`"));
     }
-    host.resume(&record.origin)?;
-    let abort = Abort { origin: record.origin, suspension: record.suspension };
+    let abort = Abort { origin: record.origin, suspension: record.suspension.ok_or_else(never)? };
+    host.resume(&abort.origin)?;
     Ok(host.signer.abort(abort, clock::now()?.to_cosign_time()))
 }
 

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_attest::mutant;
 use quorate_coordinator::storage::recovered::{self, Builder};
 use quorate_proto::shell;
 use serde::Serialize;
@@ -58,8 +57,7 @@ pub fn apply(plan: &Plan, log: Option<&Path>, config: &Path) -> Result<Applied, 
         host.failed(why).help("correct that, then repeat this command; it continues from here")
     })?;
     // A later suspension belongs to the next recovery.
-    let own = host.suspension()?.map(|nonce| (host.config.id, nonce));
-    if own.is_some_and(|own| statement.suspensions().contains(&own)) {
+    if statement.may_apply(host.config.id, host.suspension()?) {
         host.retire(committed.as_ref().unwrap_or(plan.signed().0))?;
     }
     Ok(applied)
@@ -79,9 +77,7 @@ fn check(plan: &Plan, host: &Host) -> Result<(), Failure> {
             .help("leave it suspended or stopped, and add a new one with `quorate join`"));
     }
     host.check_not_committed()?;
-    let named = plan.incarnation().suspensions();
-    let is_named = host.suspension()?.is_some_and(|nonce| named.contains(&(id, nonce)));
-    if is_named || mutant::is("apply-ignores-suspension") {
+    if plan.incarnation().may_apply(id, host.suspension()?) {
         return Ok(());
     }
     Err(refused(format!(

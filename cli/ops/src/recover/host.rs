@@ -21,6 +21,8 @@ use crate::{files, signing};
 
 /// The file that lists the data directories of the suspended agents, as a JSON array.
 const AGENTS: &str = "recovery.agents";
+/// The empty file that a `recover` command locks.
+const LOCK: &str = "recovery.lock";
 /// The host's own collection.
 const COLLECTION: &str = "recovery.collection";
 
@@ -56,7 +58,8 @@ impl Host {
         if may_create {
             key_file::create_directory(&config.data_dir)?;
         }
-        let lock = File::open(&config.data_dir).map_err(|why| {
+        let path = config.data_dir.join(LOCK);
+        let lock = File::open(&path).or_else(|_| file::create_private(&path)).map_err(|why| {
             failed(why).help("use a coordinator whose data survived, or restore a backup")
         })?;
         lock.try_lock().map_err(|why| match why {
@@ -87,7 +90,7 @@ impl Host {
     /// Returns the nonce of the suspension, while it lasts.
     pub(super) fn suspension(&self) -> Result<Option<Nonce>, Failure> {
         let record = self.record()?.filter(|record| matches!(record.state, HostState::Suspended));
-        Ok(record.map(|record| record.suspension))
+        Ok(record.and_then(|record| record.suspension))
     }
 
     /// Refuses once `recover apply` has committed an incarnation for the present suspension.

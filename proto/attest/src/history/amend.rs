@@ -7,7 +7,6 @@ use crate::charter::{Charter, CharterError};
 use crate::id::{CharterId, Origin};
 use crate::key::VerifierKey;
 use crate::leaf::LeafError;
-use crate::mutant;
 use crate::note::SignatureLine;
 use crate::operator_statement::IncarnationStatement;
 use crate::quorum::Electorate;
@@ -146,8 +145,7 @@ impl History {
             return Err(LeafRefused::OtherEpoch { expected, found });
         }
         let own = self.head();
-        let is_other = statement.size != own.size || statement.root != own.root;
-        if is_other && !mutant::is("incarnation-of-another-head") {
+        if statement.size != own.size || statement.root != own.root {
             return Err(LeafRefused::IncarnationHead {
                 size: statement.size,
                 root: statement.root,
