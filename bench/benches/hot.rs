@@ -1,4 +1,4 @@
-//! `cargo bench -p quorate-bench`: how long the pure paths take that every vote goes through.
+//! `cargo bench -p quorate-bench`: times the pure code that every vote passes through.
 #![allow(missing_docs, reason = "criterion's macros")]
 
 use std::time::{Duration, Instant};

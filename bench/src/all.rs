@@ -1,5 +1,4 @@
-//! Everything, one thing after the other, so that nothing disturbs what is measured. What is done
-//! is written down at once: a run that breaks off has its figures up to then.
+//! Runs the benchmarks one at a time, and saves each result at once, so that an interrupted run keeps its figures.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,10 +11,10 @@ use crate::place::{on_a_disk, open_many_files};
 use crate::results::Results;
 use crate::{decisions, etcd, failover, growth, idle, limits, steady, votes};
 
-/// What can be measured.
+/// A benchmark.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Item {
-    /// What the machine can do at all
+    /// The hardware's limits
     Limits,
     /// Signed votes against etcd's puts
     Votes,
@@ -57,7 +56,7 @@ pub struct Sizes {
 }
 
 impl Sizes {
-    /// What figures need that others are to believe.
+    /// Returns the sizes for publishable figures.
     #[must_use]
     pub fn whole() -> Self {
         Self {
@@ -90,12 +89,12 @@ impl Sizes {
     }
 }
 
-/// What to measure, and with what.
+/// The settings of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The executable `quorate`.
     pub binary: PathBuf,
-    /// Where everything is made.
+    /// The working directory.
     pub directory: PathBuf,
     /// In this order.
     pub items: Vec<Item>,

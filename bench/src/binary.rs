@@ -1,4 +1,4 @@
-//! The executable that is measured: `quorate`, built with the same profile as this one.
+//! Finds the `quorate` under test, built with the same profile as this program.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -1,5 +1,4 @@
-//! From the last needed vote to the certificate in an agent's hands, with few and with many agents
-//! watching, beside what one put to etcd takes.
+//! Measures the time from the deciding vote to an agent's certificate, with few and many agents, against one etcd put.
 
 mod audience;
 mod chair;
@@ -25,15 +24,15 @@ use chair::{Chair, Decided};
 
 /// Puts after each decision.
 const PUTS: usize = 5;
-/// Decisions before anybody counts.
+/// The number of decisions before the measurement.
 const WARM_UP: usize = 5;
 
-/// What to measure.
+/// The settings of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The executable `quorate`.
     pub binary: PathBuf,
-    /// Where the clusters are made.
+    /// The directory for the clusters.
     pub directory: PathBuf,
     /// Agents that watch.
     pub agents: Vec<usize>,
@@ -41,7 +40,7 @@ pub struct Plan {
     pub decisions: usize,
 }
 
-/// What was measured.
+/// The results.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Decisions {
     /// By number of agents.
@@ -57,7 +56,7 @@ pub struct Row {
     pub acknowledged: Distribution,
     /// From the last vote sent to the certificate verified, over all agents and decisions.
     pub certified: Distribution,
-    /// What verifying took of it.
+    /// The part of it spent on verification.
     pub verifying: Distribution,
     /// One put to etcd, in between.
     pub put: Option<Distribution>,
@@ -110,7 +109,7 @@ async fn measure(
         let decided = chair.decide().await?;
         let arrived = audience.certified(decided.size).await?;
         chair.finish(&decided).await?;
-        // The outcome is a leaf too: what everybody does about it is over before the next decision.
+        // The outcome is a leaf too. Wait for it, so that it does not overlap the next decision.
         audience.certified(decided.size + 1).await?;
         if nth >= WARM_UP {
             acknowledged.record(decided.acknowledged - decided.sent);
@@ -134,7 +133,7 @@ async fn measure(
     })
 }
 
-/// Who did not verify is given the time of those who did: the median of this decision.
+/// Counts one decision. Agents that did not verify are charged the median time of those that did.
 fn count(decided: &Decided, arrived: &[Arrived], certified: &mut Times, verifying: &mut Times) {
     let mut judged: Vec<Duration> = arrived.iter().filter_map(|arrived| arrived.judged).collect();
     judged.sort_unstable();

@@ -40,7 +40,7 @@ const OWN_PORT: u16 = 7700;
 
 /// The directory, and the processes that run on it. Dropping it kills them.
 pub struct Deployment {
-    /// First, so that nobody runs any more when its ground is removed.
+    /// The first field, so that the processes end before their namespaces are removed.
     running: BTreeMap<u64, Daemon>,
     root: PathBuf,
     binary: PathBuf,
@@ -123,7 +123,7 @@ impl Deployment {
         self.root.join(format!("coordinator-{id}"))
     }
 
-    /// Where clients reach coordinator `id`.
+    /// Returns the client address of coordinator `id`.
     pub fn endpoint(&self, id: u64) -> Result<Endpoint> {
         let at = u16::try_from(id)?.checked_sub(1).context("ids begin with 1")?;
         let port = match &self.shape.ground {
@@ -134,7 +134,7 @@ impl Deployment {
         Ok(Endpoint { id, address: format!("{host}:{port}") })
     }
 
-    /// Where everything is.
+    /// Returns the deployment's directory.
     #[must_use]
     pub fn root(&self) -> &Path {
         &self.root
@@ -292,7 +292,7 @@ impl Deployment {
     }
 }
 
-/// The TLS files of whoever owns `folder`.
+/// Loads the TLS files in `folder`.
 pub fn material(folder: &Path) -> Result<TlsMaterial> {
     let file = |name: &str| folder.join(name);
     Ok(TlsMaterial::load(&file("tls.pem"), &file("tls.key"), &file("ca.pem"))?)

@@ -1,5 +1,4 @@
-//! Three members of etcd, as Debian ships it, under the same conditions as the coordinators: the
-//! same disk, mutual TLS everywhere, fsync as it comes.
+//! Three etcd members under the same conditions as the coordinators: the same disk, mutual TLS and the default fsync.
 
 mod puts;
 
@@ -50,7 +49,7 @@ pub fn version() -> Option<String> {
 
 /// A cluster. Dropping it kills its members.
 pub struct Etcd {
-    /// First, so that nobody runs any more when its ground is removed.
+    /// The first field, so that the processes end before their namespaces are removed.
     running: Vec<Option<Daemon>>,
     root: PathBuf,
     ground: Ground,
@@ -133,7 +132,7 @@ impl Etcd {
         connect(&self.ground.host(at), self.ports(at).0, &self.tls)
     }
 
-    /// Who leads, once somebody does and every running member knows it.
+    /// Waits until every running member knows the leader, and returns it.
     pub async fn leader(&self) -> Result<usize> {
         let begun = Instant::now();
         let channels = (0..MEMBERS).map(|at| self.connect(at)).collect::<Result<Vec<Channel>>>()?;
@@ -166,7 +165,7 @@ impl Etcd {
         }
     }
 
-    /// Where its members run.
+    /// Returns the members' hosts.
     #[must_use]
     pub const fn ground(&self) -> &Ground {
         &self.ground

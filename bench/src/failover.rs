@@ -1,8 +1,8 @@
-//! From the leader's death, stop or isolation to the next acknowledged write: ours and etcd's in
-//! turn, both at their own defaults, then both with the same timeouts.
+//! Measures the time from a leader's death, stop or isolation to the next acknowledged write. Quorate and etcd
+//! alternate, first with their defaults and then with equal timeouts.
 //!
-//! From the fault on, every survivor is asked to write again and again, each time without waiting
-//! for the answer before, so that neither side is measured by how long its clients wait.
+//! After the fault, writes go to every survivor without waiting for earlier responses, so that client timeouts do not
+//! affect the result.
 
 mod contender;
 
@@ -26,12 +26,12 @@ const ASK_EVERY: Duration = Duration::from_millis(20);
 /// How long one attempt waits. So many are under way at once that no connection runs out of
 /// streams.
 const ATTEMPT: Duration = Duration::from_secs(1);
-/// Somebody leads again within this time, or something is broken.
+/// The time after which a missing leader fails the run.
 const WITHIN: Duration = Duration::from_secs(60);
-/// Where both are tuned alike: neither deposes a leader that was silent for less than half a second.
+/// The equal timeouts: neither system deposes a leader that was silent for less than half a second.
 const ALIKE: Timing = Timing { heartbeat_ms: 100, silence_ms: 500 };
 
-/// What happens to the leader.
+/// A fault of the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Fault {
@@ -57,21 +57,21 @@ pub enum Tuning {
     Alike,
 }
 
-/// What to measure.
+/// The settings of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The executable `quorate`.
     pub binary: PathBuf,
-    /// Where the clusters are made.
+    /// The directory for the clusters.
     pub directory: PathBuf,
     /// How often each fault happens.
     pub times: usize,
 }
 
-/// What was measured.
+/// The results.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Failover {
-    /// Why no leader was cut off, if none was.
+    /// The reason why no leader was partitioned, if none was.
     pub not_cut: Option<String>,
     /// By tuning and fault.
     pub rows: Vec<Row>,
@@ -82,7 +82,7 @@ pub struct Failover {
 pub struct Row {
     /// Which timeouts.
     pub tuning: Tuning,
-    /// What happened to the leader.
+    /// The leader's fault.
     pub fault: Fault,
     /// Until the next signed write, each time.
     pub ours_ms: Vec<f64>,
@@ -128,7 +128,7 @@ pub async fn run(plan: &Plan) -> Result<Failover> {
     Ok(Failover { not_cut, rows })
 }
 
-/// Hurts the leader once and answers how long nobody could write.
+/// Injects one fault into the leader, and returns how long writes were unavailable.
 async fn once(contender: &mut impl Contender, fault: Fault) -> Result<Duration> {
     let leader = contender.leader().await?;
     let writer = Arc::new(contender.writer()?);

@@ -1,5 +1,4 @@
-//! Figures as they are kept: distributions, rounds, and ratios of rounds that were measured in
-//! turn.
+//! Stored figures: distributions, rounds, and ratios of alternating rounds.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -9,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::load::Load;
 use crate::report::{Times, short};
 
-/// How a distribution is drawn: the share of calls, and how long they took at most.
+/// The quantiles from which a distribution is drawn.
 pub const QUANTILES: &[f64] =
     &[0.0, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 0.98, 0.99, 0.995, 0.998, 0.999, 0.9999, 1.0];
 
@@ -71,7 +70,7 @@ impl Measured {
         }
     }
 
-    /// What they come to.
+    /// Returns the summary of the rounds.
     #[must_use]
     pub fn rounds(self) -> Rounds {
         let Self { per_second, p50_ms, calls, failed } = self;

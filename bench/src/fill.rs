@@ -1,9 +1,8 @@
-//! One history written to the stores of every coordinator, at the speed of machine and disk.
+//! Writes one history directly to every coordinator's store.
 //!
-//! Each store is driven as Raft drives it ([`Solo`]): a group of entries is appended and fsynced,
-//! applied by the real machine, its leaves written; every so many entries a snapshot is built and
-//! the log purged; and the head is cosigned through the sign-once store, as the coordinator would
-//! have done. What a running coordinator finds afterwards is what it would have left itself.
+//! [`Solo`] drives each store as Raft does: it appends and fsyncs a group of entries, applies them with the real state
+//! machine, and periodically builds a snapshot and purges the log. The head is cosigned through the sign-once store.
+//! The files are those that a running coordinator would have left.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -52,7 +51,7 @@ pub struct Replica {
     pub cosign_key: PathBuf,
 }
 
-/// What filling took and left.
+/// The duration and the result of filling.
 #[derive(Debug, Clone, serde::Serialize, serde::Deserialize)]
 pub struct Filled {
     /// Leaves of the decision log.
@@ -88,7 +87,7 @@ pub async fn fill(
 ) -> Result<Filled> {
     let begun = Instant::now();
     let (mut senders, mut followers) = (Vec::new(), Vec::new());
-    // Whoever is in the charter is in the quorum, here or not.
+    // Every coordinator of the charter is a Raft voter, even if its store is not filled.
     let charter = &world.charter.statement;
     let roster: BTreeMap<u64, PeerNode> = charter
         .coordinator
@@ -272,7 +271,7 @@ pub struct Bytes {
     pub raft: u64,
     /// Leaves and Merkle nodes.
     pub leaves: u64,
-    /// What this coordinator signed.
+    /// The sign-once store.
     pub sign_once: u64,
 }
 

@@ -1,8 +1,7 @@
-//! Cost of a long log: restart, memory, proofs, disk, export, at several lengths.
+//! Measures the cost of a long log at several lengths: restart, memory, proofs, disk and export.
 //!
-//! For each length a deployment of its own is made and filled, then its three coordinators run as
-//! child processes of the real binary. The lengths are measured one after the other, so that the
-//! columns of the table differ by the log alone.
+//! Each length gets its own filled deployment of three real coordinators. They run one at a time, so that only the log
+//! differs between the table's columns.
 
 mod operator;
 mod reads;
@@ -32,17 +31,17 @@ pub use serve::{MemoryPoints, Served};
 const STEP: Span = Span::from_secs(2);
 /// How long each proposal may be open.
 const OPEN_FOR: Span = Span::from_secs(600);
-/// The history ends this long before now: nothing in it lies ahead of anybody's clock.
+/// The history ends this long before now, so that no entry is ahead of any clock.
 const AGO: Span = Span::from_secs(60);
 
-/// What to measure.
+/// The settings of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The lengths of the log, in decisions.
     pub decisions: Vec<u64>,
     /// The executable `quorate`.
     pub binary: PathBuf,
-    /// Where the deployments are made; each in a directory of its own that must not exist.
+    /// The parent directory of the deployments, whose own directories must not exist yet.
     pub directory: PathBuf,
 }
 
@@ -61,7 +60,7 @@ pub async fn run(plan: &Plan) -> Result<Report> {
     Ok(Report { machine, points })
 }
 
-/// A deployment with a log of some length. It rests unless somebody measures.
+/// A deployment with a filled log. It is stopped except during a measurement.
 struct Kept {
     deployment: Deployment,
     operator: Operator,

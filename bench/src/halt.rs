@@ -1,5 +1,4 @@
-//! A question that operators alone answer, because no probe sees it: whether a service shall halt. And its end, if
-//! nobody wants an answer any more.
+//! A proposal to halt a service, on which only operators vote, and its withdrawal.
 
 use anyhow::Result;
 use quorate_attest::charter::Charter;
@@ -12,7 +11,7 @@ use quorate_attest::vote::Veto;
 
 use crate::world::now;
 
-/// Who asks, and who would do it.
+/// The proposer and the executor.
 pub(crate) struct Parties<'a> {
     pub(crate) cluster: &'a ClusterId,
     pub(crate) proposer: &'a KeyName,
@@ -49,7 +48,7 @@ pub(crate) fn halt(
     Ok(Proposal::parse(&proposal.text())?)
 }
 
-/// What its proposer signs to end `proposal`.
+/// Returns the statement with which the proposer withdraws `proposal`.
 pub(crate) fn withdrawal(proposal: &Proposal) -> Result<Veto> {
     Ok(Veto {
         origin: proposal.origin.clone(),

@@ -1,10 +1,8 @@
-//! The life of a decision, over and over: a member dies, its agent says so, a restart is opened,
-//! two observers vote, the decision follows, the executor claims it, acts, reports, and the member
-//! is up again.
+//! A repeating history: a member dies, its agent observes that, a restart is opened, two observers vote, the executor
+//! claims the decision and reports, and the member is up again.
 //!
-//! Seven entries of the Raft log, two leaves of the decision log. Every statement is properly
-//! signed, so that whatever judges the log later finds nothing to refuse. The history is a function
-//! of the world and the pace: every coordinator gets the same bytes.
+//! Each cycle has seven Raft entries and two leaves, all validly signed. The history is a function of the world and the
+//! pace, so every coordinator gets the same bytes.
 
 use anyhow::{Context as _, Result};
 use quorate_attest::agent_statement::{Answer, Claim, Effect, Fact, Observe, Report};
@@ -26,7 +24,7 @@ pub const SIGNATURES_PER_DECISION: u64 = 3;
 /// Log time between two entries of one decision.
 const BETWEEN: Span = Span::from_millis(20);
 
-/// How log time passes.
+/// The rate at which log time passes.
 #[derive(Debug, Clone, Copy)]
 pub struct Pace {
     /// Log time of the founding.
@@ -161,7 +159,7 @@ impl<'a> History<'a> {
         Ok(Proposal::parse(&proposal.text())?)
     }
 
-    /// What agent `at` sees: everything up, except the member of `down`.
+    /// Submits an observation of agent `at`, in which only the member of `down` is down.
     fn look(&mut self, at: usize, now: LogTime, down: Option<&Agent>) -> Result<Command> {
         self.observed[at] += 1;
         let agent = &self.world.agents[at];

@@ -1,6 +1,5 @@
-//! The pure paths that every vote takes, each alone: for `cargo bench`, which says how long they
-//! take, and for [`instructions`](crate::instructions), which counts what does not depend on the
-//! machine's mood.
+//! The pure code that every vote passes through, as separate cases. `cargo bench` times them, and
+//! [`instructions`](crate::instructions) counts their instructions.
 
 use std::collections::BTreeSet;
 use std::hint::black_box;
@@ -94,7 +93,7 @@ fn apply() -> Result<Work> {
     }))
 }
 
-/// How the votes of five observers and three operators stand.
+/// Tallies the votes of five observers and three operators.
 fn tally() -> Result<Work> {
     let world = World::of_fixed_keys()?;
     let cluster: ClusterId = CLUSTER.parse()?;
@@ -110,7 +109,7 @@ fn tally() -> Result<Work> {
     }))
 }
 
-/// A vote at the door: read, and its signature verified.
+/// Parses a vote and verifies its signature.
 fn verify() -> Result<Work> {
     let world = World::of_fixed_keys()?;
     let ring = world.charter.statement.agent_ring();

@@ -1,5 +1,4 @@
-//! What it costs to wait: coordinators, an agent and etcd's members with nothing to do, side by
-//! side.
+//! Measures the idle cost of coordinators, agents and etcd members.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -20,12 +19,12 @@ use crate::world;
 /// Until first facts are in and caches are warm.
 const SETTLE: Duration = Duration::from_secs(20);
 
-/// What to measure.
+/// The settings of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The executable `quorate`.
     pub binary: PathBuf,
-    /// Where the clusters are made.
+    /// The directory for the clusters.
     pub directory: PathBuf,
     /// How long they are watched.
     pub lasts: Duration,
@@ -34,13 +33,13 @@ pub struct Plan {
 /// One process that waits.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Cost {
-    /// Processor time, in percent of one core.
+    /// The CPU time, in percent of one core.
     pub processor_percent: f64,
     /// Resident memory.
     pub resident_bytes: u64,
 }
 
-/// What was measured.
+/// The results.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Idle {
     /// How long they were watched.
@@ -53,7 +52,7 @@ pub struct Idle {
     pub etcd: Option<Vec<Cost>>,
 }
 
-/// Watches everybody for as long as planned.
+/// Measures all processes for the planned time.
 pub async fn run(plan: &Plan) -> Result<Idle> {
     let root = plan.directory.join("idle");
     // The guarded members: something that takes connections is all that an agent's probe asks for.

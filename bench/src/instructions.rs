@@ -1,9 +1,7 @@
-//! Instructions that the pure paths need, counted by callgrind: the same on a busy machine and on a
-//! quiet one, so that a change of them is a change of the code.
+//! Counts the instructions of the pure code with callgrind. The counts do not depend on the machine's load.
 //!
-//! The committed baseline is of the build that CI makes anyway, in which everything on these paths is
-//! optimised at least a little. Another compiler or another processor's tables may move every figure a
-//! little; a change of the code moves one.
+//! The committed baseline is that of CI's build. Another compiler or CPU may move every figure a little, while a change
+//! of the code moves one.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};

@@ -1,4 +1,4 @@
-//! Who leads a running deployment, how far it is, and single connections to it.
+//! Finds a deployment's leader, waits for certified heads, and opens single connections.
 
 use std::path::Path;
 use std::time::Duration;
@@ -44,8 +44,8 @@ pub async fn certified(client: &Client, id: u64, size: u64) -> Result<u64> {
     }
 }
 
-/// A connection of its own to coordinator `id`, as the owner of `folder`. It connects when it is
-/// first used, and nobody repeats or redirects its calls.
+/// Returns a lazy connection to coordinator `id` with the identity in `folder`. Its calls are neither retried nor
+/// redirected.
 pub fn connect(deployment: &Deployment, id: u64, folder: &Path) -> Result<Channel> {
     let transport = Transport::tls(&material(folder)?)?;
     Ok(channel(&deployment.endpoint(id)?, &transport, ChannelOptions::default(), &tcp())?)

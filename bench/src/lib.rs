@@ -1,22 +1,12 @@
-//! Benchmarks and load generator.
+//! Benchmarks and load generator. They run the real state machine and store, and the real `quorate` and etcd as child
+//! processes. A function fails if anything that its figures depend on fails.
 //!
-//! What is measured is the real thing: commands of the real machine, the real store's files, the
-//! real `quorate` and the real etcd as child processes. Suggested reading order:
-//!
-//! * [`votes`]: signed votes against etcd's puts; [`decisions`]: from the last vote to the
-//!   certificate; [`failover`] and [`steady`]: when the leader dies, and when it does not;
-//!   [`idle`]: what waiting costs; [`limits`]: what the machine can do at all;
-//! * [`growth`]: what a long log costs; [`overload`]: what is left of the work when far too much is
-//!   asked for; [`hot`] and [`instructions`]: the pure paths alone;
-//! * [`recover`]: the time to bring back an etcd cluster that has lost its quorum;
-//! * [`members`]: how costs grow from 20 to 200 members;
-//! * [`all`]: one after the other into [`results`]; [`summary`]: what was asked, tables, plots;
-//! * [`world`]: the charter and the keys of a deployment under load; [`history`]: its decisions,
-//!   each from a member's death to the executor's report; [`fill`]: the same history written to the
-//!   stores of several coordinators;
-//! * [`deployment`], [`shape`], [`etcd`]: the processes; [`ground`]: the machines they run on;
-//!   [`load`]: clients that wait for their answers; [`figures`], [`report`]: what figures are made
-//!   of.
+//! * Measurements: [`votes`], [`decisions`], [`failover`], [`steady`], [`idle`], [`limits`], [`growth`], [`overload`],
+//!   [`hot`], [`instructions`], [`recover`] and [`members`]. `bench/README.md` describes them.
+//! * [`all`] runs them into [`results`], and [`summary`] compares those with their targets.
+//! * Inputs: [`world`] is a charter with its keys, [`history`] its decisions, and [`fill`] writes them to stores.
+//! * Processes: [`deployment`], [`shape`] and [`etcd`], on the hosts of [`ground`].
+//! * [`load`] runs closed-loop clients; [`figures`] and [`report`] hold the statistics.
 
 pub mod all;
 pub mod binary;

@@ -1,5 +1,4 @@
-//! What this machine can do at all: signatures verified, fsyncs, empty calls. Each result is a
-//! share of one of these, never more.
+//! Measures the hardware's limits: signature verifications, fsyncs and empty calls. Other results are shares of these.
 
 mod echo;
 
@@ -23,7 +22,7 @@ const CLIENTS: (usize, usize) = (64, 32);
 /// Rounds of each; the best one is the limit.
 const ROUNDS: usize = 3;
 
-/// What to measure.
+/// The settings of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The disk to measure.
@@ -32,7 +31,7 @@ pub struct Plan {
     pub lasts: Duration,
 }
 
-/// What was measured, all of it per second.
+/// The results, all per second.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Limits {
     /// `verify_strict` on one core, nothing else running.

@@ -1,4 +1,4 @@
-//! So many clients, each of whom waits for its answer before it asks again.
+//! Closed-loop load: each client waits for its response before it sends the next request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,13 +13,13 @@ use crate::report::Times;
 /// Before the next call of a client whose last one failed.
 const AFTER_FAILURE: Duration = Duration::from_millis(1);
 
-/// What clients do.
+/// The calls that clients make.
 pub trait Calls: Send + Sync + 'static {
     /// One call of a client: how many writes it acknowledged, `None` if nothing is left to write.
     fn call(&self, client: usize) -> impl Future<Output = Result<Option<u32>, String>> + Send;
 }
 
-/// What became of all calls.
+/// The results of all calls.
 #[derive(Debug, Default)]
 pub struct Load {
     /// Writes acknowledged.
@@ -41,7 +41,7 @@ impl Load {
     }
 }
 
-/// What one client saw. It is counted when nobody is measured any more.
+/// One client's results, which are merged after the measurement.
 #[derive(Default)]
 struct Seen {
     good: Vec<(Duration, u32)>,

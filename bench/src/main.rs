@@ -1,4 +1,4 @@
-//! `quorate-bench`: measures, prints a table, writes JSON, draws.
+//! The command line of `quorate-bench`.
 
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
@@ -33,7 +33,7 @@ enum Command {
     Report(ReportArgs),
     /// Cost of a long log: restart, memory, proofs, disk, export
     Growth(GrowthArgs),
-    /// What is left of the work when ten times as much is asked for as can be done
+    /// Measure throughput with ten times as many callers as can be served
     Overload(OverloadArgs),
     /// Measure recoveries of real systems, such as etcd after losing two of three members
     Recover(RecoverArgs),
@@ -75,9 +75,9 @@ struct AllArgs {
 
 #[derive(Debug, Args)]
 struct ReportArgs {
-    /// What `all --json` wrote
+    /// The output of `all --json`
     file: PathBuf,
-    /// Where the plots go [default: beside the file]
+    /// Directory for the plots [default: beside the file]
     #[arg(long, value_name = "DIR")]
     plots: Option<PathBuf>,
     /// Also put everything into this document, between its marks, and the plots beside it
@@ -90,7 +90,7 @@ struct ReportArgs {
 
 #[derive(Debug, Args)]
 struct InstructionsArgs {
-    /// What to compare with
+    /// The baseline to compare with
     #[arg(long, value_name = "FILE", default_value = BASELINE)]
     baseline: PathBuf,
     /// Make what was counted the baseline
@@ -316,7 +316,7 @@ async fn members(args: &MembersArgs) -> Result<()> {
     Ok(())
 }
 
-/// What is measured, and where it runs.
+/// The program under test and the working directory.
 struct Place {
     binary: PathBuf,
     directory: PathBuf,

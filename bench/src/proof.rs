@@ -1,4 +1,4 @@
-//! How long proofs take, at random places of the log.
+//! Times proofs at random positions of the log.
 
 use std::time::Instant;
 

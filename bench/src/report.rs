@@ -1,4 +1,4 @@
-//! What every figure is made of: durations, their spread, and the machine they were measured on.
+//! Durations, their spread, and the machine on which they were measured.
 
 use std::fmt;
 use std::path::Path;
@@ -44,7 +44,7 @@ impl Times {
         self.0 += &other.0;
     }
 
-    /// What they come to.
+    /// Returns their median, 99th percentile and maximum.
     #[must_use]
     pub fn spread(&self) -> Spread {
         let at = |share| self.quantile_ms(share);
@@ -109,7 +109,7 @@ pub fn short(figure: f64) -> String {
     }
 }
 
-/// What was measured, and where.
+/// The version under test and the machine.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Machine {
     /// The version measured.

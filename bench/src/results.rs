@@ -1,4 +1,4 @@
-//! All figures of a run, as they are kept in one JSON file.
+//! All figures of a run, stored in one JSON file.
 
 use std::path::Path;
 
@@ -15,12 +15,12 @@ use crate::report::Machine;
 use crate::steady::Steady;
 use crate::votes::Votes;
 
-/// What was measured; what was left out is not there.
+/// The results of a run. Skipped benchmarks are absent.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Results {
-    /// Where it ran.
+    /// The machine.
     pub machine: Machine,
-    /// What the machine can do at all.
+    /// The hardware's limits.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<Limits>,
     /// Signed votes against etcd's puts.

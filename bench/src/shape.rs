@@ -1,4 +1,4 @@
-//! What a deployment looks like, where it is not the plain one.
+//! The options of a deployment.
 
 use std::fmt::Write as _;
 
@@ -24,10 +24,10 @@ impl Timing {
     }
 }
 
-/// How a deployment is made.
+/// The options of a deployment.
 #[derive(Debug, Clone)]
 pub struct Shape {
-    /// The people.
+    /// The operators' ids.
     pub operators: Vec<String>,
     /// The guarded members, as `quorate init --members` takes them.
     pub members: Vec<String>,
@@ -37,7 +37,7 @@ pub struct Shape {
     pub connections: u32,
     /// Writes a coordinator has under way at most.
     pub writes: u32,
-    /// Where the coordinators run.
+    /// The coordinators' hosts.
     pub ground: Ground,
 }
 
@@ -55,8 +55,8 @@ impl Default for Shape {
 }
 
 impl Shape {
-    /// What is added to every coordinator's file: what is measured is the coordinator, not its
-    /// admission of one caller, and a log of any length. All callers have this machine's address.
+    /// Returns the settings added to every coordinator's file. They lift the quota and the limits per caller, because
+    /// all callers share this machine's address and admission control is not what is measured.
     #[must_use]
     pub(crate) fn settings(&self) -> String {
         let Self { connections, writes, .. } = self;

@@ -1,5 +1,4 @@
-//! Whether a leader that lives stays the leader while the machine is busy: a false election is an
-//! outage that nobody had to have.
+//! Counts unnecessary elections while the machine is busy. Each one is an avoidable outage.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,18 +20,18 @@ use crate::world::World;
 /// Clients that write all the time.
 const CLIENTS: usize = 16;
 
-/// What to measure.
+/// The settings of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The executable `quorate`.
     pub binary: PathBuf,
-    /// Where the deployment is made.
+    /// The directory for the deployment.
     pub directory: PathBuf,
     /// How long.
     pub lasts: Duration,
 }
 
-/// What was measured.
+/// The results.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Steady {
     /// How long.
@@ -41,7 +40,7 @@ pub struct Steady {
     pub writes: u64,
     /// Calls that failed.
     pub failed: u64,
-    /// Terms that began although nobody was stopped.
+    /// The terms that began although no coordinator was stopped.
     pub false_elections: u64,
 }
 

@@ -1,4 +1,4 @@
-//! The run for people: what was asked and whether it holds, the figures behind it, plots.
+//! The readable report of a run: targets and results, tables and plots.
 
 mod bars;
 mod document;
@@ -16,13 +16,13 @@ use crate::results::Results;
 /// One table under its heading.
 #[derive(Debug, Clone)]
 pub struct Section {
-    /// What it is about.
+    /// Its heading.
     pub title: String,
     /// Names of the columns.
     pub header: Vec<String>,
     /// The cells.
     pub rows: Vec<Vec<String>>,
-    /// What has to be known to read it.
+    /// A note on how to read it.
     pub note: String,
 }
 

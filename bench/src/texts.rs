@@ -1,4 +1,4 @@
-//! The smallest signed write there is: an operator's text that makes one leaf and changes nothing.
+//! The smallest signed write: an operator's statement that makes one leaf and changes nothing.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,12 +1,11 @@
-//! Signed votes against etcd's puts of the same size: three members each, one machine, one disk.
+//! Measures signed votes against etcd puts of the same size, with three members each on one machine and one disk.
 //!
-//! The two take turns, so that whatever else the machine does meets both. A vote is acknowledged
-//! when its signature was verified, and the vote replicated and fsynced on a majority; a put when
-//! it was replicated and fsynced. Clients sign before anybody is measured, and both sides' clients
-//! use the same library, the same number of connections and mutual TLS.
+//! The two alternate, so that other load affects both. Both are acknowledged once replicated and fsynced on a majority,
+//! and a vote's signature is verified too. Votes are signed in advance. Both sides' clients use the same library, the
+//! same number of connections and mutual TLS.
 //!
-//! Users with many validators hand in many signatures under one text. etcd's counterpart to that is
-//! a transaction of many puts: it is measured too, though the bar is the single put.
+//! Batched votes carry many signatures of one text. Their counterpart, an etcd transaction of many puts, is measured
+//! too, although the target compares with single puts.
 
 mod ballots;
 mod polls;
@@ -30,12 +29,12 @@ pub const TOGETHER: usize = VOTERS / 3;
 /// The most connections that clients share.
 const CONNECTIONS_MAX: usize = 32;
 
-/// What to measure.
+/// The settings of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The executable `quorate`.
     pub binary: PathBuf,
-    /// Where the clusters are made.
+    /// The directory for the clusters.
     pub directory: PathBuf,
     /// Clients at once.
     pub clients: Vec<usize>,
@@ -45,7 +44,7 @@ pub struct Plan {
     pub lasts: Duration,
 }
 
-/// What was measured.
+/// The results.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Votes {
     /// Bytes of a note with one vote, and of etcd's values.
@@ -56,7 +55,7 @@ pub struct Votes {
     pub etcd: Option<String>,
     /// By number of clients.
     pub rows: Vec<Row>,
-    /// Terms that began although nobody was stopped.
+    /// The terms that began although no coordinator was stopped.
     pub false_elections: u64,
 }
 
@@ -110,7 +109,7 @@ impl Other {
         Ok(Self { etcd, leader: None, connections: Vec::new() })
     }
 
-    /// Connects to whoever leads now.
+    /// Connects to the current leader.
     async fn follow(&mut self) -> Result<()> {
         let leads = self.etcd.leader().await?;
         if self.leader != Some(leads) {

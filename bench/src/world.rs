@@ -1,7 +1,7 @@
-//! The deployment under load: one charter, the keys of its agents and operators.
+//! The charter and the keys of the deployment under load.
 //!
-//! The charter is the one `quorate init` writes, with budgets that never get in the way and no
-//! cooldown: a log of 200,000 decisions is years of a real deployment, made in minutes.
+//! The charter is that of `quorate init`, with ample budgets and no cooldown, so that years of decisions fit into
+//! minutes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -19,11 +19,11 @@ use zeroize::Zeroizing;
 
 /// The members of the guarded cluster; one agent is beside each.
 pub const MEMBERS: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
-/// The people.
+/// The operators' ids.
 pub const OPERATORS: [&str; 3] = ["ana", "ben", "chen"];
 /// The guarded cluster.
 pub const CLUSTER: &str = "bench";
-/// What all names begin with.
+/// The prefix of all key names.
 pub const NETWORK: &str = "bench.example/growth";
 
 /// Attempts per kind, per target, and the quiet in milliseconds after which a success clears them:
@@ -40,7 +40,7 @@ pub struct Agent {
     pub signer: NoteSigner,
 }
 
-/// One charter, one cluster, its agents, and the people.
+/// A charter with one cluster, and the keys of its agents and operators.
 pub struct World {
     /// The charter of epoch 1, signed by every operator.
     pub charter: Signed<Charter>,

@@ -1,4 +1,4 @@
-//! Memory of a coordinator is bounded: closed decisions leave nothing behind in the machine.
+//! A coordinator's memory is bounded: ended decisions leave nothing in the state machine.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use quorate_attest::log_time::{LogTime, Span};
@@ -9,8 +9,8 @@ use quorate_core::{Command, LogId, Machine};
 const DECISIONS: u64 = 2_000;
 /// By then every memory that is bounded by time or number is as full as it ever gets.
 const SETTLED: u64 = 400;
-/// What may differ between two moments: hashes of the Merkle frontier (one for each set bit of the
-/// size) and the digits of numbers written as text. One word per decision would be 12 kB.
+/// The allowed difference in size, for the Merkle frontier (one hash per set bit of the log's size) and longer decimal
+/// numbers. A leak of one word per decision would be 12 kB.
 const SLACK_BYTES: usize = 1_500;
 
 fn apply(machine: &mut Machine, index: &mut u64, commands: Vec<Command>) -> u64 {

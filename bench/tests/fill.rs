@@ -1,5 +1,4 @@
-//! A filled directory holds what coordinators would have made: equal stores, leaves that the judge
-//! accepts with every signature verified, heads that were cosigned.
+//! Filled directories have equal stores, leaves that validate with all signatures, and cosigned heads.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use std::path::Path;

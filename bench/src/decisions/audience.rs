@@ -1,8 +1,7 @@
-//! Agents that watch the log, each on three connections: one to every coordinator, as a real one.
+//! Agents that watch the log, each with one connection to every coordinator, like a real one.
 //!
-//! A few of them verify everything as a real agent does. The others only note when the head came
-//! that certifies the decision: in life each has a processor of its own, here all share one
-//! machine's.
+//! A few verify everything. The others only note when the certifying head arrives, because real agents have their own
+//! CPUs and these share one machine.
 
 use std::time::Duration;
 
@@ -20,7 +19,7 @@ use crate::world::MEMBERS;
 
 /// How many verify everything.
 pub(super) const JUDGES: usize = 10;
-/// A decision is certified for everybody within this time, or something is broken.
+/// The time after which an uncertified decision fails the run.
 const WITHIN: Duration = Duration::from_secs(120);
 
 /// One agent holds a certified head of this size.
@@ -50,7 +49,7 @@ pub(super) struct Audience {
 type Tell = mpsc::UnboundedSender<Result<Told>>;
 
 impl Audience {
-    /// Has `count` agents watch from the leaf at `size` on, the judges from the first.
+    /// Starts `count` agents that watch from leaf `size`; the verifying ones start at leaf 0.
     pub(super) async fn gather(deployment: &Deployment, count: usize, size: u64) -> Result<Self> {
         let (tell, told) = mpsc::unbounded_channel();
         let mut tasks = JoinSet::new();
@@ -69,7 +68,7 @@ impl Audience {
             }
         }
         let mut audience = Self { count, told, _tasks: tasks };
-        // Everybody has connected once everybody has heard of what is certified already.
+        // All are connected once all have received the current head.
         audience.certified(size).await?;
         Ok(audience)
     }
@@ -92,10 +91,10 @@ impl Audience {
     }
 }
 
-/// Whoever ends says why.
+/// Runs `work` and reports its error.
 async fn end(work: impl Future<Output = Result<()>>, tell: Tell) {
     if let Err(error) = work.await {
-        // Nobody may be interested any more.
+        // The receiver may be gone.
         drop(tell.send(Err(error)));
     }
 }
@@ -116,7 +115,7 @@ async fn listen(agent: usize, mut watch: LogWatch, tell: Tell) -> Result<()> {
     }
 }
 
-/// Believes nobody.
+/// Watches the log and verifies everything.
 async fn judge(agent: usize, clients: Vec<Client>, tell: Tell) -> Result<()> {
     let (hear, mut heard) = mpsc::channel(64);
     let mut tails = JoinSet::new();

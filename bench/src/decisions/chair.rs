@@ -1,5 +1,5 @@
-//! Decisions one after the other: two votes are in before the last one is sent, and afterwards the
-//! executor claims and reports, so that the slot is free for the next.
+//! Makes decisions one at a time. Two votes precede the deciding one, and the executor then claims and reports to free
+//! the slot.
 
 use std::time::Duration;
 
@@ -29,7 +29,7 @@ const OPEN_FOR: Span = Span::from_secs(600);
 /// The interval of the executor's observations, well within the charter's freshness.
 const OBSERVE_EVERY: Duration = Duration::from_secs(7);
 
-/// Everybody who has to sign something.
+/// All signers of a decision.
 pub(super) struct Chair {
     world: World,
     /// As the first operator, who opens and hands in all votes.
@@ -64,7 +64,7 @@ impl Chair {
         Ok(Self { world, client, votes, executor, decided: 0, observed: None })
     }
 
-    /// Calls whoever leads now, and answers the size of the log.
+    /// Connects to the current leader, and returns the size of the log.
     pub(super) async fn follow(&mut self, deployment: &Deployment) -> Result<u64> {
         self.votes = last_votes(deployment, &self.client).await?;
         Ok(self.client.status_of(leader(&self.client).await?, false).await?.log_size)

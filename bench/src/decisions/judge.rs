@@ -1,5 +1,5 @@
-//! What an agent does with what it hears: it judges every leaf with its signatures, and believes a
-//! head that enough coordinators cosigned and that has the root of its own leaves.
+//! An agent's verification: validates every leaf with its signatures, and accepts a head that enough coordinators
+//! cosigned and whose root matches those leaves.
 
 use anyhow::{Result, ensure};
 use quorate_attest::head::CosignedHead;
@@ -10,7 +10,7 @@ use quorate_attest::signed::Signatures;
 
 use crate::world::now;
 
-/// How far ahead a coordinator's clock may be.
+/// The allowed lead of a coordinator's clock.
 const AHEAD: Span = Span::from_secs(10);
 
 /// One agent's belief.
@@ -23,13 +23,13 @@ pub(super) struct Judge {
 }
 
 impl Judge {
-    /// Judges a leaf; answers the size of the certified log.
+    /// Validates a leaf, and returns the size of the certified log.
     pub(super) fn leaf(&mut self, index: u64, bytes: &[u8]) -> Result<u64> {
         match &mut self.history {
             None if index == 0 => {
                 self.history = Some(History::found(&Leaf::parse(bytes)?, Signatures::Verify)?.0);
             }
-            // Every coordinator sends it, and the first one was believed.
+            // Every coordinator sends each leaf, and the first copy was accepted.
             Some(history) if index < history.size().get() => return Ok(self.certified),
             Some(history) if index == history.size().get() => {
                 history.append_bytes(bytes, Signatures::Verify)?;
@@ -42,7 +42,7 @@ impl Judge {
         }
     }
 
-    /// Judges a head; answers the size of the certified log.
+    /// Verifies a head, and returns the size of the certified log.
     pub(super) fn head(&mut self, note: Vec<u8>) -> Result<u64> {
         let head = CosignedHead::parse(&note)?;
         let size = head.checkpoint.size.get();

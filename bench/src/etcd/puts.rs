@@ -1,4 +1,4 @@
-//! Who writes to etcd: values as long as a vote, one by one or many in a transaction.
+//! The etcd writers. They put values of a vote's size, singly or many in a transaction.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

@@ -1,4 +1,4 @@
-//! Both systems as failover sees them: members that can be hurt, and a write through each of them.
+//! A common interface to both systems, for injecting faults and writing through each member.
 
 use std::path::Path;
 use std::time::Duration;
@@ -31,13 +31,13 @@ pub(super) trait Writer: Send + Sync + 'static {
 
 /// A cluster that can be hurt.
 pub(super) trait Contender {
-    /// Who writes to it.
+    /// Its client.
     type Writer: Writer;
 
     /// A new set of connections.
     fn writer(&self) -> Result<Self::Writer>;
 
-    /// Who leads.
+    /// Returns the leader.
     async fn leader(&self) -> Result<usize>;
 
     /// Does it to a member.

@@ -1,4 +1,4 @@
-//! The person who asks: adds a leaf, and waits until it is certified.
+//! An operator that adds a leaf and waits until it is certified.
 
 use anyhow::{Context as _, Result};
 use quorate_proto::client::Client;

@@ -1,4 +1,4 @@
-//! Whether a long log makes anything slower: new leaves, lists and watches from its middle.
+//! Measures commits, and lists and watches from the middle of a long log.
 
 use std::time::Instant;
 
@@ -24,11 +24,11 @@ const PAGE: i32 = 50;
 pub struct Beside {
     /// Decisions in its log.
     pub decisions: u64,
-    /// What it took there.
+    /// The commit time at that length.
     pub spread: Spread,
 }
 
-/// What reading and writing take.
+/// The times of reads and writes.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Reads {
     /// One signed text: verified, replicated, fsynced, applied.
@@ -69,7 +69,7 @@ pub(super) async fn commits(
     Ok((times.spread(), shortest.map(|_| beside.spread())))
 }
 
-/// Afterwards everybody has finished, cosignatures included.
+/// Returns after all coordinators have finished, including their cosignatures.
 async fn some_commits(operator: &Operator, times: &mut Times) -> Result<()> {
     let mut size = 0;
     for _ in 0..COMMITS.0 {

@@ -18,7 +18,7 @@ pub struct Point {
     pub leaf_bytes_per_decision: f64,
     /// Bytes of one coordinator's files after filling.
     pub disk: Bytes,
-    /// What filling the stores side by side took.
+    /// The cost of filling the stores concurrently.
     pub filled: Filled,
     /// A coordinator that was never there before: it installs the others' snapshot and reads all
     /// leaves.
@@ -36,7 +36,7 @@ pub struct Point {
 /// The whole run.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Report {
-    /// Where it ran.
+    /// The machine.
     #[serde(flatten)]
     pub machine: Machine,
     /// By log length.

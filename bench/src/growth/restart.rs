@@ -1,4 +1,4 @@
-//! How long it takes to start again: until it serves, and until it certifies something new.
+//! Measures the time from a restart until a coordinator serves, and until it certifies a new leaf.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! What running coordinators need while they serve proofs and the whole log.
+//! Measures the coordinators' memory and speed while they serve proofs and the whole log.
 
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ const BARE_FOR: Duration = Duration::from_secs(1);
 /// One coordinator's memory at the points where it was read.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct MemoryPoints {
-    /// Ready, everything judged, and quiet again.
+    /// Once it is ready, has verified the log and is idle.
     pub idle: Memory,
     /// After the proofs were served.
     pub proofs: Memory,
@@ -26,10 +26,10 @@ pub struct MemoryPoints {
     pub export: Memory,
 }
 
-/// What serving showed.
+/// The results of serving.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Served {
-    /// The leader's memory. Nobody asked it anything.
+    /// The memory of the leader, which serves no request.
     pub leader: MemoryPoints,
     /// Memory of the follower that served the proofs and the export.
     pub follower: MemoryPoints,

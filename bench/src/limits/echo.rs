@@ -1,5 +1,4 @@
-//! gRPC with nothing behind it: the same service, the same messages, the same TLS, and an answer at
-//! once.
+//! A gRPC server with the real service, messages and TLS that responds at once.
 
 use std::sync::Arc;
 
@@ -76,7 +75,7 @@ async fn serve(listener: TcpListener, tls: TlsAcceptor) {
             if stream.set_nodelay(true).is_err() {
                 return;
             }
-            // Whoever fails the handshake has gone; the measurement fails with it.
+            // A failed handshake also fails the client, and with it the measurement.
             let Ok(stream) = tls.accept(stream).await else { return };
             let service = TowerToHyperService::new(VotesServer::from_arc(echo));
             let served = http2::Builder::new(TokioExecutor::new());

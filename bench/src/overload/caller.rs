@@ -1,4 +1,4 @@
-//! Many connections of three people who sign as fast as they are asked to.
+//! Many connections of three operators, which sign statements on demand.
 
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use crate::world::{OPERATORS, World};
 /// Connections to the leader, each with as many streams as it admits.
 const CONNECTIONS: usize = 48;
 
-/// How a call that was not answered well ended.
+/// The result of a failed call.
 #[derive(Debug, Clone)]
 pub(super) struct Refused {
     /// The reason, or the transport's own word.
@@ -26,7 +26,7 @@ pub(super) struct Refused {
     pub(super) again: Option<Duration>,
 }
 
-/// Everybody who calls.
+/// All callers.
 pub(super) struct Callers {
     leader: u64,
     client: Client,
@@ -69,7 +69,7 @@ impl Callers {
         }
     }
 
-    /// What the leader says of itself.
+    /// Returns the leader's status.
     pub(super) async fn status(&self) -> Result<GetStatusResponse> {
         let status = self.client.status_of(self.leader, false).await;
         status.with_context(|| format!("status of {}", self.leader))

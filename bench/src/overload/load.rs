@@ -1,4 +1,4 @@
-//! Load, and what became of it. One task counts; callers tell it.
+//! Runs the callers and counts their results in one task.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,11 +12,11 @@ use tokio::time::{Instant, sleep_until};
 use super::caller::{Callers, Refused};
 use crate::report::Times;
 
-/// Callers who begin at once are refused at once, and come back in turn. What is done meanwhile says nothing
-/// about what is done in the long run.
+/// Callers that start together are rejected together and then retry in turn, so the first moments are not
+/// representative.
 const WARM_UP: Duration = Duration::from_secs(1);
 
-/// What became of all calls.
+/// The results of all calls.
 #[derive(Debug, Default)]
 pub(super) struct Load {
     /// Answered well, from the first call on.
@@ -34,11 +34,11 @@ pub(super) struct Load {
     took: Duration,
 }
 
-/// When somebody asked, how long that took, and the answer.
+/// A call's start, duration and response.
 type Told = (Instant, Duration, Result<(), Refused>);
 
 impl Load {
-    /// Refusals count from the first call on: most come when everybody begins.
+    /// Refusals count from the first call on, because most come at the start.
     fn count(&mut self, is_steady: bool, took: Duration, answer: Result<(), Refused>) {
         self.asked += u64::from(is_steady);
         match answer {
@@ -83,8 +83,8 @@ impl Load {
     }
 }
 
-/// One caller: signs, hands in, and signs the next once that was answered. Told that there is no place, it
-/// comes back with the same text when it was told to, as every client of ours does.
+/// Runs one caller, which submits its next statement after each response. After a refusal it retries the same statement
+/// at the given time, as Quorate's clients do.
 async fn work(
     callers: &Callers,
     at: usize,
@@ -100,7 +100,7 @@ async fn work(
             Some(again) => sleep_until(end.min(Instant::now() + again)).await,
             None => text = callers.text(at)?,
         }
-        // Who counts waits for everybody.
+        // The receiver outlives all callers.
         drop(to.send((asked, took, answer)));
     }
     Ok(())

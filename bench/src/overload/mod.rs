@@ -1,11 +1,9 @@
-//! What is left of the work when ten times as many ask for it as can be served.
+//! Measures throughput with up to ten times as many callers as can be served.
 //!
-//! The unit of work is the smallest there is: one signed text, verified, replicated, fsynced on a
-//! majority and appended to the log as one leaf. Callers never rest: each hands in its next text as
-//! soon as the last one was answered. First the number of them is found with which most is done, then
-//! fixed multiples of that number call, one after the other and round after round: whatever else the
-//! machine does, and however long the log has become, meets all of them. They share the machine with the
-//! coordinators.
+//! The unit of work is one signed statement that is verified, replicated, fsynced on a majority and appended as one
+//! leaf. Callers submit the next one without a pause, and share the machine with the coordinators. The run first finds
+//! the number of callers with the highest throughput. Fixed multiples of it then alternate over several rounds, so that
+//! other load and the log's length affect all of them equally.
 
 mod caller;
 mod load;
@@ -42,12 +40,12 @@ const PROBE_EVERY: Duration = Duration::from_millis(50);
 /// So many good answers in a row are no accident.
 const CALM: usize = 10;
 
-/// What to measure.
+/// The settings of a run.
 #[derive(Debug, Clone)]
 pub struct Plan {
     /// The executable `quorate`.
     pub binary: PathBuf,
-    /// Where the deployment is made.
+    /// The directory for the deployment.
     pub directory: PathBuf,
     /// How long each multiple calls, all its turns together.
     pub step: Duration,
@@ -64,8 +62,7 @@ pub async fn run(plan: &Plan) -> Result<Report> {
     let mut timekeeper = Timekeeper::of(&deployment, world)?;
     let (best, peak) = peak(&callers).await?;
     eprintln!("the most is {peak:.0} a second, with {best} callers");
-    // Before anybody overloads it: what memory and quickness are compared with afterwards. It lasts, because logs and
-    // caches fill up first.
+    // Measure the baseline for memory and latency. It runs long enough for logs and caches to fill.
     let mut calm = Turns::new(CALM_FACTOR, times(best, CALM_FACTOR));
     timekeeper.tell().await?;
     calm.turn(&deployment, &callers, plan.step).await.context("before any overload")?;

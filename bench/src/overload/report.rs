@@ -1,4 +1,4 @@
-//! The curve: one row for each multiple, and what is promised of the last one.
+//! The results for each multiple of callers, and the pass criteria.
 
 use std::collections::BTreeMap;
 use std::io::{self, Write};
@@ -51,7 +51,7 @@ pub struct Step {
 /// The whole run.
 #[derive(Debug, Clone, Serialize)]
 pub struct Report {
-    /// Where it ran.
+    /// The machine.
     pub machine: Machine,
     /// The most calls a second that are answered well.
     pub peak_per_second: f64,
@@ -99,7 +99,7 @@ impl Report {
         writeln!(out, "evidence overload: {}", self.in_short())
     }
 
-    /// What is done in `step`, as a share of what is done where most is.
+    /// Returns the throughput of `step` as a share of the peak.
     fn goodput(&self, step: &Step) -> f64 {
         let done = |step: &Step| step.accepted_per_second.iter().sum::<f64>();
         done(step) / self.steps.iter().map(done).fold(f64::MIN_POSITIVE, f64::max)
@@ -111,8 +111,8 @@ impl Report {
         carried.map_or(f64::MAX, |step| step.accepted.p99_ms)
     }
 
-    /// What a coordinator has resident before any overload, halfway and after the last round. Each round has the same loads,
-    /// and their middle counts.
+    /// Returns a coordinator's resident memory before the overload, halfway and after the last round. Each round has
+    /// the same loads, and their median counts.
     fn memory(&self) -> [u64; 3] {
         let rounds = self.steps.iter().map(|step| step.resident_bytes.len()).min();
         let rounds = rounds.unwrap_or_default();
@@ -126,7 +126,7 @@ impl Report {
         if rounds == 0 { [before; 3] } else { [before, after((rounds - 1) / 2), after(rounds - 1)] }
     }
 
-    /// What is left under the greatest load, as the page of the guarantees shows it.
+    /// Summarises the greatest load for the testing page.
     fn in_short(&self) -> String {
         let Some(most) = self.steps.last() else { return "nothing was asked for".to_owned() };
         let sum = |of: fn(&Step) -> u64| self.steps.iter().map(of).sum::<u64>();
@@ -145,7 +145,7 @@ impl Report {
         )
     }
 
-    /// What is promised and was not kept, in words.
+    /// Lists the pass criteria that were missed.
     #[must_use]
     pub fn broken(&self) -> Vec<String> {
         let mut broken = Vec::new();

@@ -1,7 +1,7 @@
-//! What tells the log the time: a proposal that is opened and withdrawn.
+//! Advances log time by opening and withdrawing a proposal.
 //!
-//! The texts that callers hand in carry no time, and a log in which nothing else happens remembers all of them, in
-//! case one comes again. Any decision or ended proposal lets it forget those that have expired.
+//! The callers' statements carry no time, so a log without other leaves remembers all of them against replay. Any
+//! decision or void lets it forget the expired ones.
 
 use anyhow::{Context as _, Result};
 use quorate_attest::log_time::Span;

@@ -1,4 +1,4 @@
-//! What is asked of the figures, and whether they give it.
+//! The targets, and whether the figures meet them.
 
 use crate::decisions::{self, Decisions};
 use crate::failover::{Failover, Tuning};
@@ -22,7 +22,7 @@ const HOUR_MINUTES: f64 = 60.0;
 /// Seconds in which nothing happens.
 const IDLE_SECONDS: f64 = 60.0;
 
-/// How a figure has to lie.
+/// A target's bound.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub enum Bound {
     /// Not below.
@@ -34,11 +34,11 @@ pub enum Bound {
 /// One line of the table.
 #[derive(Debug, Clone)]
 pub struct Bar {
-    /// What is measured, with its unit if it is no ratio.
+    /// The figure's name, with its unit unless it is a ratio.
     pub measure: String,
-    /// What is asked.
+    /// The target.
     pub bound: Bound,
-    /// What was seen; nothing if it was not measured.
+    /// The result, or `None` if it was not measured.
     pub seen: Option<f64>,
     /// Less was measured than is asked for: a shorter log, fewer rounds or minutes. Such a figure can
     /// break the bound, and cannot show that it holds.

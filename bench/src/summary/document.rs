@@ -1,4 +1,4 @@
-//! Puts the tables into a document, between two marks: what is measured is never typed by hand.
+//! Writes the tables into a document between two markers, so that no figure is typed by hand.
 
 use std::path::Path;
 

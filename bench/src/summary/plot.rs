@@ -1,4 +1,4 @@
-//! Plots as SVG: lines over logarithmic axes, because what matters here are ratios.
+//! SVG plots, with logarithmic axes because the figures are compared by ratio.
 
 use anyhow::{Result, anyhow};
 use plotters::prelude::*;
@@ -14,7 +14,7 @@ struct Line {
     points: Vec<(f64, f64)>,
 }
 
-/// What one plot shows.
+/// The content of one plot.
 struct Plot {
     title: &'static str,
     x: &'static str,

@@ -1,4 +1,4 @@
-//! The figures behind the ratios, one table for each thing that was measured.
+//! The figures behind the ratios, in one table for each benchmark.
 
 use super::Section;
 use crate::decisions::Decisions;
@@ -86,7 +86,7 @@ fn limits(limits: &Limits, votes: Option<&Votes>) -> Section {
     let best = |clients: Option<usize>| {
         let rows =
             votes?.rows.iter().filter(|row| clients.is_none_or(|count| row.clients == count));
-        // Whoever hands many in needs fewer calls and fsyncs, and as many verifications.
+        // Batched votes need fewer calls and fsyncs, but as many verifications.
         let rates = rows.flat_map(|row| match clients {
             Some(_) => vec![&row.votes],
             None => vec![&row.votes, &row.votes_together],

@@ -1,4 +1,4 @@
-//! Votes that were signed before anybody is measured, each to be cast once.
+//! Votes that are signed before the measurement and cast once each.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -38,7 +38,7 @@ impl Calls for Ballots {
         let channel = self.connections[client % self.connections.len()].clone();
         let cast = VotesClient::new(channel).submit_vote(ballot.request.clone()).await;
         match cast {
-            // Somebody else's vote would be no work.
+            // A vote that was already counted would cost no work.
             Ok(answer) if answer.get_ref().already_counted.is_empty() => Ok(Some(ballot.votes)),
             Ok(_) => Err("counted before".to_owned()),
             Err(status) => Err(reason(&status)),
@@ -46,7 +46,7 @@ impl Calls for Ballots {
     }
 }
 
-/// Why a coordinator says no, in one word.
+/// Returns the reason code of a refusal.
 pub(super) fn reason(status: &Status) -> String {
     let problem = Problem::from_status(status);
     problem.map_or_else(

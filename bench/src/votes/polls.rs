@@ -1,10 +1,8 @@
-//! The deployment that is voted on: many operators, and as many open proposals as a round has votes
-//! for.
+//! The deployment for the votes: many operators, and enough open proposals for one round.
 //!
-//! Every approval but one is needed for nothing: the charter asks for all operators, and one of
-//! them never votes. So each vote is counted, none makes a decision, and a round measures votes
-//! alone. Between two rounds the proposers withdraw what is open, and everybody's work on that is
-//! over before the next round begins.
+//! The charter requires all operators and one of them never votes, so every vote is counted and none makes a decision.
+//! Between rounds the proposers withdraw the open proposals, and the next round waits until the coordinators have
+//! finished with them.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -71,7 +69,8 @@ pub(super) struct Polls {
 impl Polls {
     pub(super) async fn start(binary: &Path, root: &Path) -> Result<Self> {
         let operators = (0..=VOTERS).map(|at| format!("v{at:02}")).collect();
-        // etcd admits 5,000 writes at once. What is compared is the work, not who is turned away from it.
+        // etcd admits 5,000 concurrent writes. Admit about as many, so that admission control does not affect the
+        // comparison.
         let shape = Shape { operators, connections: 4_096, writes: 4_096, ..Shape::default() };
         let mut deployment = Deployment::of(shape, binary, root)?;
         let world = World::changed(root, unanimous)?;
@@ -106,7 +105,7 @@ impl Polls {
         Ok(polls)
     }
 
-    /// Connects to whoever leads now. Nobody was stopped: a new term is a false election.
+    /// Connects to the current leader. No coordinator was stopped, so a new term is a false election.
     pub(super) async fn follow(&mut self) -> Result<()> {
         let leads = leader(&self.client).await?;
         let term = self.client.status_of(leads, false).await?.term;
@@ -121,7 +120,7 @@ impl Polls {
         Ok(())
     }
 
-    /// Terms that began although nobody was stopped.
+    /// Returns the number of terms that began although no coordinator was stopped.
     pub(super) fn false_elections(&self) -> u64 {
         self.false_elections
     }
@@ -167,7 +166,7 @@ impl Polls {
         Ok(Ballots::new(scattered(ballots), self.connections[..connections].to_vec()))
     }
 
-    /// Withdraws what is open, and waits until every coordinator has judged and cosigned that.
+    /// Withdraws the open proposals, and waits until every coordinator has cosigned the voids.
     pub(super) async fn close(&mut self) -> Result<()> {
         try_join_all(self.chairs.iter_mut().map(Chair::withdraw)).await?;
         let size = self.client.status_of(self.leader, false).await?.log_size;

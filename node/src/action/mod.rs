@@ -314,10 +314,10 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused>;
 
-    /// Measures whether the action can be finished and verified, before anybody votes.
+    /// Measures, before any vote, whether the action can be finished and verified.
     ///
-    /// It has no effect on the target. The default reports the preconditions of
-    /// [`prepare`](Self::prepare) and the member's [`position`](Self::position).
+    /// It has no effect on the target. The default reports the preconditions of [`prepare`](Self::prepare) and the
+    /// member's [`position`](Self::position).
     ///
     /// # Errors
     /// [`PrepareRefused`] if the adapter cannot execute the action or take its witness.
@@ -401,8 +401,8 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// It never completes or repeats the action, and may be called many times.
     async fn clean_up(&self, _prepared: &Prepared) {}
 
-    /// Returns the adapter that carries out `readmit` with `method join`, if this system can join a
-    /// member on the empty directory that `gate` names.
+    /// Returns the adapter that executes `readmit` with `method join`, if this system can join a member on the empty
+    /// directory that `gate` names.
     fn joiner(&self, _gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
         None
     }
@@ -424,7 +424,7 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         false
     }
 
-    /// Returns the judge of restarts that another adapter carries out on this cluster's members.
+    /// Returns the verifier of restarts that another adapter executes on this cluster's members.
     fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
         None
     }
@@ -459,7 +459,7 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     }
 }
 
-/// The part of a cluster's adapter that judges restarts of this agent's member.
+/// The part of a cluster's adapter that verifies restarts of this agent's member.
 #[async_trait]
 pub trait RestartJudge: Send + Sync + fmt::Debug {
     /// Measures the cluster before a restart and says whether the restart is safe. The witness must

@@ -69,7 +69,7 @@ pub struct Carrier {
     pub parameters: Parameters,
 }
 
-/// What the log's own rules read, whichever adapter acts.
+/// The parameters that the log's rules read, for every adapter.
 const COMMON: &[Parameter] = &[
     Parameter::optional(Kind::Restart, PLANNED_PARAM, "`yes` restarts a member that works"),
     Parameter::required(Kind::BanPeer, TTL_PARAM, "milliseconds until the ban ends by itself"),
@@ -107,7 +107,7 @@ impl Parameters {
         Self { kinds, known: &[], hands_on: false }
     }
 
-    /// What the log's rules read of a kind, beside what is said.
+    /// Returns the parameters that the log's rules read for `kind`, given those in `said`.
     pub(crate) fn common(kind: Kind, said: &[Param]) -> impl Iterator<Item = &'static Parameter> {
         COMMON.iter().filter(move |one| one.kind == kind && one.is_read(said))
     }

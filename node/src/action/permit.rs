@@ -72,10 +72,10 @@ impl State {
     }
 }
 
-/// What the gate of this agent's member may learn.
+/// The state of the single-node start permission, as the member's gate sees it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Pending {
-    /// No declaration is carried out, or its permission was taken or forgone: a start is an ordinary one.
+    /// No declaration is running, or its permission was taken or forgone, so a start is an ordinary one.
     Nothing,
     /// A declaration is being executed and has not offered its permission: nothing may start.
     Reserved(Arc<Carried>),
@@ -143,7 +143,7 @@ impl Permits {
         left
     }
 
-    /// What is pending now.
+    /// Returns the current state.
     pub(crate) fn pending(&self) -> Pending {
         match &*self.0.borrow() {
             State::Idle | State::Taken(_) | State::Forgone(_) => Pending::Nothing,
@@ -156,8 +156,8 @@ impl Permits {
         }
     }
 
-    /// Takes the permission of `token`: the caller journals it before anybody is answered. From
-    /// here on it is gone, whatever becomes of the caller.
+    /// Takes the permission of `token`. The caller must journal it before responding. It is gone even if the caller
+    /// fails.
     pub(crate) fn take(&self, token: FencingToken) -> Option<Arc<Carried>> {
         let mut taken = None;
         self.0.send_if_modified(|state| {

@@ -38,7 +38,7 @@ const WRITES_MAX: u32 = 5;
 /// The longest that the baseline publication delays a change.
 const BASELINE: Duration = Duration::from_secs(1);
 
-/// Where an entry is to be.
+/// The wanted state of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Wanted {
     /// On the list.
@@ -47,12 +47,12 @@ pub(super) enum Wanted {
     Free,
 }
 
-/// Why a write has no good answer.
+/// The reason why a write failed.
 #[derive(Debug)]
 pub(super) enum WriteFailed {
     /// The server said no.
     Refused(String),
-    /// Nobody can tell whether it was written.
+    /// The write may or may not have taken effect.
     Unknown(String),
 }
 
@@ -89,7 +89,7 @@ pub(super) trait BanList: Send + Sync + fmt::Debug {
         before: &Lists,
     ) -> Result<(), WriteFailed>;
 
-    /// Whether the peers of this list sign what they do, and events are found to judge them by.
+    /// Whether this list's peers sign their events, and a source of such events is configured.
     fn verifies(&self) -> bool {
         false
     }
@@ -104,12 +104,12 @@ pub(super) trait BanList: Send + Sync + fmt::Debug {
         (Held::Unknown, "no evidence can be verified here".into())
     }
 
-    /// Who is proven to have forged, by the entry and what proves it.
+    /// Returns the entries with proven forgeries, each with the digest of its proof.
     async fn forgers(&self) -> BTreeMap<String, Digest> {
         BTreeMap::new()
     }
 
-    /// What else a probe sees of the server.
+    /// Returns the other signals that a probe reads from the server.
     async fn signals(&self) -> BTreeMap<String, Measure> {
         BTreeMap::new()
     }
@@ -200,7 +200,7 @@ impl<L: BanList> BanAdapter<L> {
                 Ok(lists) if lists.holds(entry, wanted, &before) => {
                     return Execution::new(Answer::Applied, format!("written {write} times"));
                 }
-                // Somebody else's write replaced ours: again, from what the list is now.
+                // Another client's write replaced ours, so retry from the current list.
                 Ok(lists) => now = lists,
                 Err(why) => return Execution::new(Answer::Unknown, why),
             }
@@ -208,7 +208,7 @@ impl<L: BanList> BanAdapter<L> {
         Execution::new(Answer::Failed, format!("undone by another writer {WRITES_MAX} times"))
     }
 
-    /// The list once a write shows in it, or another's does, or the patience is over.
+    /// Returns the list once it shows our write or another client's, or after the timeout.
     async fn shows(
         &self,
         entry: &str,
@@ -226,7 +226,7 @@ impl<L: BanList> BanAdapter<L> {
         }
     }
 
-    /// Waits as long as the server may take, then judges by the list and by what it lets through.
+    /// Waits for the server to apply the change, then verifies the list and its effect on publications.
     async fn judge(&self, prepared: &Prepared, entry: &str, deadline: Duration) -> Verdict {
         let wanted = wanted(prepared.action.kind);
         let before = Lists::of(&prepared.witness);
@@ -287,7 +287,7 @@ impl<L: BanList> Adapter for BanAdapter<L> {
     fn describe(&self) -> Description {
         let (system, gaps) = self.list.about();
         let kinds = vec![Kind::BanPeer, Kind::UnbanPeer];
-        // That the list can be read is no reason to ban anybody.
+        // A readable list is no reason for a ban.
         let judges = if self.list.verifies() { vec![Kind::BanPeer] } else { Vec::new() };
         Description { system, kinds, judges, gaps }
     }
@@ -404,8 +404,7 @@ impl<L: BanList> Adapter for BanAdapter<L> {
         let Some(before) = Lists::of(&prepared.witness) else {
             return Execution::new(Answer::RefusedPrecondition, "the witness cannot be read");
         };
-        // What was listed before is somebody else's: it neither goes nor, once they took it off,
-        // comes back.
+        // An entry that was listed before belongs to another client: neither remove it nor restore it.
         if before.banned.contains(&entry) {
             let why = "it was listed before this ban, which put nothing on the list";
             return Execution::new(Answer::AlreadyApplied, why);

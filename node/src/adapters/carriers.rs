@@ -27,7 +27,7 @@ pub struct Adapters {
     evidence: Option<Arc<EvidenceCheck>>,
 }
 
-/// Who carries a kind out, and where that is configured.
+/// An adapter for a kind, and the place where it is configured.
 #[derive(Debug, Clone)]
 struct Listed {
     /// The name of its table; none for what every agent has built in, its process and its gate.
@@ -112,7 +112,7 @@ impl Adapters {
         self
     }
 
-    /// Puts `restart` under the judgement of the cluster's own adapter, if that has a judge.
+    /// Has the cluster's own adapter verify each `restart`, if it can.
     #[must_use]
     pub(crate) fn judging_restarts(mut self) -> Self {
         let judge = self.by_kind.values().find_map(|listed| listed.adapter.restart_judge());

@@ -29,7 +29,7 @@ pub(super) struct Program {
     pub(super) directory: Option<PathBuf>,
 }
 
-/// Why a call has no answer.
+/// The reason why a call has no response.
 #[derive(Debug, Error)]
 pub(super) enum CallFailed {
     #[error("the command is empty")]
@@ -66,7 +66,7 @@ impl CallFailed {
 }
 
 impl Program {
-    /// Its name, for people.
+    /// Returns its name for messages.
     pub(super) fn name(&self) -> &str {
         self.command.first().map_or("", String::as_str)
     }
@@ -138,10 +138,10 @@ async fn converse(mut child: Child, input: Vec<u8>) -> Result<Vec<u8>, CallFaile
     if status.success() { Ok(answer) } else { Err(CallFailed::Exit { status }) }
 }
 
-/// The process group of one call; dropping it kills what is left of it.
+/// The process group of one call. Dropping it kills the remaining processes.
 ///
-/// The leader's id cannot be used again before `wait` has reaped it, and a group exists as long as
-/// one of its processes does, so the signal reaches this group or nobody.
+/// The leader's id is not reused before `wait` has reaped it, and a group exists while any of its processes does, so
+/// the signal cannot reach another group.
 struct Group(Option<Pid>);
 
 impl Group {

@@ -17,15 +17,15 @@ use super::forensic::{self, ForensicError};
 /// A data directory, and where its copies are kept.
 #[derive(Debug, Clone)]
 pub(super) struct Copies {
-    /// What the member runs on.
+    /// The member's data directory.
     pub(super) data_dir: PathBuf,
     /// Outside of it.
     pub(super) forensic_dir: PathBuf,
-    /// Held by whoever works on either: one that was given up still clears away what it half made.
+    /// Held during work on either directory. A cancelled copy still removes its partial files.
     busy: Arc<Mutex<()>>,
 }
 
-/// Whether somebody still waits for a copy.
+/// Whether a caller still waits for a copy.
 #[derive(Debug, Clone)]
 pub(super) struct Awaited(Arc<watch::Sender<bool>>);
 
@@ -36,7 +36,7 @@ impl Default for Awaited {
 }
 
 impl Awaited {
-    /// Does the step, unless nobody waits any more; until it is done nobody stops waiting.
+    /// Runs the step unless the caller has stopped waiting. The caller cannot stop waiting during the step.
     pub(super) fn step<T>(
         &self,
         step: impl FnOnce() -> Result<T, ForensicError>,
@@ -120,7 +120,7 @@ impl Copies {
         .await
     }
 
-    /// Whether what lies there is byte for byte the copy of this proposal.
+    /// Returns whether the data directory is identical to this proposal's copy.
     pub(super) async fn is_back(&self, proposal: &ProposalId) -> Result<bool, ForensicError> {
         let (here, name) = (self.clone(), name_of(proposal));
         self.on_a_thread(Duration::MAX, move |_| {

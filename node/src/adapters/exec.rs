@@ -199,7 +199,7 @@ impl ExecAdapter {
                 fact: condition.fact,
             })
             .collect();
-        // A promise is no measurement: who measured nothing has no precondition, and nobody acts on that.
+        // A program that measured nothing gets no precondition, so the action is not executed.
         if !preconditions.is_empty() {
             preconditions.push(changes);
         }
@@ -293,7 +293,7 @@ impl Adapter for ExecAdapter {
         let system = self.caller.name();
         let mut gaps = vec!["effects that the program does not measure are not verified".into()];
         gaps.extend(self.caller.gap());
-        // A program's word about a peer is an accusation, not evidence.
+        // A program's statement about a peer is an accusation, not evidence.
         let judges = self.kinds.iter().copied().filter(|kind| *kind != Kind::BanPeer).collect();
         Description { system, kinds: self.kinds.clone(), judges, gaps }
     }

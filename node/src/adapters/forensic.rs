@@ -21,7 +21,7 @@ use thiserror::Error;
 
 use super::copies::Awaited;
 
-/// What is left free on the file system beside a copy.
+/// The space that must stay free on the file system after a copy.
 pub(super) const SPARE_BYTES: u64 = 16 * 1024 * 1024;
 /// The prefix of a directory inside a data directory in which its next contents are built.
 pub(super) const STAGING: &str = ".quorate-restoring-";
@@ -29,7 +29,7 @@ pub(super) const STAGING: &str = ".quorate-restoring-";
 pub(super) const REFUTED: &str = ".quorate-refuted-";
 const LOST_AND_FOUND: &str = "lost+found";
 
-/// Why there is no copy, or no way back. What was to be copied is as it was.
+/// The reason why a copy or its restoration failed. The source is unchanged.
 #[derive(Debug, Error)]
 pub(super) enum ForensicError {
     /// The disk says no.
@@ -45,22 +45,22 @@ pub(super) enum ForensicError {
         "a copy of {directory} needs {need} bytes and {SPARE_BYTES} to spare, {into} has {free} free"
     )]
     NoSpace {
-        /// What is to be copied.
+        /// The source directory.
         directory: PathBuf,
-        /// Where to.
+        /// The destination.
         into: PathBuf,
         /// Its length.
         need: u64,
-        /// What is free there.
+        /// The free bytes at the destination.
         free: u64,
     },
     /// A link or a device: a copy would not hold what it stands for.
     #[error("{path} is neither a file nor a directory, so a copy would be incomplete")]
     NotPlain {
-        /// What it is.
+        /// The path.
         path: PathBuf,
     },
-    /// What was read back is not what was written.
+    /// The data that was read back differs from the source.
     #[error("{path} holds {found}, its manifest says {wanted}")]
     Differs {
         /// Where.
@@ -79,7 +79,7 @@ pub(super) enum ForensicError {
         /// How long it could take.
         within: Duration,
     },
-    /// Nobody waits for it any more.
+    /// The caller has stopped waiting.
     #[error("given up")]
     GivenUp,
     /// Its thread ended.
@@ -92,8 +92,8 @@ fn disk(path: &Path) -> impl FnOnce(io::Error) -> ForensicError {
     move |source| ForensicError::Disk { path, source }
 }
 
-/// Copies `directory` to `<into>/<name>` and answers the digest of the copy. One that is there
-/// already is kept: it was made before the action, and what lies on disk now may be its effect.
+/// Copies `directory` to `<into>/<name>` and returns the copy's digest. An existing copy is kept, because it predates
+/// the action, which may have changed the directory since.
 ///
 /// # Errors
 /// [`ForensicError`]; nothing is left but, after a crash, a directory `<name>.partial`.
@@ -115,7 +115,7 @@ pub(super) fn keep(
     }
     let copied = copy_into(&partial, directory, &kept, awaited);
     if copied.is_err() {
-        // What is half made would take the room of the next one.
+        // A partial copy would take the space of the next one.
         let _left = fs::remove_dir_all(&partial);
     }
     let digest = copied?;
@@ -132,7 +132,7 @@ fn copy_into(
 ) -> Result<Digest, ForensicError> {
     copy_tree(directory, &partial.join("data"), awaited)?;
     let manifest = manifest(&partial.join("data"))?;
-    // What was written is compared with what is still there: a disk that lies is found here.
+    // Compare the copy with the source, to detect a disk that corrupts writes.
     let (found, wanted) = (Digest::of(manifest.as_bytes()), tree_digest(directory)?);
     if found != wanted {
         return Err(ForensicError::Differs { path: partial.to_owned(), found, wanted });
@@ -143,8 +143,8 @@ fn copy_into(
     Ok(found)
 }
 
-/// Puts the copy `<into>/<name>` back in the place of `directory`, which is moved aside, not deleted.
-/// What a crash left half done is done by the next try.
+/// Replaces `directory` with the copy `<into>/<name>`. The directory is moved aside, not deleted. A retry completes the
+/// work after a crash.
 ///
 /// # Errors
 /// [`ForensicError`]; `directory` is as it was, or lies beside with the ending `.refuted-<name>`.
@@ -177,8 +177,8 @@ pub(super) fn put_back(
         if directory.exists() && !refuted.exists() {
             fs::rename(directory, &refuted).map_err(disk(directory))?;
         }
-        // A crash here leaves no directory: the probe says that the copy is not back, and whoever
-        // calls this again gets it.
+        // A crash here leaves no directory. The probe then reports that the copy is not restored, and a retry restores
+        // it.
         fs::rename(&restoring, directory).map_err(disk(directory))
     })?;
     sync(directory.parent().unwrap_or(Path::new(".")))?;

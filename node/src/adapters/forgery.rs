@@ -28,7 +28,7 @@ const EVENT_BYTES_MAX: u64 = 1 << 20;
 /// Most events of the directory that are looked through for forgers.
 const EVENTS_MAX: u32 = 256;
 
-/// Where the events are that proposals name: the table `[adapter.NAME.evidence]`.
+/// The sources of the events that proposals name: the table `[adapter.NAME.evidence]`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct EvidenceConfig {
@@ -40,7 +40,7 @@ pub(super) struct EvidenceConfig {
     auth: Option<config::Value>,
 }
 
-/// Where events are looked for.
+/// The sources of events.
 #[derive(Debug, Clone)]
 pub(super) struct Evidence {
     directory: Option<PathBuf>,
@@ -127,8 +127,8 @@ async fn read(file: &Path) -> Result<Option<Value>, String> {
     serde_json::from_slice(&bytes).map_err(|error| format!("{}: {error}", file.display()))
 }
 
-/// That `pubkey` itself signed the event `id` with a delegation that is forged, or why that is not
-/// proven. The order matters: until the signature holds, nothing in it is the key's word.
+/// Proves that `pubkey` signed the event `id` with a forged delegation, or returns why it cannot. The signature is
+/// checked first, because until then nothing in the event is attributable to the key.
 fn forged_by(event: &Value, id: &str, pubkey: &str) -> Result<String, String> {
     if event["pubkey"] != pubkey {
         return Err("it is another key's".into());
@@ -154,8 +154,7 @@ fn forged_by(event: &Value, id: &str, pubkey: &str) -> Result<String, String> {
     Ok(format!("signed by {pubkey}, with a delegation that {delegator} never signed"))
 }
 
-/// In whose name a delegation tag speaks without that key's signature. What cannot be read as a
-/// delegation is not one.
+/// Returns the key that a delegation tag names without its signature. An unparsable tag is not a delegation.
 fn forged_delegation(tag: &Value, pubkey: &str) -> Option<String> {
     let word = |at: usize| tag.get(at).and_then(Value::as_str);
     let (name, delegator, conditions, token) = (word(0)?, word(1)?, word(2)?, word(3)?);

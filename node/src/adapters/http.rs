@@ -21,7 +21,7 @@ use crate::transport::HttpAddress;
 struct ServerConfig {
     /// `http(s)://host:port/path`.
     url: String,
-    /// The kinds it carries out, for example `quiesce`.
+    /// The kinds that it executes, for example `quiesce`.
     kinds: Vec<String>,
     /// Those of them for which it is asked what trouble there is.
     #[serde(default)]

@@ -42,7 +42,7 @@ struct Nip86Config {
     lift_by_allowing: bool,
     /// The control publication.
     control: Option<ControlConfig>,
-    /// Where the events are that proposals name as evidence.
+    /// The sources of the events that proposals name as evidence.
     evidence: Option<EvidenceConfig>,
 }
 

@@ -105,7 +105,7 @@ impl NostrKey {
     }
 }
 
-/// How a control publication is made: the table `[adapter.NAME.control]`.
+/// The settings for control publications: the table `[adapter.NAME.control]`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct ControlConfig {
@@ -113,7 +113,7 @@ pub(super) struct ControlConfig {
     relay: String,
     tls: Option<config::Value>,
     auth: Option<config::Value>,
-    /// File with the secret key of a publisher that nobody bans: 64 hexadecimal digits, mode 0600.
+    /// The file with the secret key of a publisher that is never banned: 64 hexadecimal digits, mode 0600.
     key_file: PathBuf,
     /// On how many fresh connections it is made; each worker of a relay reads its list by itself.
     #[serde(default = "three")]
@@ -124,7 +124,7 @@ fn three() -> u8 {
     3
 }
 
-/// Publishes as a publisher that nobody bans.
+/// A publisher that is never banned.
 #[derive(Debug, Clone)]
 pub(super) struct Control {
     relay: HttpAddress,
@@ -139,7 +139,7 @@ pub(super) struct Control {
 
 type Socket = WebSocketStream<Stream>;
 
-/// What a relay said to an event.
+/// A relay's response to an event.
 enum Said {
     Stored,
     Refused(String),
@@ -234,7 +234,7 @@ fn is_transient(why: &str) -> bool {
     ["rate-limited:", "pow:", "error:"].iter().any(|prefix| why.starts_with(prefix))
 }
 
-/// The event `id` as a relay has it stored, if it has. What it sends is material, not yet believed.
+/// Fetches the event `id` from a relay, without verifying it.
 pub(super) async fn fetch(relay: &HttpAddress, id: &str) -> Result<Option<Value>, String> {
     let mut socket = connect(relay).await?;
     send(&mut socket, &json!(["REQ", "quorate", { "ids": [id] }])).await?;

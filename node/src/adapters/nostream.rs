@@ -44,7 +44,7 @@ struct NostreamConfig {
     patience_ms: u64,
     /// The control publication.
     control: Option<ControlConfig>,
-    /// Where the events are that proposals name as evidence.
+    /// The sources of the events that proposals name as evidence.
     evidence: Option<EvidenceConfig>,
 }
 

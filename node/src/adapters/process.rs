@@ -393,7 +393,7 @@ mod tests {
         assert_eq!(prepared.unmet(), None, "nobody answers");
         let done = adapter.execute(&prepared, &order()).await;
         assert_eq!(done.answer, Answer::Applied, "{done:?}");
-        // A STAND-IN of its health page: one answer, and from then on none.
+        // A fake health page that responds only once.
         let listener = TcpListener::bind(address).await.unwrap();
         let page = tokio::spawn(async move {
             use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

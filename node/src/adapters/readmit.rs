@@ -205,7 +205,7 @@ impl Adapter for ReadmitAdapter {
         Description {
             system: "gate".into(),
             kinds: vec![Kind::Readmit],
-            // Nobody else can look at that host's directory.
+            // No other agent can inspect that host's directory.
             judges: Vec::new(),
             gaps: Vec::new(),
         }

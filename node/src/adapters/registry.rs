@@ -23,7 +23,7 @@ use crate::host::{GateConfig, ProcessConfig};
 use crate::probe::ProbeConfig;
 use crate::transport::{Access, AccessInvalid, HttpAddress, redact};
 
-/// How an adapter is made from its table.
+/// A function that builds an adapter from its table.
 type Build = fn(&Site<'_>, Table) -> Result<Arc<dyn Adapter>, AdapterConfigError>;
 
 /// Every adapter by the name of its table, in the order of the names.
@@ -77,13 +77,13 @@ pub struct Site<'a> {
     pub member: &'a MemberId,
     /// The configuration file: relative paths start beside it.
     pub file: &'a Path,
-    /// How members are probed.
+    /// The probe settings.
     pub probe: &'a ProbeConfig,
     /// The member's process, where this agent runs it.
     pub process: Option<&'a ProcessConfig>,
     /// How long verifying may take, the stability window included.
     pub verify: Duration,
-    /// Where the member starts, as its gate sees it.
+    /// The settings of the member's gate.
     pub gate: &'a GateConfig,
     /// The permission to start the member alone, for an adapter that executes declarations.
     pub permits: &'a Permits,

@@ -1,7 +1,7 @@
-//! Restarts as judged by the cluster's own adapter.
+//! Restarts that the cluster's own adapter verifies.
 //!
-//! A supervisor or systemd knows only that a new process answers. Whether the member came back with
-//! its data is for the adapter of the guarded system to say.
+//! A supervisor or systemd knows only that a new process responds. Only the adapter of the guarded system can tell
+//! whether the member came back with its data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,16 +16,16 @@ use crate::action::{
     Plan, Precondition, PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
 };
 
-/// An adapter that restarts the member, combined with the judge of its cluster.
+/// An adapter that restarts the member, combined with its cluster's verifier.
 #[derive(Debug)]
 pub(super) struct JudgedRestart {
     pub(super) restarter: Arc<dyn Adapter>,
     pub(super) judge: Arc<dyn RestartJudge>,
 }
 
-/// The least time that the judge gets, even if the stability window has used up the deadline.
+/// The minimum time for verification, even if the stability window has used up the deadline.
 const JUDGING_MIN: Duration = Duration::from_secs(2);
-/// The time allowed for checking the judge's preconditions again, right before the restart.
+/// The time allowed for checking the verifier's preconditions again, right before the restart.
 const RECHECK: Duration = Duration::from_secs(2);
 
 #[async_trait]

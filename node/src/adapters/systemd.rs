@@ -32,13 +32,13 @@ const POLL: Duration = Duration::from_millis(100);
 /// How long one look at the unit may take.
 const LOOK: Duration = Duration::from_secs(3);
 
-/// What a member needs besides itself: a table `[adapter.systemd.dependency.NAME]`.
+/// A service that the member depends on: a table `[adapter.systemd.dependency.NAME]`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct DependencyConfig {
     /// Its unit.
     unit: String,
-    /// How it shows that it works.
+    /// Its probe.
     probe: Option<String>,
 }
 
@@ -51,7 +51,7 @@ struct SystemdConfig {
     address: String,
     /// The member's own unit.
     unit: Option<String>,
-    /// What the member needs, by name.
+    /// The member's dependencies, by name.
     #[serde(default)]
     dependency: BTreeMap<String, DependencyConfig>,
     /// Milliseconds within which a restarted unit must be active and answer.
@@ -166,7 +166,7 @@ impl SystemdAdapter {
         Ok(State { answers, ..state })
     }
 
-    /// What the manager says, without asking the unit itself.
+    /// Reads the unit's state from the manager, without probing the unit.
     async fn state(&self, unit: &Unit) -> Result<State, BusFailed> {
         within(LOOK, State::of(&self.address, &unit.name)).await
     }

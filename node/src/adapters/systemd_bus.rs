@@ -14,7 +14,7 @@ const MANAGER_PATH: &str = "/org/freedesktop/systemd1";
 const UNIT: &str = "org.freedesktop.systemd1.Unit";
 pub(super) const SERVICE: &str = "org.freedesktop.systemd1.Service";
 
-/// What the manager and the probe say of a unit.
+/// A unit's state, by the manager and the probe.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct State {
     pub(super) active: String,
@@ -28,7 +28,7 @@ pub(super) struct State {
 }
 
 impl State {
-    /// What the manager says of a unit, which it has to have loaded.
+    /// Reads the state of a loaded unit from the manager.
     pub(super) async fn of(address: &str, unit: &str) -> Result<Self, BusFailed> {
         let bus = connect(address).await?;
         let path: OwnedObjectPath = call(&bus, "LoadUnit", &unit).await?;
@@ -87,12 +87,12 @@ impl State {
     }
 }
 
-/// Why the manager has not answered.
+/// The reason why a call to the manager failed.
 #[derive(Debug)]
 pub(super) enum BusFailed {
     /// It answered with an error.
     Said(String),
-    /// Nobody answered.
+    /// There was no response.
     Silent(String),
 }
 
@@ -137,7 +137,7 @@ where
     T::try_from(value).map_err(|why| BusFailed::Silent(format!("{name}: {why}")))
 }
 
-/// A connection of its own for each look: nothing of an earlier one is believed.
+/// Opens a new connection for each poll, so that no cached state is used.
 pub(super) async fn connect(address: &str) -> Result<Connection, BusFailed> {
     Ok(zbus::connection::Builder::address(address).build().await?)
 }

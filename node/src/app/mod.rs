@@ -400,7 +400,7 @@ impl Running {
     }
 }
 
-/// How long a part has to end by itself after it was told to.
+/// The time that a task has to end after it was asked to stop.
 const GRACE: Duration = Duration::from_secs(8);
 
 async fn after(stop: CancellationToken) {

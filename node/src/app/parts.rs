@@ -73,7 +73,7 @@ pub(super) fn guard(config: &Config, signer: &NoteSigner) -> Guard {
     Guard::beside(&config.vote_key).in_directory(&config.data_dir, signer.vkey())
 }
 
-/// What tells this process from every other that ever had this journal, or a copy of it.
+/// Draws the nonce that distinguishes this process from all others that used this journal or a copy of it.
 pub(super) fn fresh_nonce() -> Result<Nonce, AgentError> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes).map_err(AgentError::Random)?;
@@ -123,7 +123,7 @@ pub(super) fn shelf(
     Ok(Registry::new(playbooks))
 }
 
-/// What keeps the member stopped.
+/// Builds the task that keeps the member stopped.
 pub(super) fn stopper(
     config: &Config,
     adapters: &Adapters,
@@ -148,13 +148,13 @@ pub(super) fn stopper(
     }
 }
 
-/// Whether a person may have the member held: something here stops it, and it is probed, if only by its
-/// pid file. Who sees it neither run nor rest has nothing to sign once the stop is not so any more.
+/// Returns whether an operator may hold the member. The agent must be able to stop it and to probe it, if only by its
+/// pid file; otherwise it could not withdraw a stop that no longer holds.
 pub(super) fn can_hold(config: &Config, brake: &Brake) -> bool {
     brake.is_there() && (config.member_process.is_some() || config.probe.own.is_some())
 }
 
-/// By what the member is stopped: its process, or whoever restarts it.
+/// Returns the means of stopping the member: its process, or the adapter that restarts it.
 fn means(config: &Config, adapters: &Adapters) -> Means {
     match (config.process_adapter(), adapters.of(Kind::Restart)) {
         (Some(process), _) => Means::Process(process.supervisor().clone()),
@@ -163,7 +163,7 @@ fn means(config: &Config, adapters: &Adapters) -> Means {
     }
 }
 
-/// What each adapter of this agent cannot do or show, for whoever reads its log.
+/// Logs each adapter's limitations.
 pub(super) fn tell_gaps(adapters: &Adapters) {
     for (system, description) in adapters.described() {
         for gap in description.gaps {
@@ -223,7 +223,7 @@ mod tests {
         let line = 1 + unread.lines().position(|line| line.contains("rack")).unwrap();
         let wanted = format!("s15.toml: line {line}, step.1.needs = \"rack\": gate reads no such");
         assert!(refused.contains(&wanted), "{refused}");
-        // A file for another system is not this agent's to judge.
+        // This agent does not validate a file for another system.
         load("neo", &unread).unwrap();
     }
 }

@@ -27,7 +27,7 @@ use crate::playbook::Registry;
 use crate::probe::detect::Settings;
 use crate::voter::monitor::Monitor;
 
-/// Handles, cheap to clone: whoever holds one sees what the others do.
+/// Handles to the agent's shared state. Clones are cheap and see the same state.
 pub(super) struct Shared {
     pub(super) signer: Arc<NoteSigner>,
     pub(super) journal: JournalHandle,
@@ -98,7 +98,7 @@ impl Shared {
     }
 }
 
-/// The trust that the journal has kept: what was believed, an alarm, a doubt.
+/// Restores the verified state from the journal, with any alarm or doubted head.
 pub(super) fn kept_trust(
     journal: &Journal,
     charter: &Signed<Charter>,

@@ -27,7 +27,7 @@ const REST: Duration = Duration::from_secs(5);
 /// How many calls an adapter may need, one after the other, before it has its witness.
 const CALLS: u32 = 6;
 
-/// Why nothing is prepared. Nothing was touched.
+/// The reason why preparation failed. Nothing was changed.
 #[derive(Debug)]
 pub(super) enum Unprepared {
     /// It cannot be measured now.
@@ -112,8 +112,8 @@ impl Executor {
         self.settle(order, outcome).await
     }
 
-    /// While a declaration that names the own member as its survivor is carried out, and only then,
-    /// an adapter may offer its gate the permission to start alone (*one-survivor*).
+    /// Lets an adapter offer the gate the permission for a single-node start, only while this agent executes a
+    /// declaration that names its member as the survivor (*one-survivor*).
     fn arm(&self, order: &Order) -> Option<Armed> {
         let view = self.view.borrow();
         let charter = view.history()?.charter();
@@ -177,8 +177,8 @@ impl Executor {
         }
     }
 
-    /// Who starts alone does so within the decision's window: a copy may take what is left of it, and
-    /// the way back as long as that window was.
+    /// Returns the time allowed for a copy. A single-node start must fall within the decision's window, so a copy gets
+    /// the rest of the window, and a rollback its full length.
     fn time_to_copy(&self, order: &Order) -> Duration {
         let decision = order.decision();
         let left = match order.orders {
@@ -232,7 +232,7 @@ impl Executor {
         consumed.await.unwrap_or(false)
     }
 
-    /// The record, then the signed report that names it, durable before anybody can send it.
+    /// Writes the record, then the signed report that names it. Both are durable before they can be sent.
     pub(super) async fn settle(&self, order: &Order, outcome: Outcome) -> Result<Settled, Halt> {
         let decision = order.decision();
         let mut report = outcome.report(decision, &self.name, self.clock.now());
@@ -244,7 +244,7 @@ impl Executor {
             self.quorum.explain(decision.number, &outcome.told.notes.join("; "));
         }
         let phase = phase_after(&report, rollback);
-        // What leaves the outcome open is no leaf, and binds nothing.
+        // A report with an open outcome becomes no leaf and is not binding.
         if phase == Phase::Done
             && let Some(record) = self.keep(order, &outcome, &report).await
         {
@@ -303,7 +303,7 @@ impl Executor {
                 return;
             }
             if view.changed().await.is_err() {
-                // Nobody will tell any more, because the agent stops.
+                // The sender is gone, because the agent is stopping.
                 std::future::pending::<()>().await;
             }
         }

@@ -14,10 +14,10 @@ use crate::action::Prepared;
 use crate::journal::JournalError;
 use crate::log::quorum::{Asked, ClaimRefused, Claimed, Declined, Unanswered};
 
-/// What one coordinator says of a claim, or all of them together.
+/// The response to a claim, from one coordinator or from all together.
 type Said = Result<Claimed, ClaimRefused>;
 
-/// What became of a claim.
+/// The result of a claim.
 pub(super) enum Granted {
     Start,
     /// This process claimed the action first.
@@ -60,8 +60,8 @@ impl Executor {
         Ok(match claimed {
             Ok(Claimed::Fresh) => Granted::Start,
             Ok(Claimed::Held { .. }) if mutant::is("held-claim-starts") => Granted::Start,
-            // Another process came first: an earlier one of this journal, or one on a copy of it. What
-            // it did is not in this journal, whatever that says from before `started`.
+            // Another process claimed first: an earlier one with this journal, or one with a copy. This journal does
+            // not show what it did, whatever its entry before `started` says.
             Ok(Claimed::Held { by }) => Granted::Unknown(by),
             Err(ClaimRefused::RolledBack { message }) => {
                 let message = format!(
@@ -78,8 +78,8 @@ impl Executor {
         })
     }
 
-    /// What coordinators say of a claim, by the word of enough of them where some may lie. One alone could
-    /// call free what an earlier process of this agent holds, on a disk that does not know of it.
+    /// Confirms a claim's result with enough coordinators to tolerate Byzantine ones. A single one could report as free
+    /// a claim that an earlier process of this agent holds, unknown to this disk.
     async fn witnessed(&self, claim: &Signed<Claim>, first: Said) -> Said {
         let charter = self.view.borrow().history().map(|history| history.charter().clone());
         let Some(charter) = charter.filter(|charter| charter.faults > 0) else { return first };
@@ -94,7 +94,7 @@ impl Executor {
     }
 }
 
-/// What makes two answers the same; what else they say is each coordinator's own. `None` for no answer.
+/// Returns the part of a response on which coordinators must agree, or `None` for no response.
 fn word(said: &Said) -> Option<(&str, Option<Nonce>)> {
     match said {
         Ok(Claimed::Fresh) => Some(("fresh", None)),
@@ -105,12 +105,12 @@ fn word(said: &Said) -> Option<(&str, Option<Nonce>)> {
     }
 }
 
-/// What enough coordinators say, each of them asked once.
+/// Combines one response from each coordinator.
 ///
-/// Who came first, be it this process, another one or, by a refusal, nobody, takes k of them, as a certificate
-/// does. A lying leader can show each follower another log, and then honest ones name different processes;
-/// but any two sets of k share an honest one. That this journal is old, nothing but careful, takes one honest
-/// word, f + 1, and goes first.
+/// The first claimant (this process, another one, or none after a refusal) needs k matching responses, like a
+/// certificate. A Byzantine leader can show each follower a different log, so honest coordinators may name different
+/// processes, but any two sets of k share an honest one. A rolled-back journal only stops the action, so it needs f + 1
+/// responses and takes precedence.
 fn agreed(said: &[Said], faults: u32, threshold: u32) -> Said {
     let need = |answer: &Said| match answer {
         Err(ClaimRefused::RolledBack { .. }) => faults + 1,
@@ -174,7 +174,7 @@ mod tests {
         assert_eq!(of_four([fresh.clone(), fresh, held(1), held(1)]), None);
     }
 
-    /// By the witness from before the one of them nobody can tell what the other did.
+    /// One process's witness says nothing about what the other one did.
     #[test]
     fn no_lying_leader_passes_one_process_off_as_another() {
         assert_eq!(of_four([held(1), held(1), held(2), held(2)]), None);

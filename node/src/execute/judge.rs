@@ -129,11 +129,10 @@ impl Executor {
         prepared
     }
 
-    /// The seat of a `reseat` comes after its survivor: not before the log has the outcome of the
-    /// survivor's own agent, that its member was copied and is whole, and never without it.
+    /// Makes the seat of a `reseat` wait until the log has the outcome of the survivor's agent, which says that its
+    /// member was copied and is complete.
     ///
-    /// Its way back waits for nobody: a seat that does harm is not left running because the
-    /// survivor could not be taken back.
+    /// A rollback does not wait: a harmful seat must not keep running because the survivor's rollback failed.
     fn by_survivor(&self, history: &History, order: &Order) -> Option<May> {
         if order.orders == Orders::Rollback {
             return None;
@@ -185,11 +184,11 @@ impl Executor {
     }
 }
 
-/// What the log alone settles; `None` if the window and the plan have to be asked too.
+/// Decides from the log alone, or returns `None` if the window and the plan must be checked too.
 fn by_standing(standing: &DecisionStatus, expired: Expired, resumes: Resumes) -> Option<May> {
     let says = || format!("the log says {standing:?}");
     match (standing, resumes) {
-        // What has started is probed, which needs no permission to start.
+        // A started action is only probed, which needs no permission.
         (
             DecisionStatus::InForce | DecisionStatus::Stale | DecisionStatus::OtherEpoch,
             Resumes::Yes,
@@ -198,7 +197,7 @@ fn by_standing(standing: &DecisionStatus, expired: Expired, resumes: Resumes) ->
         (DecisionStatus::OtherEpoch, Resumes::No) => {
             Some(May::Never(Answer::RefusedPrecondition, says()))
         }
-        // What waits until its expiry is refused then, or the slot would never be free again.
+        // Refuse an action that waited until its expiry, or the slot would never be freed.
         (DecisionStatus::Paused { .. }, _) if expired == Expired::Yes => {
             Some(May::Never(Answer::RefusedPrecondition, says()))
         }

@@ -170,7 +170,7 @@ impl Executor {
             Ok(order) => order,
             Err(why) => return Ok(Settled::Disbelieved(why)),
         };
-        // 7, first half: for me? An order for somebody else leaves no trace.
+        // Step 7, first half: an order for another executor leaves no trace.
         if !self.is_mine(&order) {
             return Ok(Settled::NotTaken(format!("{} is not an executor", self.name)));
         }
@@ -184,7 +184,7 @@ impl Executor {
         if let Admission::Known(entry) = admission
             && entry.phase != Phase::Accepted
         {
-            // What was ordered then: the log may have gone on to another decision.
+            // Use the journalled order, because the log may have moved on to another decision.
             let order = Order { orders: entry.orders, ..order };
             return self.resume(&order, *entry).await;
         }
@@ -260,8 +260,8 @@ impl Executor {
         decision.cluster == self.cluster && decision.proposal.executor.contains(&self.name)
     }
 
-    /// What a continuation goes on from, if this journal went beyond `accepted` with that action.
-    /// What never did is not started by a continuation either (R8).
+    /// Returns the entry that a continuation resumes, if this journal went beyond `accepted` with that action.
+    /// Otherwise a continuation does not start the action either (R8).
     async fn begun(&self, order: &Order) -> Result<Option<Entry>, Halt> {
         let decision = order.decision();
         if decision.continues.is_none() {
@@ -308,7 +308,7 @@ impl Executor {
     /// back cannot report "nothing was done" of what it has forgotten.
     async fn refuse(&self, order: &Order, answer: Answer, why: &str) -> Result<Settled, Halt> {
         match self.claim(order, None).await? {
-            // Where no claim of this agent stands, it has never started it under any journal.
+            // An agent without a claim has never started the action, under any journal.
             Granted::Start => self.decline(order, answer, &Witness::default(), why).await,
             Granted::Declined(declined) if UNCLAIMED.contains(&declined.reason.as_str()) => {
                 self.decline(order, answer, &Witness::default(), why).await
@@ -331,7 +331,7 @@ impl Executor {
     }
 }
 
-/// What the log says a decision orders. One that does not hold its slot orders nothing any more.
+/// Returns what a decision orders according to the log. One that no longer holds its slot orders nothing.
 fn orders_of(history: &History, decision: &Decision) -> Orders {
     let slot = history.cluster(&decision.cluster).and_then(|cluster| cluster.slot());
     let own = slot.filter(|slot| slot.token == decision.token());

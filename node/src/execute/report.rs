@@ -108,8 +108,7 @@ impl Outcome {
         });
         let after = match (&told, report.effect, report.evidence.as_slice()) {
             (Some(told), _, _) => told.after.as_ref().map(|text| Digest::of(text.as_bytes())),
-            // The one line of a report without a record is the measurement; of two nobody can tell
-            // any more which it is.
+            // The only evidence line of a report without a record is the measurement. Two lines cannot be told apart.
             (None, Effect::None, _) => None,
             (None, _, [after]) => Some(*after),
             (None, _, _) => None,
@@ -203,7 +202,7 @@ impl Reporter {
         Self { name, journal, quorum, view }
     }
 
-    /// Whether anybody still waits for the outcome of this decision.
+    /// Returns whether the log still awaits the outcome of this decision.
     fn is_awaited(&self, entry: &Entry) -> bool {
         match self.view.borrow().held(&entry.into(), &self.name) {
             DecisionStatus::Ended | DecisionStatus::Answered | DecisionStatus::Continued(_) => {
@@ -239,7 +238,7 @@ impl Reporter {
             let Some(report) = &entry.report else { continue };
             match self.quorum.report(&report.note).await {
                 Ok(()) => {}
-                // The end of its decision is in the verified log: there is nobody left to tell.
+                // The verified log shows that the decision has ended, so the report is no longer needed.
                 Err(Asked::Declined(declined)) if !self.is_awaited(&entry) => {
                     tracing::info!(token = %entry.token, %declined, "a report came too late");
                 }

@@ -67,8 +67,8 @@ impl Executor {
         if said { Ok(Settled::Known(Phase::Unknown)) } else { self.settle(order, outcome).await }
     }
 
-    /// What is known of an execution that has not answered here, and of which nothing is left on this
-    /// machine. On a server it may go on, and have its effect after any measurement (*single-effect*).
+    /// Describes an execution that never responded and has no process left on this host. On a server it may continue,
+    /// and take effect after any measurement (*single-effect*).
     fn found(&self, prepared: &Prepared, verdict: &Verdict) -> Execution {
         let kind = prepared.action.kind;
         let goes_on = self.adapters.of(kind).is_ok_and(|adapter| adapter.goes_on(kind));
@@ -121,8 +121,8 @@ impl Executor {
         self.lost_track(order, &Witness::default()).await
     }
 
-    /// An own claim without an entry, or an entry without a witness: nobody here can tell whether
-    /// the effect happened. It is reported as unknown and stays so until operators give it up.
+    /// Handles a claim without an entry, or an entry without a witness. The agent cannot tell whether the effect
+    /// happened, so it reports unknown until operators abandon the decision.
     pub(super) async fn lost_track(
         &self,
         order: &Order,
@@ -204,7 +204,7 @@ impl Executor {
         }
     }
 
-    /// After harm: the planned way back, against the witness of the action that did harm.
+    /// Executes the planned rollback after harm, against the witness of the harmful action.
     async fn roll_back(
         &self,
         order: &Order,
@@ -221,7 +221,7 @@ impl Executor {
     }
 }
 
-/// How a continuation goes on from what has begun here.
+/// The way in which a continuation resumes the local entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Goes {
     /// The same has started and its outcome is unknown.
@@ -244,7 +244,7 @@ impl Goes {
             (Orders::Rollback, Orders::Action, Phase::Done) => Self::Back,
             (_, _, Phase::Accepted | Phase::Abandoned)
             | (Orders::Rollback, Orders::Action, Phase::Started | Phase::Unknown)
-            // What is rolled back is never ordered again.
+            // An action that was rolled back is never ordered again.
             | (Orders::Action, Orders::Rollback, Phase::Started | Phase::Unknown | Phase::Done) => {
                 Self::Nowhere
             }

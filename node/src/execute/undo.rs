@@ -80,7 +80,7 @@ fn replaced_by<'a>(view: &'a View, undo: &ArmedUndo) -> Option<&'a BanDecision> 
     newest.filter(|newest| is_cluster_wide(view, undo) && newest.token > undo.token)
 }
 
-/// What other agents do: nothing is known of it without a fresh head.
+/// Decides from the log. Without a fresh head, other agents' actions are unknown.
 fn by_log(view: &View, undo: &ArmedUndo, now: LogTime) -> Due {
     let Some(history) = view.history() else { return Due::Wait };
     if view.alarm().is_some() || !view.is_fresh(now) {
@@ -129,7 +129,7 @@ fn by_journal(journal: &Journal, view: &View, undo: &ArmedUndo, now: LogTime) ->
 
 /// How long an undo that did not come about rests before it is tried again; doubled each time.
 const REST_MIN: Span = Span::from_secs(1);
-/// The longest it rests. What a ban costs its target by then is a matter of seconds.
+/// The longest delay between two attempts of an undo. The delay doubles up to this.
 const REST_MAX: Span = Span::from_secs(300);
 
 /// How long it rests when the coordinators did not confirm that it is due.

@@ -35,7 +35,7 @@ const RESEND_MAX: Duration = Duration::from_secs(10);
 
 /// How long until an outcome that stays open is probed again, or a refusal asked again.
 const PROBE_AGAIN: Duration = Duration::from_secs(5);
-/// How long an effect may still take once the agent was told to stop.
+/// The time that an action may still take after the agent was asked to stop.
 const REST: Duration = Duration::from_secs(5);
 
 /// When the same order is looked at again, and what was said about it already.
@@ -146,7 +146,7 @@ impl Worker {
 
     async fn carry_out(&self, slot: &Slot, held: bool, pace: &mut Pace) -> Result<(), WorkHalt> {
         let (cluster, token) = (self.executor.cluster.clone(), slot.token);
-        // What the journal has settled needs no certificate: the reporter sends what is pending.
+        // A decision that the journal has settled needs no certificate; the reporter sends any pending report.
         let phase = self
             .executor
             .journal
@@ -155,7 +155,7 @@ impl Worker {
         if phase.is_some_and(Phase::is_final) {
             return Ok(());
         }
-        // What had begun is only probed. Nothing begins that could start the member.
+        // A started action is only probed. Start nothing that could start the member.
         if held && !phase.is_some_and(Phase::is_under_way) {
             pace.say(
                 &*self.executor.quorum,
@@ -259,8 +259,8 @@ pub async fn report(
             round = reporter.send_pending() => round?,
         };
         let again = match round {
-            // Nothing is pending before the next wake; a report made while nobody listened is seen
-            // at the next start, and here after a while.
+            // Nothing is pending before the next wake-up. A report without a wake-up is found after this delay, or at
+            // the next start.
             Round::AllDelivered => {
                 pause = RESEND_MIN;
                 RESEND_MAX

@@ -158,7 +158,7 @@ fn within_time<T: Send + 'static>(
 ) -> io::Result<T> {
     let (tell, told) = mpsc::channel();
     let _detached = thread::Builder::new().name("gate".into()).spawn(move || {
-        // Nobody waits for it any more once its time is over.
+        // The receiver is gone after the timeout.
         let _late = tell.send(talk());
     })?;
     let silent = || io::Error::new(io::ErrorKind::TimedOut, "the agent does not answer");

@@ -204,8 +204,8 @@ impl Gate {
         })
     }
 
-    /// Judges by `gate.state`. Returns the log, a warning, and a refusal that only the head's age
-    /// causes and that statements or a permit can lift.
+    /// Decides by `gate.state`. Returns the log, a warning, and any refusal that only the head's age causes, which
+    /// statements or a permit can lift.
     fn judged(
         &self,
         place: &Place,
@@ -276,7 +276,7 @@ impl Gate {
         judge_start(&self.who, known, &self.charter.statement, place, now)
     }
 
-    /// What the agent left, verified.
+    /// Reads and verifies the state that the agent wrote.
     fn known(&self, now: LogTime) -> Result<Known, NotKnown> {
         let path = GateState::path(&self.data_dir);
         let state = GateState::read(&path, &self.who.cluster, &self.who.member)?;

@@ -128,7 +128,7 @@ impl HoldRequests<'_> {
         self.standing().await
     }
 
-    /// How far it has come.
+    /// Returns the hold's progress.
     pub(super) async fn standing(&self) -> Result<Answer, GatekeeperHalt> {
         let Some(holding) = self.holding else { return Ok(self.cannot()) };
         let Some(hold) = self.journal.with(|journal| journal.held().cloned()).await? else {

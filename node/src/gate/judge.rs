@@ -75,7 +75,7 @@ pub fn judge_start(
     Ok(None)
 }
 
-/// What cannot be known closes a gate, unless its charter says that it fails open.
+/// Closes the gate if the state is unknown, unless the charter says that it fails open.
 fn by_charter(charter: &Charter, who: &Who, why: Refusal) -> Result<Option<Warning>, Refusal> {
     match charter.cluster(&who.cluster).map(|line| line.gate) {
         Some(Gate::Open) => Ok(Some(why)),
@@ -167,7 +167,8 @@ pub fn judge_alone(
     let trusted = Trusted::by_history(history, &who.cluster);
     let found = verify_certificate(certificate, &trusted, now).map_err(of_certificate)?;
     let (decision, token) = (&found.decision, found.token);
-    // 7: it declares somebody dead here, names this member as the survivor, and this agent acts.
+    // Step 7: it is a declaration for this cluster, names this member as the survivor, and has this agent as an
+    // executor.
     let no_declaration = || AloneRefused::NoDeclaration { token, cluster: who.cluster.clone() };
     if decision.cluster != who.cluster {
         return Err(no_declaration());

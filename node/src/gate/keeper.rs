@@ -30,7 +30,7 @@ use crate::host::clock::Clock;
 use crate::journal::{JournalClosed, JournalError, JournalFault, JournalHandle};
 use crate::log::trust::View;
 
-/// How many gates may talk at once. One member has one, and people try things.
+/// The limit of concurrent gate connections. A member needs one; the rest allow for commands run by hand.
 const GATES_MAX: usize = 16;
 /// How long to wait after the system refused a connection.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -67,14 +67,14 @@ pub struct Gatekeeper {
     listener: UnixListener,
     view: watch::Receiver<View>,
     dead_since: Option<LogTime>,
-    /// In which boot enough coordinators were last heard, by this agent or the one before it.
+    /// The boot in which this agent or its predecessor last heard from enough coordinators.
     heard: Option<Boot>,
     written: Option<Written>,
     holding: Option<Holding>,
     hosts: Option<Wait>,
 }
 
-/// What `gate.state` says already.
+/// The current content of `gate.state`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 struct Written {
     size: TreeSize,
@@ -178,16 +178,16 @@ impl Gatekeeper {
                             }
                         }
         }
-        // Gates that ask from now on find nobody, and go by the state.
+        // From now on gates find no agent, and use the state file.
         let _gone = std::fs::remove_file(socket_path(&self.data_dir));
         Ok(())
     }
 
-    /// Writes what is believed now, unless it stands there already.
+    /// Writes the verified state, unless the file has it already.
     async fn keep_state(&mut self) -> Result<(), String> {
         let view = self.view.borrow_and_update().clone();
         let (Some(history), Some(head)) = (view.history(), view.head()) else {
-            // Nothing is believed, so there is nothing a gate could go by.
+            // Nothing is verified yet, so there is no state for a gate.
             return Ok(());
         };
         if view.is_heard() {
@@ -230,7 +230,7 @@ impl Gatekeeper {
     }
 }
 
-/// What one conversation has at hand.
+/// The context of one connection.
 struct Place {
     context: GatekeeperContext,
     view: watch::Receiver<View>,
@@ -280,7 +280,7 @@ async fn converse(
     }
 }
 
-/// Why a conversation ended early.
+/// The reason why a connection ended early.
 enum Hung {
     /// The gate went, or said nothing that can be understood.
     Up(io::Error),
@@ -302,7 +302,7 @@ async fn talk(stream: UnixStream, place: &Place, flush: &mpsc::Sender<Flush>) ->
     }
     let (read, mut write) = stream.into_split();
     let mut read = BufReader::new(read);
-    // What a gate may say: one question, and then to take what was offered.
+    // A gate may send one question, and then take the offered permission.
     for _ in 0..2 {
         let mut line = Vec::new();
         (&mut read).take(QUESTION_BYTES_MAX).read_until(b'\n', &mut line).await?;
@@ -329,7 +329,7 @@ async fn talk(stream: UnixStream, place: &Place, flush: &mpsc::Sender<Flush>) ->
     Ok(())
 }
 
-/// How the member may start, once all that is believed is in the state.
+/// Returns how the member may start, after writing all verified state to the file.
 async fn start(
     context: &GatekeeperContext,
     flush: &mpsc::Sender<Flush>,
@@ -373,7 +373,7 @@ async fn take(context: &GatekeeperContext, token: &str) -> Result<Answer, Gateke
     let Some(carried) = context.permits.take(token) else {
         return gone("it is not offered, has expired, or was taken by another gate".into());
     };
-    // A crash here has given it to nobody, and nobody is given it again.
+    // After a crash here the permission is lost, and is never given again.
     let (cluster, now) = (carried.cluster.clone(), context.clock.now());
     match context.journal.with(move |journal| journal.consume(&cluster, token, now)).await? {
         Ok(()) => {

@@ -33,7 +33,7 @@ pub(super) const ANSWER_BYTES_MAX: u64 = 8 << 20;
 /// How long a whole conversation may take, on either side.
 pub(super) const CONVERSATION: Duration = Duration::from_secs(5);
 
-/// What a gate asks.
+/// A gate's request.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "ask", rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) enum Question {
@@ -58,7 +58,7 @@ pub(super) enum Question {
     },
     /// End the hold.
     Release,
-    /// How far has the hold come?
+    /// Asks for the hold's progress.
     Standing,
     /// Gives me the permission that was offered.
     Take {
@@ -67,7 +67,7 @@ pub(super) enum Question {
     },
 }
 
-/// What an agent answers.
+/// An agent's response.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "answer", rename_all = "kebab-case", deny_unknown_fields)]
 pub(super) enum Answer {
@@ -83,9 +83,9 @@ pub(super) enum Answer {
         /// The text of the hold.
         hold: String,
     },
-    /// How far a hold has come.
+    /// The progress of a hold.
     Hold {
-        /// How far.
+        /// The stage that it has reached.
         progress: Progress,
         /// Its text.
         hold: Option<String>,
@@ -102,7 +102,7 @@ pub(super) enum Answer {
         /// Its report.
         report: Box<HostReport>,
     },
-    /// The permission is the gate's, and nobody gets it again.
+    /// The gate now has the permission, which is never given again.
     Taken,
     /// The permission is not to be had.
     Gone {
@@ -116,7 +116,7 @@ pub(super) enum Answer {
     },
 }
 
-/// Where the socket lies in an agent's data directory.
+/// Returns the socket's path in an agent's data directory.
 pub(super) fn socket_path(data_dir: &Path) -> PathBuf {
     data_dir.join("gate.sock")
 }

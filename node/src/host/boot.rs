@@ -5,7 +5,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 use quorate_proto::file;
 
-/// Where Linux draws an id for each boot.
+/// The file in which Linux keeps a random id for each boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 
 /// A boot id of this host.

@@ -17,7 +17,7 @@ use super::hold::Hold;
 /// More than a hold's text has.
 const BYTES_MAX: u64 = 16 << 10;
 
-/// What the file says.
+/// The file's content.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum HeldFile {
     /// Nothing holds the member.

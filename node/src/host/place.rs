@@ -31,7 +31,7 @@ const LOST_AND_FOUND: &str = "lost+found";
 const MARKER_BYTES_MAX: u64 = 4_096;
 /// The largest file of the system's own ids.
 const FILE_BYTES_MAX: u64 = 1 << 20;
-/// Where Linux says what this host is called.
+/// The file in which Linux keeps the host name.
 const HOST_NAME: &str = "/proc/sys/kernel/hostname";
 
 /// The table `[gate]` of an agent's configuration.
@@ -209,8 +209,8 @@ impl Place {
     }
 }
 
-/// What names a re-admission in a marker: its words and its decision. The words alone would be those of
-/// an earlier one to the same place.
+/// Returns the digest that identifies a readmission in a marker. It covers the decision, because an earlier readmission
+/// to the same place has the same parameters.
 #[must_use]
 pub(crate) fn digest_of(readmission: &Readmitted) -> Digest {
     let Readmitted { place: Readmission { member, host, directory }, token } = readmission;
@@ -381,7 +381,7 @@ mod tests {
         assert!(Place::look(&config("n1")).unwrap().identity().is_some());
         let mode = fs::metadata(base.path().join("n1")).unwrap().mode();
         assert_eq!(mode & 0o777, 0o700);
-        // Where not even its parent is there, a disk may not be mounted: nothing is made up.
+        // If even the parent is missing, a disk may be unmounted, so create nothing.
         Place::look(&config("disk/n1")).unwrap().mark(None).unwrap();
         assert!(!base.path().join("disk").exists());
     }

@@ -16,7 +16,7 @@ const CACHE_BYTES: usize = 1 << 20;
 /// The largest journal that is copied into memory to read its format after a crash.
 const COPY_BYTES_MAX: u64 = 256 << 20;
 
-/// What messages call a journal that is in no file.
+/// The name in messages of a journal that has no file.
 const SIMULATED: &str = "on a simulated disk";
 
 fn builder() -> Builder {
@@ -46,7 +46,7 @@ pub enum JournalFault {
     /// A journal already exists where one should be created.
     #[error("there is a journal at {path} already")]
     Exists {
-        /// Where it is.
+        /// The journal's path.
         path: PathBuf,
     },
     /// It is truncated or corrupt.
@@ -67,7 +67,7 @@ pub enum JournalFault {
         path: PathBuf,
         /// Its owner.
         found: String,
-        /// Who wanted to open it.
+        /// The agent that tried to open it.
         wanted: String,
     },
     /// It was written by another version of this program.

@@ -52,9 +52,9 @@ impl Journal {
         begun.max_by_key(|entry| entry.token)
     }
 
-    /// The witness from before the first claim that was or may have been sent for the same action, or
-    /// the same rollback, under this token or an earlier one, and who has asked since. What the newest
-    /// of them has lost is lost.
+    /// Returns the witness from before the first claim that may have been sent for the same action or rollback, under
+    /// this token or an earlier one, and the processes that have claimed since. If the newest such entry lacks them,
+    /// they are lost.
     pub(super) fn asked(&self, entry: &Entry) -> Option<(&Prepared, &BTreeSet<Nonce>)> {
         let asked = self.entries().filter_map(|asked| {
             let is_same = asked.cluster == entry.cluster

@@ -36,8 +36,8 @@ const PROPOSALS_MAX: i32 = 64;
 /// How long is asked for what is asked again in a moment anyway.
 const QUICK: Duration = Duration::from_secs(3);
 
-/// What a coordinator says that has not known itself to be current for longer is nobody's to act on:
-/// it may be cut off from the others, and not from us.
+/// The longest time since a coordinator last knew itself to be current, for its data to be acted on. It may be
+/// partitioned from its peers but not from this agent.
 const AGE_MAX: Duration = Duration::from_secs(5);
 
 /// The time that the other coordinators get to list their positions once a majority has.
@@ -119,7 +119,7 @@ impl fmt::Debug for Link {
     }
 }
 
-/// Time heals it, or nobody answered: ask again. Anything else is final.
+/// Classifies an error: temporary ones and missing responses are retried, and all others are final.
 fn asked(error: CallError) -> Asked {
     match error.problem().filter(|problem| problem.code().retry() == Retry::Never) {
         Some(problem) => Asked::Declined(Declined {
@@ -146,8 +146,8 @@ fn claimed(answer: Result<pb::ClaimResponse, CallError>) -> Result<Claimed, Clai
     }
 }
 
-/// Somebody makes room, for every record. A decision it does not know yet is of this record alone,
-/// and so an answer.
+/// A lack of space affects every record and is retried. An unknown decision affects only this record, so it counts as a
+/// response.
 fn untaken(error: CallError) -> Asked {
     match error.problem().map(Problem::code) {
         Some(ErrorCode::StoreQuota) => Asked::Unanswered(Unanswered { why: error.to_string() }),
@@ -311,7 +311,7 @@ impl Quorum for Link {
         Ok(answer.facts.iter().filter_map(peer_fact).collect())
     }
 
-    /// Asks every coordinator and needs a majority: one that has restarted, or lies, hides nothing.
+    /// Asks every coordinator and needs a majority, so that a restarted or Byzantine one hides nothing.
     async fn positions(&self, cluster: &ClusterId) -> Result<Vec<Signed<Position>>, Asked> {
         let request = pb::ListPositionsRequest {
             cluster: cluster.to_string(),

@@ -50,11 +50,11 @@ struct Said {
     reply: oneshot::Sender<Judged>,
 }
 
-/// How something that was said was judged.
+/// The result of verifying an update.
 struct Judged {
     /// The next index to read.
     size: Result<u64, TrustRefused>,
-    /// A head that somebody has to account for.
+    /// A head whose log a coordinator has yet to show.
     doubted: Option<Doubted>,
 }
 
@@ -125,7 +125,7 @@ impl TrustKeeper {
                     let now = self.clock.now();
                     self.trust.follow_clock(now, steps.next(&self.clock));
                     let overdue = self.trust.overdue(now);
-                    // Whoever made the doubt has been told; the alarm is logged and kept.
+                    // The source of the doubted head was notified already; the alarm is logged and stored.
                     let _told = self.show(overdue.map(|()| Advance::default())).await?;
                     continue;
                 }
@@ -156,7 +156,7 @@ impl TrustKeeper {
         }
     }
 
-    /// Shows the rest of the agent what was judged. The outer error stops the agent.
+    /// Publishes a verification result to the rest of the agent. The outer error stops the agent.
     async fn show(
         &mut self,
         judged: Result<Advance, TrustRefused>,
@@ -266,8 +266,7 @@ fn write(
     journal.pin(pinned)
 }
 
-/// Which agent an evidence leaf speaks against. A person's key has no member, and a key that the
-/// charter has replaced speaks of nobody any more.
+/// Maps evidence leaves to the members whose agents they accuse. Operators' keys and replaced keys have no member.
 fn against_members(charter: &Charter, advance: Advance) -> Against {
     let accused = |(leaf, key): (_, VerifierKey)| {
         let line = charter.agent(key.name()).filter(|line| line.key == key)?;
@@ -318,7 +317,7 @@ async fn read(source: u64, client: &Client, inbox: &TrustInbox) -> Ended {
         Some(Judged { size: Err(refused), .. }) => return Ended::Refused(refused),
         None => return Ended::Closed,
     };
-    // The newest head first: a long log is judged leaf by leaf towards it, not kept in memory.
+    // Get the newest head first, so that a long log is verified leaf by leaf instead of being held in memory.
     let newest = pb::GetCheckpointRequest { size: 0, consistency: pb::Consistency::Stale.into() };
     match client.get_checkpoint(newest).await {
         Ok(answer) => {

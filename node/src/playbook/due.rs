@@ -51,7 +51,7 @@ impl Playbook {
         let unverified = history.unverified(cluster, target, (&self.id, &self.digest));
         match known.next() {
             Some((_, id, incident)) => (Some(id), self.follows(incident, now)),
-            // So many recoveries of it are without evidence that people look first.
+            // Too many recoveries of this target lack evidence, so escalate to operators.
             None if unverified >= UNVERIFIED_MAX => (None, Due::People),
             None => (None, self.attempt(0, 1)),
         }

@@ -20,7 +20,7 @@ impl Playbook {
     ) -> Result<(), PlaybookRefused> {
         self.steps.iter().try_for_each(|step| {
             let carrier = carrier(step.kind);
-            // What an adapter finds it tells; of what agents only see, nobody could fill in more.
+            // An adapter's finding supplies parameters, while a probe's observation cannot.
             let by_itself = step.automatic && self.beginning() != Beginning::Found;
             missing(step, by_itself, carrier.as_ref())?;
             endless(step)?;

@@ -53,7 +53,7 @@ macro_rules! listed {
 }
 
 listed! {
-    /// Where a signal comes from.
+    /// The source of a signal.
     Source, "source of signals" {
         /// The agents' own probes.
         Agents => "agents",
@@ -61,7 +61,7 @@ listed! {
         Alert => "alert",
         /// A person says so.
         Operator => "operator",
-        /// Something anybody can verify: two signatures, a forged event.
+        /// Publicly verifiable evidence, such as two signatures or a forged event.
         Evidence => "evidence",
         /// A time of day or year.
         Schedule => "schedule",
@@ -79,7 +79,7 @@ listed! {
 }
 
 listed! {
-    /// What the ladder's targets are.
+    /// The kind of a playbook's targets.
     TargetKind, "kind of target" {
         /// `member:<name>`.
         Member => "member",
@@ -116,7 +116,7 @@ impl TargetKind {
 listed! {
     /// Which recorded end of the step before opens a step.
     Opens, "end that opens a step" {
-        /// It was carried out and changed nothing.
+        /// It was executed and changed nothing.
         Ineffective => "ineffective",
         /// It failed, did harm, or was refused by its own precondition.
         Failed => "failed",
@@ -158,15 +158,15 @@ listed! {
         PeersConnected => "peers-connected",
         /// The height is the other nodes'.
         HeightEquals => "height-equals",
-        /// What the witness counted is there, and not less.
+        /// The witness's data is still there.
         WitnessHolds => "witness-holds",
         /// State roots agree on every replica.
         RootsEqual => "roots-equal",
         /// Exactly one side accepts writes.
         OneWritable => "one-writable",
-        /// What was banned is refused, and not stored.
+        /// A publication from the banned key is refused, and not stored.
         BanRefused => "ban-refused",
-        /// What was not banned is accepted.
+        /// A publication from a key that is not banned is accepted.
         ControlAccepted => "control-accepted",
         /// Storage proofs succeed as often as promised.
         ProofsSucceed => "proofs-succeed",
@@ -208,7 +208,7 @@ pub enum Condition {
 }
 
 listed! {
-    /// How a signal's value is compared.
+    /// The comparison for a signal's value.
     Comparison, "condition" {
         /// At least.
         AtLeast => ">=",
@@ -288,7 +288,7 @@ pub struct Step {
     /// Parameters that depend on the incident, supplied by an operator.
     pub needs: Vec<ParamKey>,
     pub(super) kind_at: Place,
-    /// Where each parameter and need stands.
+    /// The position in the file of each parameter and need.
     pub(super) named: Vec<(ParamKey, Place)>,
 }
 

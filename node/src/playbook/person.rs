@@ -20,7 +20,7 @@ pub struct Newest {
     pub step: u32,
     /// Which attempt of it.
     pub attempt: u32,
-    /// How it ended; none while it runs.
+    /// Its result, or `None` while it runs.
     pub end: Option<Opens>,
 }
 

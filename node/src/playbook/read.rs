@@ -25,7 +25,7 @@ pub(super) const SHORTEST: Span = Span::from_secs(1);
 const LONGEST: Span = Span::from_secs(366 * 24 * 3_600);
 /// The most characters of a title.
 const TITLE_CHARS_MAX: usize = 256;
-/// What may be put into an evidence file's name.
+/// The placeholders allowed in an evidence file's name.
 const BLANKS: [&str; 5] = ["<cluster>", "<number>", "<kind>", "<date>", "<incident>"];
 
 impl Playbook {

@@ -54,7 +54,7 @@ pub enum Why {
     /// A word that is none of a fixed list.
     #[error("no such {what}; there are: {known}")]
     Unknown {
-        /// What was asked for.
+        /// The kind of word that was expected.
         what: &'static str,
         /// All there are.
         known: String,
@@ -83,7 +83,7 @@ pub enum Why {
     Cycle {
         /// The step.
         step: String,
-        /// What it says it follows.
+        /// The step that it claims to follow.
         after: String,
     },
     /// Two steps of one name, or two values that must differ.
@@ -106,9 +106,9 @@ pub enum Why {
     /// A step too short for its outcome to be observed.
     #[error("all attempts of a step that another follows take {have}, at least {min} are needed")]
     StepTooShort {
-        /// What the step takes at most.
+        /// The longest time that its attempts take.
         have: String,
-        /// What it needs.
+        /// The required minimum.
         min: String,
     },
     /// A parameter without which the step could never be prepared.
@@ -170,7 +170,7 @@ pub enum Why {
     /// The charter pins another file under this id, or none.
     #[error("the charter pins {pinned} under this id, this file is {here}")]
     NotPinned {
-        /// What the charter says: a digest, or `nothing`.
+        /// The digest that the charter pins, or `nothing`.
         pinned: String,
         /// The file's digest.
         here: Digest,

@@ -161,7 +161,7 @@ impl Registry {
 }
 
 impl Playbook {
-    /// Whether its first step needs nobody to open it.
+    /// Whether its first step opens without an operator.
     fn begins_by_itself(&self) -> bool {
         self.steps.first().is_some_and(|step| step.automatic)
     }

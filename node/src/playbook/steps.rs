@@ -60,7 +60,7 @@ impl Paper<'_> {
             let why = Why::NeverAutomatic { kind, class: kind.class() };
             return Err(self.refuse(&key("automatic"), step.kind.span(), why));
         }
-        // What an adapter finds it can say more of than that the member does not answer.
+        // An adapter's finding carries more detail than a member's silence.
         let is_found = !file.detect.signal.iter().any(|one| one.name.get_ref() == MEMBER_SIGNAL);
         if let Some(need) = step.needs.first().filter(|_| step.automatic && !(is_found && at == 0))
         {
@@ -95,7 +95,7 @@ impl Paper<'_> {
         })
     }
 
-    /// Where each parameter and each need of a step stands.
+    /// Returns the position in the file of each parameter and need of a step.
     fn named(
         &self,
         at: usize,
@@ -114,8 +114,8 @@ impl Paper<'_> {
         params.chain(needs).collect()
     }
 
-    /// What opens a step: the recorded end of a step above it. By default the failure, in any form,
-    /// of the one directly above.
+    /// Returns the condition that opens a step: the recorded end of an earlier step. The default is any failure of the
+    /// step directly above.
     fn opening(
         &self,
         at: usize,

@@ -8,7 +8,7 @@ use tokio::process::Command;
 
 use super::Reading;
 
-/// Runs it once. Whoever stops waiting kills it with all it has started.
+/// Runs the program once. Dropping the future kills it and its children.
 pub(super) async fn read(program: &Path) -> Reading {
     let mut command = Command::new(program);
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0);
@@ -23,7 +23,7 @@ pub(super) async fn read(program: &Path) -> Reading {
     }
 }
 
-/// The process group of a running program: killed when nobody waits for it any more.
+/// The process group of a running program. Dropping it kills the group.
 pub(super) struct Group(pub(super) Option<u32>);
 
 impl Drop for Group {

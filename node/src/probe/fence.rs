@@ -37,7 +37,7 @@ impl Fence {
         let mut command = Command::new(program);
         command.args(arguments).stdin(Stdio::null()).stderr(Stdio::null());
         let mut child = command.stdout(Stdio::piped()).process_group(0).spawn().ok()?;
-        // Whoever stops waiting kills it with all it has started.
+        // Dropping the future kills the program and its children.
         let _group = Group(child.id());
         let mut answer = Vec::new();
         let out = child.stdout.take()?;

@@ -6,7 +6,7 @@ use thiserror::Error;
 use super::http::check_admitted;
 use crate::transport::{Failure, HttpAddress};
 
-/// Why a call has no result.
+/// The reason why a call has no result.
 #[derive(Debug, Error)]
 pub(crate) enum RpcFailure {
     /// There is no whole HTTP answer.

@@ -41,7 +41,7 @@ use crate::transport::{Access, CREDENTIALS_IN_URL, Failure, HttpAddress, Server,
 /// The key of the fact `member <id> up|down|unreachable`.
 pub const MEMBER_FACT: &str = "member";
 
-/// How members are probed and when silence becomes a suspicion.
+/// The probe settings, including when silence becomes a suspicion.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProbeConfig {
     /// Between two probes of one member.
@@ -50,7 +50,7 @@ pub struct ProbeConfig {
     pub timeout: Duration,
     /// Failures in a row that make a suspicion.
     pub failures: u32,
-    /// How old an observation may be and still count.
+    /// The maximum age of an observation that counts.
     pub freshness: Duration,
     /// This agent's own member, if it is probed.
     pub own: Option<Probe>,
@@ -349,7 +349,7 @@ impl Probe {
         let each: Vec<_> =
             self.parts().into_iter().map(|one| one.presence_of_one(deadline)).collect();
         let found = join_all(each).await;
-        // Only an address can show that nobody is there.
+        // Only a probe with an address can show that nothing listens.
         let nobody = found.iter().filter(|it| **it == Presence::Nobody).count();
         if found.contains(&Presence::Somebody) {
             Presence::Somebody
@@ -506,7 +506,7 @@ mod tests {
                 let (mut stream, _) = listener.accept().await.expect("accept");
                 let mut request = [0; 1024];
                 let _read = stream.read(&mut request).await.expect("read");
-                // Whoever has read enough of it hangs up.
+                // The client disconnects once it has read enough.
                 let _cut = stream.write_all(answer.as_bytes()).await;
             });
             let probe = format!("http://{address}/health#status=ok");

@@ -13,7 +13,7 @@ pub(super) async fn read(address: &str) -> Reading {
     }
 }
 
-/// The peer's machine said no: down. Nobody said anything, or broke off: unreachable.
+/// A refusal by the peer's host means down. Silence or a broken connection means unreachable.
 #[expect(
     clippy::wildcard_enum_match_arm,
     reason = "ErrorKind is not ours and grows; silence is the safe reading of the rest"

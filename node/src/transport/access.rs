@@ -98,7 +98,7 @@ impl Access {
         Ok(self.read_credentials()?)
     }
 
-    /// Checks that a `tls` table applies to something, so that nobody mistakes plain text for TLS.
+    /// Checks that a `tls` table applies to some address, so that plain text is not mistaken for TLS.
     ///
     /// # Errors
     /// [`AccessInvalid`] if there is such a table and no address uses TLS.

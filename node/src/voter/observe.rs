@@ -218,7 +218,7 @@ mod tests {
         assert!(bytes < 8_192 - 600, "{bytes}");
     }
 
-    /// Whoever sees nobody still takes its stop back.
+    /// An agent that observes no member still withdraws its stop.
     #[test]
     fn a_withdrawal_is_said_whatever_else_is() {
         let n2 = "n2".parse().expect("a member");

@@ -12,9 +12,9 @@ const ALLOWED: &str = "allowed";
 /// The lists of a server.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(in crate::adapters) struct Lists {
-    /// Who is banned.
+    /// The banned entries.
     pub(in crate::adapters) banned: BTreeSet<String>,
-    /// Who is allowed, where the server keeps such a list and a ban takes from it.
+    /// The allowed entries, if the server has such a list and a ban removes from it.
     pub(in crate::adapters) allowed: Option<BTreeSet<String>>,
 }
 
@@ -32,7 +32,7 @@ impl Lists {
         Witness::default().with(BANNED, self.banned()).with(ALLOWED, allowed)
     }
 
-    /// Who is banned, as one measurement.
+    /// Returns the banned entries as one measurement.
     pub(super) fn banned(&self) -> Measure {
         measure(&self.banned)
     }

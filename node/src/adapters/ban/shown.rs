@@ -6,7 +6,7 @@ use crate::action::{Measure, Verdict, Witness};
 
 const PUBLICATION: &str = "publication";
 
-/// What a publication through the server showed.
+/// The result of a test publication through the server.
 #[derive(Debug)]
 pub(in crate::adapters) enum Shown {
     /// Nothing is configured to show it.
@@ -21,7 +21,7 @@ pub(in crate::adapters) enum Shown {
     Unseen(String),
 }
 
-/// A list that is as wanted, judged by what it lets through.
+/// Returns the verdict on a list in the wanted state, by the publications that it lets through.
 pub(super) fn by_publication(shown: Shown, after: Witness, listed: String) -> Verdict {
     let (effect, seen) = match shown {
         Shown::NotAsked => {

@@ -6,13 +6,13 @@ use quorate_attest::remediation::Kind;
 
 use crate::action::{Action, PrepareRefused};
 
-/// The one method of a declaration that this adapter carries out.
+/// The only method of a declaration that this adapter executes.
 const METHOD: &str = "force-new-cluster";
 /// The parameter that asks for a higher revision.
 pub(super) const BUMP: &str = "bump-revision";
 const BUMP_MAX: i64 = 1_000_000_000_000_000;
 
-/// What is asked.
+/// The requested action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Act {
     /// `declare-dead`.
@@ -38,7 +38,7 @@ pub(super) struct Declared {
 }
 
 impl Declared {
-    /// Everybody who must be silent when the survivor starts alone.
+    /// Returns the members that must be silent when the survivor starts as a single node.
     pub(super) fn ended(&self) -> impl Iterator<Item = &String> {
         self.dead.iter().chain(&self.fenced)
     }

@@ -121,7 +121,7 @@ impl CallFailed {
 struct Session {
     /// Marked as sensitive, so that it is never printed.
     token: Option<AsciiMetadataValue>,
-    /// The digest of the credentials that etcd last judged, and whether it accepted them.
+    /// The digest of the credentials that etcd last checked, and whether it accepted them.
     judged: Option<(Fingerprint, bool)>,
     is_logging_in: bool,
     failed: Option<CallFailed>,
@@ -281,7 +281,7 @@ impl Client {
         }
     }
 
-    /// Returns whether etcd accepted the configured password; `None` if it has not judged it.
+    /// Returns whether etcd accepted the configured password, or `None` if it has not checked it.
     pub(super) fn password_accepted(&self) -> Option<bool> {
         let Ok(Some(Credentials::Password { user, password })) = self.server.access().credentials()
         else {
@@ -291,7 +291,7 @@ impl Client {
         (judged == Fingerprint::of(&user, &password)).then_some(accepted)
     }
 
-    /// Logs in unless etcd has judged the configured password: it cannot once its quorum is lost.
+    /// Logs in unless etcd has already checked the configured password, which it cannot do without a quorum.
     pub(super) async fn try_password(&self, deadline: Duration) {
         if self.server.access().has_auth()
             && self.password_accepted().is_none()

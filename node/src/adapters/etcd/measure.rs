@@ -21,7 +21,7 @@ const MEMBER: &str = "member";
 const LEADER: &str = "leader";
 const TERM: &str = "term";
 
-/// One member's own data, and what it believes of its cluster.
+/// One member's data, and its view of the cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct Measured {
     /// Its id.
@@ -121,7 +121,7 @@ impl Held {
         Some(Self { revision, keys, hash: hash.map(|hash| (hash.hash, hash.compact_revision)) })
     }
 
-    /// What a witness says was held.
+    /// Reads the held data from a witness.
     pub(super) fn of_witness(witness: &Witness) -> Option<Self> {
         Some(Self {
             revision: number(witness, REVISION)?,

@@ -33,7 +33,7 @@ fn has_leader(measured: &Measured) -> Precondition {
     condition("has-leader", measured.leader != 0, format!("leader {:x}", measured.leader))
 }
 
-/// What a call that changes something amounts to when it failed.
+/// Converts the failure of a mutating call to an execution result.
 fn failed(failed: &CallFailed) -> Execution {
     let answer = match failed {
         CallFailed::Silent { .. } => Answer::Unknown,
@@ -42,7 +42,7 @@ fn failed(failed: &CallFailed) -> Execution {
     Execution::new(answer, failed.to_string())
 }
 
-/// What it needs of the conditions, measured again: the first that does not hold refuses.
+/// Returns a refusal for the first precondition that no longer holds.
 fn unmet(ready: Ready) -> Option<Execution> {
     let refused = |why: String| Some(Execution::new(Answer::RefusedPrecondition, why));
     match ready {
@@ -208,7 +208,7 @@ impl EtcdAdapter {
         }
         let measured = self.witnessed(each).await?;
         let found = to_remove(&measured, name, peer_url);
-        // What is no member may not be "removed": its absence is no effect.
+        // Refuse to remove a non-member: its absence would not be an effect of this action.
         let fact = found.map_or_else(
             || {
                 format!(
@@ -232,7 +232,7 @@ impl EtcdAdapter {
             Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
         };
         let Some(id) = chosen(&now, &prepared.witness, name).map(|member| member.id) else {
-            // `prepare` saw it: somebody has removed it since.
+            // `prepare` saw the member, so it was removed since.
             return Execution::new(Answer::AlreadyApplied, format!("{name} is no member any more"));
         };
         let conditions = vec![has_leader(&now), self.quorum_floor(&now, Some(id), ASK).await];
@@ -325,7 +325,7 @@ impl EtcdAdapter {
         .await
     }
 
-    /// Measures until `judge` is content and nothing is lost, or until the deadline.
+    /// Measures until `judge` accepts the result and nothing is lost, or until the deadline.
     async fn verify_until(
         &self,
         prepared: &Prepared,

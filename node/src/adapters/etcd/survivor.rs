@@ -402,8 +402,8 @@ pub(super) fn quota(launch: &Launch) -> u64 {
     }
 }
 
-/// Checks that the voters which the declaration leaves out cannot form a quorum. Nobody attests that
-/// they are stopped, and no gate keeps them from starting.
+/// Checks that the voters which the declaration omits cannot form a quorum. No operator attests that they are stopped,
+/// and no gate keeps them from starting.
 fn roster(declared: &Declared, measured: &Measured) -> Result<String, String> {
     let listed: Vec<&String> = declared.ended().chain([&declared.survivor]).collect();
     let names: Vec<&String> = measured.voters().map(|voter| &voter.name).collect();

@@ -10,7 +10,7 @@ use crate::adapters::child::{CallFailed, Program};
 use crate::probe::{RpcFailure, json_rpc};
 use crate::transport::{Failure, HttpAddress};
 
-/// What the method of a JSON-RPC call begins with; the call's own name follows.
+/// The prefix of each JSON-RPC method.
 const METHOD_PREFIX: &str = "quorate.";
 
 /// One of them.
@@ -25,7 +25,7 @@ pub(in crate::adapters) enum Caller {
 }
 
 impl Caller {
-    /// Its name, for people.
+    /// Returns its name for messages.
     pub(super) fn name(&self) -> String {
         match self {
             Self::Program(program) => program.name().to_owned(),
@@ -34,7 +34,7 @@ impl Caller {
         }
     }
 
-    /// What an abandon cannot do about it, if anything.
+    /// Describes what an abandon cannot stop, if anything.
     pub(super) fn gap(&self) -> Option<String> {
         match self {
             Self::Program(_) => None,
@@ -45,7 +45,7 @@ impl Caller {
         }
     }
 
-    /// Whether what it has begun may go on when nobody waits for its answer.
+    /// Whether a call may continue after the caller has stopped waiting.
     pub(super) const fn goes_on(&self) -> bool {
         match self {
             Self::Program(_) => false,
@@ -97,7 +97,7 @@ async fn post(address: &HttpAddress, document: &Value) -> Result<Vec<u8>, CallFa
     }
 }
 
-/// Refused connections reached nobody; of any other failure nobody knows.
+/// A refused connection had no effect. After any other failure the effect is unknown.
 fn http_failed(failure: Failure) -> CallFailed {
     if let Failure::Refused(source) = failure {
         return CallFailed::NotReached { source };

@@ -25,17 +25,17 @@ fn names(prepared: &Prepared) -> Vec<String> {
     kept.and_then(|kept| serde_json::from_str(&kept.fact).ok()).unwrap_or_default()
 }
 
-/// What is measured.
+/// The subject of a measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Measured {
     /// An action: what it promised to change has changed.
     Effect,
-    /// The way back of one that did harm: all of it is as it was.
+    /// The rollback of a harmful action: every signal must be as before.
     WayBack,
 }
 
-/// A program's *effective* counts only if every signal it named has changed; after a way back, only if
-/// every one is as it was.
+/// Accepts a program's *effective* only if every signal that it named has changed; after a rollback, only if every one
+/// is as before.
 pub(super) fn shown(
     prepared: &Prepared,
     after: &Witness,

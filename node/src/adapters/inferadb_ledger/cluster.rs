@@ -65,7 +65,7 @@ impl Tip {
     }
 }
 
-/// What one node says.
+/// The status that one node reports.
 #[derive(Debug, Clone)]
 pub(super) struct Says {
     pub(super) id: u64,
@@ -213,7 +213,7 @@ impl<'a> Cluster<'a> {
         self.nodes.iter().filter_map(|(node, says)| Some((*node, says.as_ref().ok()?)))
     }
 
-    /// What the node of `member` says.
+    /// Returns the status of the node of `member`.
     pub(super) fn of(&self, member: &str) -> Option<(&'a Node, &Says)> {
         self.live().find(|(node, _)| node.member == member)
     }
@@ -232,8 +232,8 @@ impl<'a> Cluster<'a> {
         }
     }
 
-    /// Finds the one node that names itself as leader and that none of its members contradicts. A node
-    /// that waits to join, or was removed, is not asked; a restarted one of version B may name nobody.
+    /// Finds the one node that names itself as leader and that none of its members contradicts. Joining and removed
+    /// nodes are ignored, and a restarted node of version B may name no leader.
     pub(super) fn leader(&self) -> Option<(&'a Node, &Says)> {
         let mut leaders = self.members().filter(|(_, leader)| {
             let mut led = self.members().filter(|(_, says)| leader.members.contains_key(&says.id));

@@ -45,7 +45,7 @@ struct LedgerConfig {
     /// A program that copies this node's data directory aside and answers `{"digest", "path"}` of the
     /// copy. Without it nothing is recovered: the call clears what it recovers.
     forensic_copy: Option<Vec<String>>,
-    /// What declarations need; without it none is carried out.
+    /// The settings for declarations. Without them none is executed.
     declare: Option<DeclareConfig>,
     /// Milliseconds until a change shows on every node.
     #[serde(default = "verify_ms")]
@@ -62,7 +62,7 @@ fn verify_ms() -> u64 {
 struct DeclareConfig {
     /// The member's `--data`.
     data_dir: PathBuf,
-    /// Where forensic copies are kept: outside of the data directory, with room for all of it.
+    /// The directory for forensic copies. It must be outside the data directory, and have room for all of it.
     forensic_dir: PathBuf,
     /// The vault that takes the test write.
     scratch: VaultConfig,

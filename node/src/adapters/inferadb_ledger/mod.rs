@@ -61,7 +61,7 @@ struct LedgerAdapter {
     verify: Duration,
 }
 
-/// What is asked for, its parameters read.
+/// The requested action, with its parameters parsed.
 #[derive(Debug, Clone)]
 enum Wanted {
     Remove { id: u64, alive: bool },
@@ -97,7 +97,7 @@ fn wanted(action: &Action) -> Result<Wanted, PrepareRefused> {
     Err(PrepareRefused::KindUnknown { kind: action.kind })
 }
 
-/// The member of `member:<id>`. The rules read the same word: any other spelling names nobody here.
+/// Returns the member of `member:<id>`. As in the rules, no other spelling names a member.
 fn member(action: &Action) -> &str {
     action.target.as_str().strip_prefix("member:").unwrap_or("")
 }

@@ -53,7 +53,7 @@ pub(super) fn differs(own: Option<&Tip>, agreed: Option<&Tip>, says_so: bool) ->
     }
 }
 
-/// What the program that copies says of its copy.
+/// The copy program's report.
 #[derive(Debug, Deserialize)]
 struct Copied {
     digest: String,

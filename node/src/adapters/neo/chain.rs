@@ -48,7 +48,7 @@ pub(super) struct Node {
     pub(super) validator: bool,
 }
 
-/// What one node says.
+/// The status that one node reports.
 #[derive(Debug, Clone)]
 pub(super) struct Says {
     /// The height of its newest block.
@@ -69,7 +69,7 @@ pub(super) struct Says {
     pub(super) block_ms: u64,
 }
 
-/// What all nodes say, in the order of the configuration; `None` for one that does not answer.
+/// The status of all nodes, in the order of the configuration; `None` for one that does not respond.
 #[derive(Debug, Clone)]
 pub(super) struct Chain<'a> {
     pub(super) nodes: Vec<(&'a Node, Option<Says>)>,
@@ -189,7 +189,7 @@ impl Chain<'_> {
         self.nodes.iter().filter_map(|(_, says)| Some(says.as_ref()?.height)).max()
     }
 
-    /// What the node of `member` says.
+    /// Returns the status of the node of `member`.
     pub(super) fn of(&self, member: &str) -> Option<&Says> {
         self.nodes.iter().find(|(node, _)| node.member == member)?.1.as_ref()
     }

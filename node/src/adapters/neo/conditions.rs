@@ -69,7 +69,7 @@ impl NeoAdapter {
         self.verify.unwrap_or_else(|| blocks.saturating_add(self.idle_time().unwrap_or_default()))
     }
 
-    /// What has to hold before a validator's consensus is restarted.
+    /// Returns the preconditions for restarting a validator's consensus.
     fn stalled(&self, chain: &Chain<'_>, height: u64) -> Vec<Precondition> {
         let (needed, live) = (chain.needed(), chain.live().count());
         let on_chain = chain.live().next().map_or(0, |(_, says)| says.validators);

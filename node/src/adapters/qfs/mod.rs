@@ -331,7 +331,7 @@ impl Adapter for QfsAdapter {
             let why = "an epoch is never taken back, and nothing else has a way back";
             return Execution::new(Answer::RefusedPrecondition, why);
         }
-        // It only restores: a node that people revoked meanwhile does not come back by it.
+        // This only restores: a node that operators revoked meanwhile stays revoked.
         let now = match self.state(&prepared.action, order.deadline).await {
             Ok(now) => now,
             Err(why) => return Execution::new(Answer::RefusedPrecondition, why),

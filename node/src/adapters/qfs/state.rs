@@ -92,8 +92,8 @@ impl State {
     }
 }
 
-/// What was lost, if anything: content, nodes that may store, copies. `isolated` is the node that was
-/// meant to be lost.
+/// Returns what was lost, if anything: content, storage nodes or copies. `isolated` is the node that the action was
+/// meant to remove.
 pub(super) fn harm(before: &State, now: &State, isolated: Option<&str>) -> Option<String> {
     let eligible = now.eligible();
     if eligible.is_empty() && !before.eligible().is_empty() {

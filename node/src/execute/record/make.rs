@@ -32,7 +32,7 @@ pub(crate) fn record_of(
         (Some(_), Some(text)) => Some(text.clone()),
         (Some(_), None) => return Err(missing("the text of the measurement after")),
     };
-    // A judged decision has a rung that reads, or none.
+    // A validated decision has a well-formed rung or none.
     let rung = Rung::of(proposal).ok().flatten();
     let incident =
         history.and_then(|history| history.incident(&decision.cluster, &proposal.incident));

@@ -35,7 +35,7 @@ pub use self::uploader::{Uploader as Courier, UploaderHalt as CourierHalt};
 
 /// The folder inside the data directory.
 const FOLDER: &str = "evidence";
-/// What follows the name of a record that every coordinator has.
+/// The suffix of a record that every coordinator has.
 const SENT: &str = ".sent";
 
 /// The reason why a record was not written.

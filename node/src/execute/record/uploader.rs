@@ -38,10 +38,10 @@ pub struct Uploader {
     records: Records,
     journal: JournalHandle,
     quorum: Arc<dyn Quorum>,
-    /// Who has which record, or refused it for good: not asked again in this life.
+    /// The records that each coordinator has or refused permanently. This process does not send them again.
     answered: BTreeSet<(Digest, u64)>,
     refused: BTreeSet<Digest>,
-    /// What was said about a record, said once.
+    /// The records and coordinators that were logged already.
     said: BTreeSet<(PathBuf, u64)>,
 }
 
@@ -89,7 +89,7 @@ impl Uploader {
             }
         };
         let mut round = Round::AllDelivered;
-        // Who does not answer is not waited for again in this round.
+        // A silent coordinator is skipped for the rest of this round.
         let mut silent = BTreeSet::new();
         for path in paths {
             let Some(pending) = self.read(path).await else { continue };
@@ -118,7 +118,7 @@ impl Uploader {
         }
     }
 
-    /// Whether a report that names it is durable. One that a crash left behind is nobody's.
+    /// Returns whether a durable report names the record. A crash can leave one that none names.
     async fn is_named(&self, pending: &Pending) -> Result<bool, UploaderHalt> {
         let (cluster, token) = (pending.record.cluster.clone(), pending.record.token);
         let entry = self.journal.with(move |journal| journal.entry(&cluster, token).cloned());

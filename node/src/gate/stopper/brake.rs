@@ -18,7 +18,7 @@ use crate::probe::{Presence, Probe};
 
 /// How long one look at a member that should be gone may take.
 const LOOK: Duration = Duration::from_secs(1);
-/// How long somebody else, systemd for one, may take to stop it.
+/// The time that another program, such as systemd, may take to stop the member.
 const STOP: Duration = Duration::from_secs(100);
 
 /// The means of stopping a member.
@@ -36,17 +36,17 @@ pub enum Means {
 pub struct Brake {
     member: MemberId,
     means: Means,
-    /// Where it answers, if it is probed.
+    /// The member's probe, if it has one.
     probe: Option<Probe>,
     known: Mutex<Known>,
 }
 
-/// What came of it until now.
+/// The progress so far.
 #[derive(Debug, Default)]
 struct Known {
     /// It was seen to stop.
     stopped: bool,
-    /// What was complained of last: each thing once, not at every tick.
+    /// The last warning, so that it is not logged at every tick.
     said: String,
 }
 
@@ -81,7 +81,7 @@ impl Brake {
                     format!("the member must be stopped but is running: {why}"),
                 );
             }
-            // What was seen to stop and is only not found any more was seen to stop.
+            // A member that was seen to stop stays stopped when its process is no longer found.
             Halted::Ended(_) | Halted::Unknown(_) if known.stopped => {}
             Halted::Ended(why) | Halted::Unknown(why) => {
                 let why = format!("the member must be stopped, and its stop is unconfirmed: {why}");
@@ -190,7 +190,7 @@ mod tests {
         let brake = brake(Means::Process(supervisor.clone()), None);
         assert!(brake.stands_still().await);
         assert_eq!(supervisor.find(), None);
-        // What was seen to stop stays so when its file is tidied away.
+        // A member that was seen to stop stays stopped when its pid file is removed.
         fs::remove_file(base.path().join("pid")).unwrap();
         assert!(brake.stands_still().await);
         brake.let_go().await;
@@ -216,7 +216,7 @@ mod tests {
         Means::Process(supervisor(base))
     }
 
-    /// An old pid file beside a process that somebody else has started.
+    /// A stale pid file beside a process that was started by hand.
     #[tokio::test]
     async fn a_member_that_answers_has_not_stopped_whatever_its_pid_file_says() {
         let base = tempfile::tempdir().unwrap();
@@ -241,7 +241,7 @@ mod tests {
             loop {
                 let (mut stream, _) = sick.accept().await.unwrap();
                 let answer = b"HTTP/1.1 503 Service Unavailable\r\ncontent-length: 0\r\n\r\n";
-                // Whoever only looks whether somebody is there has gone already.
+                // A client that only checks for a listener has disconnected already.
                 let _gone = stream.write_all(answer).await;
             }
         });
@@ -257,7 +257,7 @@ mod tests {
         drop((server.await, mute));
     }
 
-    /// What is no address cannot refuse a connection: it is no second witness.
+    /// A probe without an address cannot see a refused connection, so it confirms nothing.
     #[tokio::test]
     async fn an_old_pid_file_is_not_confirmed_by_what_cannot_tell() {
         let base = tempfile::tempdir().unwrap();

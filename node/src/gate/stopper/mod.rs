@@ -69,7 +69,7 @@ impl Stopper {
             // Re-admitted: what kept it down is gone. But the stop stands at the coordinators until it is
             // withdrawn, and another declaration might rest on it.
             (Stage::Buried, Some(false)) => return self.withdraw(&hold, view).await,
-            // Declared dead and re-admitted by one leaf, as the seat of a `reseat`: nobody ever saw it dead.
+            // One leaf declared it dead and readmitted it, as the seat of a `reseat`, so it was never seen as dead.
             (Stage::Holding, Some(false)) if self.is_readmitted_since(&hold, view) => {
                 return self.withdraw(&hold, view).await;
             }
@@ -138,7 +138,7 @@ impl Stopper {
         self.end(hold).await
     }
 
-    /// The next stage of this very hold: whoever asked for another meanwhile has it in the journal.
+    /// Advances this hold, unless a newer one has replaced it in the journal.
     async fn stage(&self, hold: &Hold, stage: Stage) -> Result<(), StopperHalt> {
         let (known, next) = (hold.clone(), Hold { stage, ..hold.clone() });
         let write = move |journal: &mut Journal| {
@@ -147,7 +147,7 @@ impl Stopper {
         Ok(self.journal.with(write).await??)
     }
 
-    /// Begins the release of a member that the log has re-admitted: it is held until that is heard.
+    /// Begins the release of a readmitted member. It stays held until the coordinators have the release.
     async fn withdraw(&self, hold: &Hold, view: &View) -> Result<bool, StopperHalt> {
         if let Some(head) = view.head() {
             let since = head.as_of().to_log_time();
@@ -157,9 +157,9 @@ impl Stopper {
         Ok(true)
     }
 
-    /// Ends this very hold: whoever asked for another meanwhile has it in the journal, whose one thread
-    /// does all of this as one step. The file goes first: without it the journal still holds the member,
-    /// and a file alone would be taken for a hold whose journal was lost.
+    /// Ends this hold, unless a newer one has replaced it; the journal's thread does this as one step. The file is
+    /// removed first: the journal alone still holds the member, but a file alone would look like a hold whose journal
+    /// was lost.
     async fn end(&self, hold: &Hold) -> Result<bool, StopperHalt> {
         let (ended, data_dir) = (hold.clone(), self.data_dir.clone());
         let end = move |journal: &mut Journal| {

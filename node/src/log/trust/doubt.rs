@@ -16,11 +16,11 @@ use quorate_attest::number::TreeSize;
 
 use super::{Alarm, Trust, TrustRefused, latest, verify};
 
-/// How long the coordinators have to account for a head that k of them signed. One that lies alone
-/// cannot make an alarm while the others show their log within this time.
+/// The time in which coordinators must show the log of a head that k of them signed. A single Byzantine one cannot
+/// raise an alarm if the others show their log within it.
 pub(super) const ACCOUNT_WITHIN: Span = Span::from_secs(60);
 
-/// What ends a doubt, for the log.
+/// The log text that says what ends a doubt.
 const UNTIL_ACCOUNTED: &str = "no action starts until a coordinator proves it consistent with the verified log; after a \
      minute this becomes an alarm";
 
@@ -98,8 +98,7 @@ impl Trust {
         }
     }
 
-    /// Doubts a head that the keys in `history` cosigned. What is in doubt already stays: a second
-    /// head cannot push the first one out.
+    /// Doubts a head that the keys in `history` cosigned. A second head does not replace one that is already in doubt.
     pub(super) fn doubt(&mut self, history: &History, head: &CosignedHead, now: LogTime) {
         let Some(trusted) = &self.trusted else { return };
         let of_this_log = head.checkpoint.origin == *trusted.history.origin();

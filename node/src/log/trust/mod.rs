@@ -286,7 +286,7 @@ impl Trust {
         Ok(Advance { grew, ..Advance::default() })
     }
 
-    /// Judges what a source has sent up to the head it aims at; believes it if all of it holds.
+    /// Verifies what a source has sent up to its target head, and accepts it if all of it is valid.
     fn pump(&mut self, id: u64, now: LogTime) -> Result<Advance, TrustRefused> {
         let base = self.trusted.as_ref().map(|trusted| &trusted.history);
         let Some(source) = self.sources.get_mut(&id) else { return Ok(Advance::default()) };
@@ -334,8 +334,8 @@ impl Trust {
         }
     }
 
-    /// Where the log reaches the pinned epoch, its charter is the pinned one; every charter before
-    /// it is named by the digests within, so the chain holds backwards too.
+    /// Checks that the log's charter of the pinned epoch is the pinned one. Each charter names its predecessor's
+    /// digest, so this covers the earlier ones too.
     fn check_anchor(&self, history: &History) -> Result<(), TrustRefused> {
         let pinned = self.anchor.origin.clone();
         let found = history.origin().clone();

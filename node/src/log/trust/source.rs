@@ -24,13 +24,13 @@ pub(super) struct Source {
     next: u64,
     pending: VecDeque<Vec<u8>>,
     pending_bytes: usize,
-    /// The head that is judged up to; a newer one waits until this one is reached.
+    /// The head up to which leaves are verified. A newer one waits until this one is reached.
     target: Option<CosignedHead>,
     newest: Option<CosignedHead>,
     ahead: Option<Ahead>,
 }
 
-/// What was judged above what is verified. Provisional until its head is verified.
+/// The validated leaves above the verified head. They are provisional until their own head is verified.
 #[derive(Debug)]
 struct Ahead {
     history: History,
@@ -39,7 +39,7 @@ struct Ahead {
     evidence: Vec<(Digest, VerifierKey)>,
 }
 
-/// The leaves up to a head, all judged.
+/// The validated leaves up to a head.
 #[derive(Debug)]
 pub(super) struct Reached {
     pub(super) history: History,
@@ -86,7 +86,7 @@ impl Source {
         Ok(())
     }
 
-    /// Judges up to `head`, or after the present target up to the newest head there is then.
+    /// Sets `head` as the target, or as the next target if there is one already.
     pub(super) fn aim(&mut self, head: CosignedHead) {
         let larger = |other: &CosignedHead| head.checkpoint.size > other.checkpoint.size;
         if self.target.is_none() {
@@ -96,12 +96,12 @@ impl Source {
         }
     }
 
-    /// The head that is judged up to.
+    /// Returns the head up to which leaves are verified.
     pub(super) fn target(&self) -> Option<&CosignedHead> {
         self.target.as_ref()
     }
 
-    /// Judges what is there. Returns the whole once the target is reached.
+    /// Validates the received leaves, and returns the result once the target is reached.
     pub(super) fn judge(
         &mut self,
         source_id: u64,
@@ -195,8 +195,8 @@ impl Source {
             let Some(bytes) = self.pending.pop_front() else { break };
             self.pending_bytes = self.pending_bytes.saturating_sub(bytes.len());
         }
-        // What it judged ahead started from less than is verified now: its leaves in between are
-        // gone, so it begins again where the belief ends.
+        // The provisional state began below the verified size and its leaves are gone, so restart from the verified
+        // size.
         if self.ahead.take().is_some() && first > size.get() {
             self.pending.clear();
             self.pending_bytes = 0;

@@ -33,7 +33,7 @@ impl Alarm {
         Self { heads }
     }
 
-    /// Returns the two heads: evidence against whoever signed both.
+    /// Returns the two heads, which are evidence against each key that signed both.
     #[must_use]
     pub fn heads(&self) -> &[Vec<u8>; 2] {
         &self.heads
@@ -65,11 +65,11 @@ pub enum DecisionStatus {
     Answered,
     /// A later decision continues the same action.
     Continued(FencingToken),
-    /// It no longer holds the slot: abandoned, void, or settled by everybody.
+    /// It no longer holds the slot: it was abandoned or voided, or every executor has reported.
     Ended,
     /// It holds the slot, but automation is paused and it has not started.
     Paused {
-        /// Until when; `None` until somebody resumes it.
+        /// The end of the pause, or `None` until an operator resumes automation.
         until: Option<LogTime>,
     },
     /// The newest head is too old to say.

@@ -13,7 +13,7 @@ use crate::probe::Reading;
 pub struct Settings {
     /// Failures in a row.
     pub failures: u32,
-    /// How old an observation may be and still count.
+    /// The maximum age of an observation that counts.
     pub freshness: Span,
 }
 

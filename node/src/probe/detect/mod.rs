@@ -22,7 +22,7 @@ use crate::probe::Reading;
 pub struct Suspicion {
     /// The member.
     pub member: MemberId,
-    /// What the newest probe found: down or unreachable.
+    /// The newest probe's reading: down or unreachable.
     pub reading: Reading,
     /// When the first of the failures in a row was seen.
     pub since: LogTime,

@@ -5,9 +5,9 @@ use crate::probe::Reading;
 /// An agent's own connectivity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Surroundings {
-    /// It reaches enough of the other members to judge one of them.
+    /// It reaches enough other members for its view of one of them to count.
     Connected,
-    /// It does not: what it cannot reach may work for everybody else.
+    /// It does not, so a member that it cannot reach may be healthy.
     CutOff,
 }
 

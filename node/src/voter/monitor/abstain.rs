@@ -1,4 +1,4 @@
-//! Why this observer does not vote: written to its log, and published as facts for `proposal show`.
+//! An observer's reasons for not voting, which it logs and publishes as facts for `proposal show`.
 
 use std::collections::BTreeMap;
 

@@ -30,7 +30,7 @@ const EXPIRES: Span = Span::from_secs(600);
 /// Observers, this one included, whose fresh facts must say the same outside a playbook.
 const OBSERVERS: usize = 2;
 
-/// What is to be proposed.
+/// An action to propose.
 pub(super) struct Wish {
     pub(super) kind: Kind,
     pub(super) params: Vec<Param>,
@@ -71,7 +71,7 @@ impl Monitor {
         (!silent).then_some(history)
     }
 
-    /// Opens what is due for each suspicion that others share and nobody has proposed yet.
+    /// Opens the due proposal for each suspicion that other agents share and that has none yet.
     pub(super) fn open_what_is_agreed(&self, state: &mut MonitorState, tell: &mpsc::Sender<News>) {
         let now = self.clock.now();
         let view = self.view.borrow().clone();
@@ -152,7 +152,7 @@ impl Monitor {
             || member.is_some_and(|it| history.tombstoned(&self.cluster).contains(&it))
     }
 
-    /// What is due for a suspicion: by the pinned playbook that answers it; a restart if none does.
+    /// Returns the action due for a suspicion: that of the matching pinned playbook, or else a restart.
     fn wish(
         &self,
         history: &History,
@@ -263,7 +263,7 @@ impl Monitor {
         (!waits && !chosen.is_empty()).then_some(chosen)
     }
 
-    /// The proposal: of the charter in force, its plan computed like everybody's.
+    /// Builds the proposal under the charter in force, with its plan.
     fn proposal(
         &self,
         history: &History,
@@ -298,7 +298,7 @@ impl Monitor {
             expires: self.clock.now().saturating_add(wish.open_for),
             nonce: Nonce::from_bytes(nonce),
         };
-        // What does not read back as itself is nothing anybody could vote on.
+        // A proposal that does not parse back to itself cannot be voted on.
         proposal.check().ok()?;
         Some(proposal)
     }

@@ -18,7 +18,7 @@ use crate::voter::vote::{Abstains, Ballot, BanCase, GuardError, VoteContext};
 /// The pause after a vote could not be recorded.
 const RETRY: Duration = Duration::from_secs(1);
 
-/// What the own evidence says at once.
+/// The immediate result of checking the observer's own evidence.
 enum Evidence {
     /// It is for it.
     For,
@@ -70,7 +70,7 @@ impl Monitor {
         Ok(())
     }
 
-    /// What this observer's own evidence says of it.
+    /// Checks a proposal against this observer's own evidence.
     async fn evidence(
         &self,
         state: &MonitorState,
@@ -120,8 +120,8 @@ impl Monitor {
         }
     }
 
-    /// Kinds that only an adapter can judge: its own `prepare`, its own preconditions, now. One at a
-    /// time and beside the monitor: a system that hangs stops no probe and no observation.
+    /// Evaluates kinds that need an adapter, by its `prepare` and its preconditions. Evaluations run one at a time and
+    /// apart from the monitor, so that a hung system stops no probe or observation.
     fn ask_adapter(
         &self,
         proposal: &Proposal,
@@ -157,7 +157,7 @@ impl Monitor {
         })
     }
 
-    /// An adapter has judged: it is voted on at once, if it is open still.
+    /// Votes on a proposal that an adapter has evaluated, if it is still open.
     pub(super) fn take_verdict(
         &self,
         state: &mut MonitorState,
@@ -205,7 +205,7 @@ impl Monitor {
                 }
                 Ok(Err(failure)) => {
                     let _stopped = tell.send(News::Recorded(id, Err(failure.to_string()))).await;
-                    // A vote that an adapter judges would otherwise be tried again without a pause.
+                    // Without this pause, a vote that an adapter evaluates would be retried in a tight loop.
                     tokio::time::sleep(RETRY).await;
                     Done::AskAgain
                 }

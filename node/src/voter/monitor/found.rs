@@ -96,7 +96,7 @@ impl Monitor {
         });
     }
 
-    /// What is found now; what has changed begins anew.
+    /// Records the current findings. The duration of a changed one starts again.
     pub(super) fn take_found(&self, state: &mut MonitorState, looks: Vec<Look>) {
         let now = self.clock.now();
         state.looking = Asking::No;
@@ -136,8 +136,8 @@ impl Monitor {
         }
     }
 
-    /// What is due for a finding, by the pinned playbook that answers it. The finding must have lasted
-    /// long enough by `lasted_by`.
+    /// Returns the action due for a finding, by the matching pinned playbook. The finding must have lasted long enough
+    /// by `lasted_by`.
     pub(super) fn wish_for(
         &self,
         history: &History,

@@ -11,7 +11,7 @@ use crate::action::{Action, Adapter, plan_of};
 use crate::adapters::Adapters;
 use crate::voter::vote::{BanCase, is_evident};
 
-/// How long an adapter may take to judge a proposal.
+/// The time that an adapter may take to evaluate a proposal.
 const MEASURE: Duration = Duration::from_secs(5);
 /// How long fetching and verifying the evidence of a ban may take.
 const VERIFY: Duration = Duration::from_secs(10);
@@ -26,7 +26,7 @@ pub(super) struct Inquiry {
 }
 
 impl Inquiry {
-    /// Approves if the adapter judges this kind, and its evidence, plan and preconditions hold.
+    /// Approves if the adapter evaluates this kind, and its evidence, plan and preconditions hold.
     pub(super) async fn by_adapter(&self) -> Result<(), String> {
         let Self { proposal, action, .. } = self;
         let adapter = self.adapter()?;

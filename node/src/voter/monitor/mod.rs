@@ -104,7 +104,7 @@ pub enum MonitorHalt {
     Closed(#[from] JournalClosed),
 }
 
-/// What comes back from the network.
+/// The result of a background call.
 enum News {
     Proposals(Result<Vec<OpenProposal>, Asked>),
     Facts(Result<Vec<PeerFact>, Asked>),
@@ -112,7 +112,7 @@ enum News {
         said: Standstill,
         taken: Taken,
     },
-    /// What an adapter's own measurements say of it.
+    /// An adapter's evaluation of a proposal.
     Judged {
         proposal: ProposalId,
         verdict: Judged,
@@ -128,7 +128,7 @@ enum News {
     Opened {
         question: Question,
     },
-    /// What the adapters find, each with its remedy.
+    /// The adapters' findings, each with its remedy.
     Found(Vec<found::Look>),
     /// The voters outside the charter, and whether each works.
     Voters(BTreeMap<MemberId, bool>),
@@ -136,10 +136,10 @@ enum News {
     Starting(bool),
 }
 
-/// What was asked: a target, and which attempt of which step; none outside a playbook.
+/// The subject of a proposal: a target and, in a playbook, the step and attempt.
 type Question = (Word, Option<(u32, u32)>);
 
-/// What an adapter says of a proposal.
+/// An adapter's evaluation of a proposal.
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Judged {
     /// Its plan and all its preconditions hold.
@@ -155,7 +155,7 @@ enum Done {
     AskAgain,
 }
 
-/// What the monitor believes and has under way.
+/// The monitor's state and its pending work.
 struct MonitorState {
     liveness: Liveness,
     agreement: Agreement,
@@ -166,7 +166,7 @@ struct MonitorState {
     /// Votes and openings under way.
     voting: BTreeSet<ProposalId>,
     opening: BTreeMap<Question, LogTime>,
-    /// What adapters have judged in this round, so that one that hangs does not keep the others out.
+    /// The proposals that adapters have evaluated in this round, so that one that hangs does not starve the others.
     judged: BTreeSet<ProposalId>,
     judging: Asking,
     abstentions: abstain::Abstentions,
@@ -175,7 +175,7 @@ struct MonitorState {
     missing: Option<PlaybookId>,
     asking: Asking,
     publishing: Asking,
-    /// What the adapters find now.
+    /// The adapters' current findings.
     found: AllFound,
     looking: Asking,
     /// The time of the next look for each kind.
@@ -376,8 +376,8 @@ impl Monitor {
     ) -> Result<(), MonitorHalt> {
         let now = self.clock.now();
         let own = *self.standstill.borrow();
-        // While somebody is suspected the others' agreement rests on fresh facts too, and while an
-        // incident goes on its closing checks. What says nothing new is held, and not replicated.
+        // Fresh facts are also needed for the other agents' agreement on a suspicion, and for an open incident's
+        // closing checks. Coordinators hold an unchanged observation without replicating it.
         let calm = state.open.is_empty()
             && state.liveness.suspicions(now).is_empty()
             && !matches!(own, Standstill::Releasing(_))
@@ -391,9 +391,8 @@ impl Monitor {
         }
         let view = self.view.borrow().clone();
         let Some(history) = view.history() else { return Ok(()) };
-        // No lower than the newest certified time, in milliseconds: whatever a lying leader told the
-        // others was this agent's number, they take none above the log's time, so that the next
-        // head's time is above it.
+        // Start no lower than the newest certified time in milliseconds. Coordinators accept no sequence above the
+        // log's time, so the next head's time exceeds any that a Byzantine leader has forged for this agent.
         let from = view.head().map_or(0, |head| head.as_of().to_log_time().get());
         let next = move |journal: &mut Journal| {
             journal.forget_numbers_ahead(from.max(now.get()))?;

@@ -73,8 +73,8 @@ async fn on_disk<T: Send + 'static>(
     blocking::run(work).await.map_err(|why| why.to_string())?
 }
 
-/// Whether `proposal` may be judged by an adapter's preconditions alone, or, if it is a ban, whether
-/// the adapter has verified evidence that the proposal names. One accuser is never enough.
+/// Returns whether an adapter's preconditions alone may decide the vote on `proposal`. For a ban, the adapter must have
+/// verified evidence that the proposal names; one accuser is never enough.
 pub(crate) async fn is_evident(
     adapter: &dyn Adapter,
     proposal: &Proposal,

@@ -26,7 +26,7 @@ use crate::voter::executors::can_perform;
 /// The reason why this observer does not approve, now or at all.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub enum Abstains {
-    /// No probe can judge it: the electorate is the operators.
+    /// No probe can evaluate it, so only operators vote.
     #[error("{kind} has no probe; operators decide")]
     NoProbe {
         /// The kind.
@@ -67,7 +67,7 @@ pub enum Abstains {
     /// It is not the pinned playbook's next attempt.
     #[error("it is not the playbook's next attempt: {why}")]
     NotDue {
-        /// What was computed here.
+        /// The locally computed result.
         why: String,
     },
     /// It names no evidence that could be verified here.
@@ -97,7 +97,7 @@ pub struct VoteContext<'a> {
     pub liveness: &'a Liveness,
     /// Other agents' signed facts.
     pub agreement: &'a Agreement,
-    /// How old a fact may be and still count.
+    /// The maximum age of a fact that counts.
     pub freshness: Span,
     /// The playbooks it has.
     pub shelf: &'a Registry,
@@ -288,7 +288,8 @@ impl VoteContext<'_> {
         Ok(())
     }
 
-    /// A person's step: of the pinned file that lies here, in its turn, with all it asks for.
+    /// Checks a step that an operator opened: it belongs to the local pinned playbook, is due, and has all its
+    /// parameters.
     fn persons(&self, proposal: &Proposal, rung: &Rung) -> Result<(), Abstains> {
         let not_due = |why: String| Abstains::NotDue { why };
         let playbook = self.shelf.get(&rung.playbook, &rung.digest);

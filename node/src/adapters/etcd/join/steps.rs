@@ -171,7 +171,7 @@ impl Joiner {
         let entry = cluster.members().iter().find(|member| is_at(member, &site.peer_urls));
         let is_not_voter = !roster.contacts.is_empty() && entry.is_none_or(|it| it.is_learner);
         if site.is_unfinished() && entry.is_some_and(|it| !it.is_learner) {
-            // Somebody promoted the learner while this agent was down, so the quorum counts on it.
+            // The learner was promoted while this agent was down, so the quorum counts on it.
             site.join_file().remove().map_err(|error| site.failed(&error))?;
         }
         if site.may_be_voter() && !is_not_voter {

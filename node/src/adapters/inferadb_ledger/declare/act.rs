@@ -20,7 +20,7 @@ pub(super) struct Declared {
     pub(super) heights: BTreeMap<(String, Vault), u64>,
 }
 
-/// How the survivor gets its cluster back.
+/// The method of recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Method {
     /// With an empty voter under a dead member's id.
@@ -95,7 +95,7 @@ impl Declared {
         Ok(declared)
     }
 
-    /// Everybody who must be silent when anything is started.
+    /// Returns the members that must be silent before anything starts.
     pub(super) fn ended(&self) -> impl Iterator<Item = &String> {
         self.dead.iter().chain(&self.fenced)
     }

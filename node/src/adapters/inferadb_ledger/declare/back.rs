@@ -20,7 +20,7 @@ use crate::action::{Execution, Order, Prepared, Verdict, Witness};
 const UNTOUCHED: &str = "the survivor was not changed, so nothing is undone";
 
 impl LedgerAdapter {
-    /// The way back of one part.
+    /// Rolls back one part.
     pub(in super::super) async fn back(
         &self,
         declare: &Declare,

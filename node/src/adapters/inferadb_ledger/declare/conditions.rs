@@ -97,8 +97,8 @@ fn voters(says: &Says) -> BTreeSet<u64> {
     says.members.iter().filter(|(_, votes)| **votes).map(|(id, _)| *id).collect()
 }
 
-/// The voters that answer are no majority, and nobody who answers is led by another one who does.
-/// Whom a node calls its leader is no evidence by itself: it may be one that has died.
+/// Checks that the responding voters are no majority, and that none of them follows another responding node. A node's
+/// leader field alone proves nothing, because that leader may be dead.
 fn no_quorum(own: &Says, now: &Measured<'_>) -> Precondition {
     let voters = voters(own);
     let live: BTreeSet<u64> = now.cluster.live().map(|(_, says)| says.id).collect();
@@ -109,7 +109,7 @@ fn no_quorum(own: &Says, now: &Measured<'_>) -> Precondition {
     condition("no-quorum", answering * 2 <= voters.len() && !led, fact)
 }
 
-/// Nobody who answers has seen more than the survivor, and it still has what was witnessed of it.
+/// Checks that no responding node is ahead of the survivor, and that the survivor still has its witnessed data.
 fn longest(declared: &Declared, own: &Says, now: &Measured<'_>) -> Precondition {
     let have = |vault| own.tips.get(vault).map_or(0, |tip| tip.height);
     let mut facts = Vec::new();
@@ -128,7 +128,7 @@ fn longest(declared: &Declared, own: &Says, now: &Measured<'_>) -> Precondition 
             _ if *member == declared.survivor => {
                 facts.push(format!("{vault} is at {}, {height} was witnessed", have(vault)));
             }
-            // What the voted text says of the dead is what the voters give up.
+            // The voters accept the loss that the proposal states for the dead members.
             _ => lost.push(format!("{missing} of {vault}")),
         }
     }

@@ -24,12 +24,12 @@ const NOT_EVIDENCE: &str = "chain_break";
 pub(super) struct Measured<'a> {
     pub(super) cluster: Cluster<'a>,
     survivor: String,
-    /// What survivor and seat hold, as measurements.
+    /// The measured data of the survivor and the seat.
     held: Witness,
 }
 
 impl Measured<'_> {
-    /// What the survivor's node says.
+    /// Returns the status of the survivor's node.
     pub(super) fn survivor(&self) -> Option<(&Node, &Says)> {
         self.cluster.of(&self.survivor)
     }

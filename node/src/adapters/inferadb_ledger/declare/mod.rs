@@ -69,7 +69,7 @@ pub(super) struct Sample {
     pub(super) key: String,
 }
 
-/// What this agent needs to carry a declaration out beside its own member.
+/// The resources with which this agent executes a declaration for its own member.
 #[derive(Debug)]
 pub(super) struct Declare {
     pub(super) copies: Copies,
@@ -115,7 +115,7 @@ impl Declare {
         lost.chain([method]).collect()
     }
 
-    /// What voters should know.
+    /// Returns the limitations that voters should know.
     pub(super) fn gaps(&self) -> Vec<String> {
         let mut gaps = vec![
             "reseat works at version A only, where survivor and seat are most of the voters"
@@ -164,7 +164,7 @@ impl LedgerAdapter {
             let why = "no procedure is configured: set [adapter.inferadb-ledger.declare] procedure";
             return Err(act::refused(action, "method", why));
         }
-        // What is asked at once, and what next, stays within the deadline.
+        // The concurrent calls and those that follow them must all fit in the deadline.
         let each = deadline / 3;
         let now = self.measured(declare, &declared, each).await;
         let Some((_, survivor)) = now.survivor() else {

@@ -21,7 +21,7 @@ use crate::adapters::readmit::open_gate;
 use crate::host::Place;
 
 impl LedgerAdapter {
-    /// Carries out the seat's part.
+    /// Executes the seat's part.
     pub(super) async fn seat(
         &self,
         declare: &Declare,
@@ -78,8 +78,8 @@ impl LedgerAdapter {
         Ok(())
     }
 
-    /// `LeaveCluster` at the leader until the id is gone on every node that answers: success is said
-    /// of ids that were never members, and of removals that remove nobody.
+    /// Calls `LeaveCluster` at the leader until no responding node lists the id. The call also reports success for
+    /// unknown ids, and for removals without effect.
     pub(super) async fn take_out(&self, id: u64, end: Instant) -> Result<(), Execution> {
         let (mut is_asked, mut why) = (false, format!("{id} is a member still"));
         loop {

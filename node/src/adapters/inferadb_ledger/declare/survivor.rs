@@ -1,7 +1,7 @@
 //! The survivor's part. For a reseat it keeps running; for a procedure it is stopped and copied.
 //!
-//! Before the stop nothing has changed. After it the member is down with its disk untouched, and a
-//! crash leaves it so: the executor probes, and people decide whether it is started.
+//! Nothing changes before the stop. After it the member is down with its disk untouched, and a crash leaves it so: the
+//! executor probes, and operators decide whether to start it.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use crate::action::{Adapter as _, Execution, Held, Order, Precondition, Prepared
 use crate::host::Running;
 
 impl LedgerAdapter {
-    /// Carries out the survivor's part.
+    /// Executes the survivor's part.
     pub(super) async fn keep(
         &self,
         declare: &Declare,
@@ -53,7 +53,7 @@ impl LedgerAdapter {
         }
         let copy = declare.copies.keep(&order.proposal, order.copy).await;
         let end = Instant::now() + order.deadline;
-        // Until here its gate kept everybody from starting it. It does not start alone.
+        // Until here the gate has refused every start. The survivor does not start as a single node.
         if let Err(refused) = declare.permits.forgo(order.token) {
             return Execution::new(Answer::Failed, format!("{refused}; it is stopped"));
         }
@@ -164,7 +164,7 @@ impl Declare {
     }
 }
 
-/// What is left of the time until `end`, at most [`ASK`].
+/// Returns the time until `end`, at most [`ASK`].
 pub(super) fn left(end: Instant) -> Duration {
     until(end, ASK)
 }

@@ -15,8 +15,8 @@ use super::{ASK, Declare, POLL, Part};
 use crate::action::{Measure, Prepared, Verdict, Witness};
 
 impl LedgerAdapter {
-    /// What the action came to. Its way back is measured elsewhere ([`super::back`]): a survivor that
-    /// runs whole is what the action is to bring about, and never what its way back is.
+    /// Measures the action's effect. [`super::back`] measures a rollback, because a running, complete survivor is the
+    /// action's goal and never that of its rollback.
     pub(super) async fn judged(
         &self,
         declare: &Declare,
@@ -142,7 +142,7 @@ fn still_members(declared: &Declared, cluster: &Cluster<'_>) -> bool {
     says.any(|says| declared.leaving().any(|id| says.members.contains_key(&id)))
 }
 
-/// What `member` lacks now of what the survivor had before, whatever health says.
+/// Returns the survivor's earlier data that `member` now lacks, regardless of its health status.
 fn lost(
     declare: &Declare,
     before: &Witness,

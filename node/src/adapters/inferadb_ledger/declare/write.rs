@@ -19,8 +19,8 @@ const KEY: &str = "quorate/verify";
 impl LedgerAdapter {
     /// Writes at the leader and reads the value back on each of `readers`.
     ///
-    /// The idempotency key is of plan and witness, which the journal keeps: equal for whoever measures
-    /// this action again, and of no other action.
+    /// The idempotency key derives from the plan and the witness, which the journal keeps. It is therefore the same for
+    /// each measurement of this action, and differs for any other.
     pub(in super::super) async fn takes_a_write(
         &self,
         declare: &Declare,
