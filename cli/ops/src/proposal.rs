@@ -1,6 +1,7 @@
 //! Building proposals, and reading them from the coordinators.
 
 mod build;
+pub mod bundle;
 pub mod declare;
 pub mod executors;
 pub mod place;

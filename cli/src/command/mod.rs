@@ -23,6 +23,7 @@ mod playbook;
 mod proposal;
 mod quorum;
 mod recover;
+mod recover_declaration;
 mod status;
 mod tls;
 mod vote;

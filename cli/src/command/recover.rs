@@ -11,6 +11,7 @@ use quorate_ops::signing::Signer;
 use quorate_proto::file::{self, Replace};
 use quorate_proto::shell;
 
+use super::recover_declaration::{self, DeclarationArgs};
 use crate::args::{Confirmation, Wait};
 use crate::confirm::{Danger, Question};
 use crate::env::{Env, block_on};
@@ -37,7 +38,10 @@ until `recover apply` or `recover abort`. A running coordinator pauses and resum
     #[command(after_help = "\
 Examples:
   quorate recover plan host1.collection --out recovery.plan --reason 'two hosts burned'
-  quorate recover plan host1.collection host4.collection --out recovery.plan --sign")]
+  quorate recover plan host1.collection host4.collection --out recovery.plan --sign
+
+If only one member of an etcd cluster is on a surviving shared host, the plan also declares the
+others dead and shows the data loss. One signature covers both.")]
     Plan(PlanArgs),
     /// Add an operator's signature to a plan; a key signs only one recovery of a log
     #[command(after_help = "\
@@ -58,7 +62,10 @@ Examples:
     #[command(after_help = "\
 Examples:
   quorate recover verify recovery.plan --wait
-  quorate recover verify -o json")]
+  quorate recover verify -o json
+
+If the plan has a declaration, the operator who made the plan runs this command. It then opens the
+declaration with the signed votes, and --wait follows it to its outcome.")]
     Verify(VerifyArgs),
     /// End a host's suspension without a recovery, and sign a proof of that
     #[command(after_help = "\
@@ -102,6 +109,8 @@ pub(crate) struct PlanArgs {
     sign: bool,
     #[command(flatten)]
     signing: Signing,
+    #[command(flatten)]
+    declaration: DeclarationArgs,
 }
 
 /// Arguments of `recover sign`.
@@ -194,6 +203,7 @@ fn collect(args: CollectArgs, env: &Env) -> Done {
 fn plan(args: &PlanArgs, env: &Env) -> Done {
     let pinned = env.context()?.charter.as_deref().map(files::read_charter).transpose()?;
     let mut plan = recover::plan(&args.collections, &args.reason, pinned.as_ref())?;
+    args.declaration.add_to(&mut plan, &args.reason, args.signing.key.as_deref(), env)?;
     if args.sign {
         // Before the guard records a signature that could not be saved.
         plan.write(&args.out)?;
@@ -231,7 +241,7 @@ fn sign(plan: &mut Plan, args: &Signing, env: &Env) -> Result<(), Failure> {
 /// Writes the plan, and prints it with the next step.
 fn save(plan: &mut Plan, path: &Path, env: &Env) -> Done {
     plan.write(path)?;
-    let next = if plan.missing_signatures() > 0 { "recover sign" } else { "recover apply" };
+    let next = if plan.needs_signature() { "recover sign" } else { "recover apply" };
     let next_steps = vec![shell::quorate(next).argument(path.display()).into()];
     env.printer.print(&Step { result: PlanView::of(plan), next_steps })?;
     Ok(Exit::Ok)
@@ -266,7 +276,10 @@ async fn verify(args: &VerifyArgs, env: &Env) -> Done {
     };
     let next_steps = result.open_slots.iter().map(|slot| slot.abandon.clone()).collect();
     env.printer.print(&Step { result, next_steps })?;
-    Ok(Exit::Ok)
+    match plan.filter(|plan| !plan.declarations().is_empty()) {
+        Some(plan) => recover_declaration::open(&plan, &session, args.wait.span(), env).await,
+        None => Ok(Exit::Ok),
+    }
 }
 
 fn abort(args: &AbortArgs, env: &Env) -> Done {

@@ -3,6 +3,7 @@
 
 mod agent;
 mod automation;
+mod bundle;
 mod charter;
 mod decision;
 mod incident;

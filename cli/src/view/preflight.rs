@@ -21,19 +21,12 @@ pub(crate) fn draw(paper: &mut Paper, preflight: &Preflight) {
         space.iter().filter_map(|(count, word)| Some(format!("{} {word}", bytes((*count)?))));
     paper.facts(&[
         ("result", result),
-        ("loss", loss(paper, preflight)),
+        ("loss", loss(paper, &preflight.loss)),
         ("space", space.collect::<Vec<_>>().join(", ")),
         ("estimate", span_ms(preflight.estimate.as_ref()).map(span).unwrap_or_default()),
         ("measured", at(paper, preflight.time.as_ref())),
     ]);
-    if !preflight.positions.is_empty() {
-        let row = |line: &MemberPosition| {
-            let position = line.position.map_or("unknown".to_owned(), |it| it.to_string());
-            vec![line.member.clone(), position, at(paper, line.observed.as_ref())]
-        };
-        let rows = preflight.positions.iter().map(row).collect();
-        paper.table(&["member", "last known position", "measured"], rows);
-    }
+    draw_positions(paper, &preflight.positions);
     for check in &preflight.checks {
         let (sign, tone) = match check.result.as_str() {
             "passed" => ("✔", Tone::Good),
@@ -53,8 +46,21 @@ pub(crate) fn draw(paper: &mut Paper, preflight: &Preflight) {
     }
 }
 
-fn loss(paper: &Paper, preflight: &Preflight) -> String {
-    let Ok(loss) = preflight.loss.parse::<Loss>() else { return String::new() };
+/// Draws the members' last known positions, if there are any.
+pub(super) fn draw_positions(paper: &mut Paper, positions: &[MemberPosition]) {
+    let row = |line: &MemberPosition| {
+        let position = line.position.map_or("unknown".to_owned(), |it| it.to_string());
+        vec![line.member.clone(), position, at(paper, line.observed.as_ref())]
+    };
+    let rows: Vec<_> = positions.iter().map(row).collect();
+    if !rows.is_empty() {
+        paper.table(&["member", "last known position", "measured"], rows);
+    }
+}
+
+/// Describes a loss in words.
+pub(super) fn loss(paper: &Paper, loss: &str) -> String {
+    let Ok(loss) = loss.parse::<Loss>() else { return String::new() };
     let behind = format!(
         "DATA WOULD BE LOST: the survivor is {} revisions or blocks behind the highest known position",
         loss.known

@@ -5,6 +5,7 @@ use quorate_attest::signed::Signed;
 use quorate_ops::recover::{Applied, Collection, OpenSlot, Plan, Report, Verified};
 use serde::Serialize;
 
+use super::bundle::BundleView;
 use super::last;
 use crate::output::{Paper, Tone, View};
 
@@ -81,6 +82,7 @@ pub(crate) struct PlanView {
     signed_by: Vec<String>,
     missing_signatures: u32,
     report: Report,
+    declarations: Vec<BundleView>,
 }
 
 impl PlanView {
@@ -103,18 +105,25 @@ impl PlanView {
             signed_by: plan.signers().iter().map(ToString::to_string).collect(),
             missing_signatures: plan.missing_signatures(),
             report: plan.report().clone(),
+            declarations: plan
+                .declarations()
+                .iter()
+                .filter_map(|it| BundleView::of(it, new))
+                .collect(),
         }
     }
 
     /// Returns the facts that an operator attests by signing.
     pub(crate) fn attestation(&self) -> Vec<String> {
-        vec![
+        let mut lines = vec![
             format!(
                 "You attest that the hosts of the removed coordinators ({}) are powered off,",
                 list(&self.removed_coordinators)
             ),
             "or suspended by `recover collect`. Disconnected or paused is not enough.".to_owned(),
-        ]
+        ];
+        lines.extend(self.declarations.iter().flat_map(BundleView::attestation));
+        lines
     }
 }
 
@@ -142,6 +151,7 @@ impl View for PlanView {
             paper.line(format_args!("lost entry {}: {}", leaf.index, leaf.summary));
         }
         warn(paper, &report.warnings);
+        self.declarations.iter().for_each(|declaration| declaration.draw(paper));
         if self.missing_signatures > 0 {
             let removed = list(&self.removed_coordinators);
             paper.line(format_args!(

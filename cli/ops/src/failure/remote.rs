@@ -87,14 +87,18 @@ fn no_quorum(attempts: &Attempts) -> Failure {
         )
     };
     let start = "start the others: `quorate coordinator run --config …`";
+    let recover = format!(
+        "if most are lost for good, run `{}` on a surviving coordinator's host",
+        quorate_attest::shell::quorate("recover collect").option("--out", "survivor.collection")
+    );
     let help = if have == 0 {
-        start.to_owned()
+        format!("{start}; {recover}")
     } else if have >= majority {
         "repeat the command after the election; if it fails again, check that the coordinators can \
          connect to each other's peer ports; `--stale` reads from any coordinator that answers"
             .to_owned()
     } else {
-        format!("{start}; `--stale` reads from any coordinator that answers")
+        format!("{start}; {recover}; `--stale` reads from any coordinator that answers")
     };
     Failure::known(ErrorCode::NoQuorum, message).help(help)
 }

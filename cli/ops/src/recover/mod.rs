@@ -3,6 +3,7 @@
 //! [`collect`] suspends a surviving host and copies its certified log. [`plan`] chooses the longest
 //! one, the operators [sign](Plan::sign) the plan, and [`apply`] replaces each survivor's store.
 //! Until then [`abort`] returns a host to the old incarnation. Only [`verify`] uses the network.
+//! On shared hosts, [`declare`] adds the declaration of the lost members to the plan.
 //!
 //! For advice on recovering a guarded cluster, see [`crate::recovery`].
 
@@ -10,6 +11,7 @@ mod abort;
 mod apply;
 mod collect;
 mod collection;
+mod declare;
 mod host;
 mod plan;
 mod plan_file;
@@ -20,6 +22,7 @@ pub use self::abort::{abort, release};
 pub use self::apply::{Applied, apply};
 pub use self::collect::{Collect, collect};
 pub use self::collection::{Collection, Log, LostLeaf};
+pub use self::declare::{Declare, declare};
 pub use self::host::is_suspended;
 pub use self::plan::{history, plan};
 pub use self::plan_file::Plan;

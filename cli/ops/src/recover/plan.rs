@@ -62,7 +62,9 @@ pub fn plan(files: &[PathBuf], reason: &str, pinned: Option<&Charter>) -> Result
         reason,
     };
     let report = Report::of(source, kept, &collections);
-    Ok(Plan::new(incarnation, charter, history.charter().clone(), report))
+    let mut plan = Plan::new(incarnation, charter, history.charter().clone(), report);
+    plan.positions = collections.iter().flat_map(|one| one.positions.clone()).collect();
+    Ok(plan)
 }
 
 /// Returns each survivor's key and suspension by its id.

@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 use super::host::refused;
 use super::report::Report;
 use crate::failure::{Failure, LocalReason, chain};
+use crate::proposal::bundle::Bundle;
 use crate::signing::Signer;
 
 const FORMAT: &str = "quorate-recovery-plan/v1";
@@ -32,6 +33,9 @@ pub struct Plan {
     charter: Signed<Charter>,
     previous: Charter,
     report: Report,
+    pub(super) declarations: Vec<Bundle>,
+    /// The collections' unverified positions, for new declarations. They are not stored.
+    pub(super) positions: Vec<String>,
 }
 
 /// The stored form. A statement is its text until it is signed, and then a note.
@@ -43,6 +47,8 @@ struct Stored {
     charter: String,
     previous_charter: String,
     report: Report,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    declarations: Vec<Bundle>,
 }
 
 /// Returns the charter that follows `old` under `origin`, with only these coordinators.
@@ -78,7 +84,8 @@ impl Plan {
         report: Report,
     ) -> Self {
         let incarnation = Signed::new(incarnation, Vec::new());
-        Self { incarnation, charter: Signed::new(charter, Vec::new()), previous, report }
+        let (charter, declarations) = (Signed::new(charter, Vec::new()), Vec::new());
+        Self { incarnation, charter, previous, report, declarations, positions: Vec::new() }
     }
 
     /// Reads a plan and verifies its signatures.
@@ -105,7 +112,12 @@ impl Plan {
             charter: from_text(&stored.charter, &previous)?,
             previous,
             report: stored.report,
+            declarations: stored.declarations,
+            positions: Vec::new(),
         };
+        for bundle in &plan.declarations {
+            bundle.review(plan.charter()).map_err(|failure| failure.message.clone())?;
+        }
         let (statement, charter) = (plan.incarnation(), plan.charter());
         let derived =
             successor(&plan.previous, statement.origin.clone(), charter.coordinator.clone());
@@ -133,6 +145,7 @@ impl Plan {
             charter: to_text(&self.charter),
             previous_charter: self.previous.text(),
             report: self.report.clone(),
+            declarations: self.declarations.clone(),
         };
         let text = serde_json::to_string_pretty(&stored).map_err(|why| Failure::file(path, why))?;
         file::replace(path, format!("{text}\n").as_bytes(), Replace::DURABLE)
@@ -162,6 +175,9 @@ impl Plan {
             return Err(refused(format!("the plans for {one} and {other} differ"))
                 .help("all operators must sign copies of one plan"));
         }
+        for bundle in &mut self.declarations {
+            other.declarations.iter().for_each(|theirs| bundle.merge(theirs));
+        }
         if other.missing_signatures() == 0 {
             self.incarnation.clone_from(&other.incarnation);
             self.charter.clone_from(&other.charter);
@@ -183,7 +199,8 @@ impl Plan {
         Err(Failure::usage(message).help("sign with an operator's key: --key FILE"))
     }
 
-    /// Signs the incarnation through the operator's guard, and then its charter.
+    /// Signs the incarnation through the operator's guard, and then its charter and the votes on
+    /// the declarations.
     ///
     /// # Errors
     /// The key is no operator's, or has signed another incarnation that `release` does not cover.
@@ -209,7 +226,7 @@ impl Plan {
             )
         })?;
         self.add(&signed, &signer.sign(self.charter().clone()));
-        Ok(())
+        self.declarations.iter_mut().try_for_each(|bundle| bundle.approve(signer, guard))
     }
 
     /// Adds signatures until there are enough. They are part of the two leaves, so a further one
@@ -240,6 +257,18 @@ impl Plan {
             let operators = tally.operators_need.saturating_sub(tally.operators_have);
             tally.need.saturating_sub(tally.have).max(operators)
         })
+    }
+
+    /// Returns whether a further operator should sign: the incarnation, or a declaration that was
+    /// planned again after the incarnation had been signed.
+    pub fn needs_signature(&self) -> bool {
+        let lags = |bundle: &Bundle| bundle.approvals() < self.signers().len();
+        self.missing_signatures() > 0 || self.declarations.iter().any(lags)
+    }
+
+    /// Returns the declarations that the operators approve with this plan.
+    pub fn declarations(&self) -> &[Bundle] {
+        &self.declarations
     }
 
     /// Returns the incarnation.

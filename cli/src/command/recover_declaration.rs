@@ -1,0 +1,104 @@
+//! The part of `quorate recover` that declares the members on the lost hosts dead.
+
+use std::path::Path;
+use std::time::Duration;
+
+use clap::Args;
+use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::preflight::AcceptedLoss;
+use quorate_ops::failure::Failure;
+use quorate_ops::files;
+use quorate_ops::recover::{self, Declare, Plan};
+use quorate_ops::session::Session;
+use quorate_proto::shell;
+
+use super::proposal::wait_for;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
+use crate::output::time::parse_span;
+use crate::view::short;
+
+/// The options of `recover plan` for the declaration.
+#[derive(Debug, Args)]
+pub(super) struct DeclarationArgs {
+    /// The etcd member that restarts alone; all others are attested as powered off [default: the
+    /// only member on a surviving shared host]
+    #[arg(long, value_name = "MEMBER", help_heading = "Declaration")]
+    survivor: Option<MemberId>,
+    /// Declare members of this cluster only
+    #[arg(long, value_name = "NAME", help_heading = "Declaration")]
+    cluster: Option<ClusterId>,
+    /// The revisions that may be lost: N, unknown, N+unknown or any [default: the known loss]
+    #[arg(long, value_name = "LOSS", help_heading = "Declaration")]
+    accept_loss: Option<AcceptedLoss>,
+    /// The time until the declaration must be opened, at most 6 days [default: 12h]
+    #[arg(long, value_name = "SPAN", value_parser = parse_validity, help_heading = "Declaration")]
+    expires: Option<Duration>,
+    /// Recover only the coordinators
+    #[arg(long, conflicts_with_all = ["survivor", "cluster", "accept_loss", "expires"],
+        help_heading = "Declaration")]
+    no_declaration: bool,
+}
+
+/// The coordinators refuse a proposal that is valid for more than 7 days, its waits included.
+fn parse_validity(text: &str) -> Result<Duration, String> {
+    let span = parse_span(text)?;
+    if span > Duration::from_secs(6 * 24 * 3_600) {
+        return Err("the limit is 6 days".to_owned());
+    }
+    Ok(span)
+}
+
+impl DeclarationArgs {
+    /// Adds the declarations to `plan`. Their proposer owns `key`, or else the context's identity.
+    pub(super) fn add_to(
+        &self,
+        plan: &mut Plan,
+        reason: &str,
+        key: Option<&Path>,
+        env: &Env,
+    ) -> Result<(), Failure> {
+        if self.no_declaration {
+            return Ok(());
+        }
+        let mut choices = Declare::default();
+        choices.cluster.clone_from(&self.cluster);
+        choices.survivor.clone_from(&self.survivor);
+        choices.accept_loss = self.accept_loss;
+        choices.valid_for = self.expires;
+        recover::declare(plan, &choices, reason, || {
+            let own = env.context()?.identity.map(|folder| folder.join("key.pem"));
+            let key = key.or(own.as_deref()).ok_or_else(|| {
+                Failure::usage("the plan declares members dead, which an operator must propose")
+                    .help("add --context NAME or --key FILE, or --no-declaration")
+            })?;
+            Ok(files::read_public(key)?.name().clone())
+        })
+    }
+}
+
+/// Opens the plan's declarations with their votes, and waits up to `limit` for each outcome.
+pub(super) async fn open(
+    plan: &Plan,
+    session: &Session,
+    limit: Option<Duration>,
+    env: &Env,
+) -> Done {
+    // All are opened first, so that their waits overlap.
+    for bundle in plan.declarations() {
+        bundle.submit(session).await?;
+    }
+    let mut exit = Exit::Ok;
+    for bundle in plan.declarations() {
+        let (cluster, id) = (&bundle.proposal().cluster, bundle.proposal().id().to_string());
+        let show = shell::quorate("proposal show").argument(short(&id));
+        env.printer.explain(format!("The declaration for {cluster} is submitted: {show}"));
+        if let Some(limit) = limit {
+            let ended = wait_for(session, &id, limit, env).await?;
+            exit = if exit == Exit::Ok { ended } else { exit };
+        }
+    }
+    let status = shell::quorate("status");
+    env.printer.explain(format!("Next, for the guarded clusters' remaining steps: {status}"));
+    Ok(exit)
+}

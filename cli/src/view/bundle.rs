@@ -1,0 +1,83 @@
+//! A declaration in a recovery plan, as operators review it before they sign.
+
+use quorate_attest::charter::Charter;
+use quorate_ops::proposal::bundle::Bundle;
+use quorate_proto::pb::v1::MemberPosition;
+use serde::Serialize;
+
+use super::{last, preflight};
+use crate::output::{Paper, View};
+
+/// The verified content of one declaration.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct BundleView {
+    proposal: String,
+    cluster: String,
+    proposer: String,
+    survivor: String,
+    dead: Vec<String>,
+    positions: Vec<MemberPosition>,
+    loss: String,
+    accepted_loss: String,
+    /// Every parameter of the voted text.
+    params: Vec<String>,
+    expires_ms: u64,
+    approved_by: Vec<String>,
+}
+
+impl BundleView {
+    /// Summarises `bundle`, unless it is invalid under `charter`.
+    pub(crate) fn of(bundle: &Bundle, charter: &Charter) -> Option<Self> {
+        let (review, proposal) = (bundle.review(charter).ok()?, bundle.proposal());
+        let positions = review.positions.iter().map(|line| MemberPosition {
+            member: line.member.to_string(),
+            position: line.last_known.map(|(position, _)| position),
+            observed: line.last_known.map(|(_, time)| time.into()),
+        });
+        Some(Self {
+            proposal: proposal.id().to_string(),
+            cluster: proposal.cluster.to_string(),
+            proposer: proposal.proposer.to_string(),
+            survivor: review.survivor.to_string(),
+            dead: review.dead.iter().map(ToString::to_string).collect(),
+            positions: positions.collect(),
+            loss: review.loss.to_string(),
+            accepted_loss: review.accepted.to_string(),
+            params: proposal.param.iter().map(ToString::to_string).collect(),
+            expires_ms: proposal.expires.get(),
+            approved_by: review.approved_by.iter().map(ToString::to_string).collect(),
+        })
+    }
+
+    /// Returns the facts that an operator attests and accepts by signing.
+    pub(crate) fn attestation(&self) -> [String; 2] {
+        let Self { cluster, survivor, accepted_loss, .. } = self;
+        let dead = self.dead.join(", ");
+        [
+            format!(
+                "You declare {dead} of {cluster} dead. They must stay off until {survivor} has started."
+            ),
+            format!("You accept a data loss of {accepted_loss} in {cluster}."),
+        ]
+    }
+}
+
+impl View for BundleView {
+    fn draw(&self, paper: &mut Paper) {
+        paper.heading(format_args!("Declaration for {}, signed with this plan", self.cluster));
+        let approved: Vec<&str> = self.approved_by.iter().map(|name| last(name)).collect();
+        paper.facts(&[
+            ("survivor", self.survivor.clone()),
+            ("dead", self.dead.join(", ")),
+            ("data loss", preflight::loss(paper, &self.loss)),
+            ("accepted loss", self.accepted_loss.clone()),
+            ("parameters", self.params.join("; ")),
+            ("expires", paper.time(self.expires_ms)),
+            ("approved by", approved.join(", ")),
+            ("opened by", format!("{}, with `recover verify`", last(&self.proposer))),
+        ]);
+        preflight::draw_positions(paper, &self.positions);
+        paper.line("Writes that a member took after its last reading are not counted.");
+    }
+}
