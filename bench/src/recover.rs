@@ -6,9 +6,11 @@
 //! * `site`: the hosts and their processes; `etcd_access`: certificates, users, reads and writes.
 //! * `operator`: watches `status` and pastes its commands.
 //! * `scenario`: the loss, the faults and the way back; `writes`: the clients and their checker.
+//! * `colocated`: the further steps when the coordinators are lost with the members.
 //! * `report`: the figures and their limits.
 //! * `unattended`: recoveries of other systems that need no operator, one figure each.
 
+mod colocated;
 mod etcd_access;
 mod operator;
 mod report;
@@ -30,14 +32,16 @@ use tokio::signal::unix::{SignalKind, signal};
 pub use self::report::{Figures, Report, Run};
 pub use self::unattended::Unattended;
 
-/// The evidence that the lost members no longer act.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum, Serialize)]
+/// The loss, and the evidence that the lost members no longer act.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Evidence {
+pub enum Scenario {
     /// Two hosts are lost, and two of three operators attest it
     Attested,
     /// Two members are lost, their agents sign a stop, and all operators approve
     Stopped,
+    /// Two hosts are lost with their coordinators, and two of three operators recover both quorums
+    Colocated,
 }
 
 /// The way in which hosts are lost.
@@ -68,13 +72,13 @@ pub struct Options {
     #[arg(long, value_delimiter = ',', value_parser = scenario_names(), value_name = "SCENARIO,…")]
     #[serde(serialize_with = "joined")]
     only: Vec<String>,
-    /// How the hosts of the attested scenario are lost
+    /// How the hosts of the attested and colocated scenarios are lost
     #[arg(long, value_enum, default_value = "kill", value_name = "HOW")]
     loss: Loss,
-    /// Kill the coordinators' leader at a random moment after the loss; it stays down
+    /// Kill the coordinators' leader at a random moment after the loss; it stays down (not in colocated)
     #[arg(long)]
     kill_leader: bool,
-    /// Bring the lost hosts back with their old disks, instead of replacing them
+    /// Bring the lost hosts back with their old disks, instead of replacing them (in colocated: after that)
     #[arg(long)]
     old_members_return: bool,
     /// For debugging only: skip the ageing and shorten the charter's timers; the figures do not count
@@ -89,8 +93,11 @@ impl Options {
 }
 
 /// The etcd scenarios by name.
-const ETCD: [(&str, Evidence); 2] =
-    [("attested", Evidence::Attested), ("stopped", Evidence::Stopped)];
+const ETCD: [(&str, Scenario); 3] = [
+    ("attested", Scenario::Attested),
+    ("stopped", Scenario::Stopped),
+    ("colocated", Scenario::Colocated),
+];
 
 fn scenario_names() -> PossibleValuesParser {
     let unattended = unattended::SCENARIOS.iter().map(|scenario| scenario.name);
@@ -108,14 +115,13 @@ fn joined<S: serde::Serializer>(only: &[String], serializer: S) -> Result<S::Ok,
 /// There is no etcd, or a signal ends the benchmark. A run that fails is part of the report.
 pub async fn run(options: &Options, binary: &Path, directory: &Path) -> Result<Report> {
     let chosen = ETCD.into_iter().filter(|(name, _)| options.includes(name));
-    let scenarios: Vec<Evidence> = chosen.map(|(_, evidence)| evidence).collect();
+    let scenarios: Vec<Scenario> = chosen.map(|(_, scenario)| scenario).collect();
     let etcd = crate::etcd::version().or_else(|| scenarios.is_empty().then(|| "none".to_owned()));
     let etcd = etcd.context("there is no etcd on the PATH")?;
     let binary = binary.canonicalize().with_context(|| binary.display().to_string())?;
     let machine = crate::report::Machine::now();
-    let plans = (0..u64::try_from(options.runs.get())?).flat_map(|nth| {
-        scenarios.iter().map(move |evidence| scenario::Plan::new(options, *evidence, nth))
-    });
+    let plans = (0..u64::try_from(options.runs.get())?)
+        .flat_map(|nth| scenarios.iter().map(move |one| scenario::Plan::new(options, *one, nth)));
     let runs = futures::stream::iter(plans)
         .map(|plan| Box::pin(scenario::run(plan, &binary, directory)))
         .buffer_unordered(options.jobs.get())

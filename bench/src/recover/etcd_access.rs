@@ -138,6 +138,11 @@ impl EtcdAccess {
         Ok(answer.into_inner().kvs.into_iter().map(|pair| pair.key).collect())
     }
 
+    /// Returns whether nothing listens at the client port of member `at`.
+    pub(super) async fn is_down(&self, at: usize) -> bool {
+        tokio::net::TcpStream::connect(self.address(at)).await.is_err()
+    }
+
     /// Counts the started voters that member `at` knows.
     pub(super) async fn voters(&self, at: usize) -> Result<usize> {
         let mut client = ClusterClient::new(self.connect(at)?);

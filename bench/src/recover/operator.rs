@@ -10,7 +10,7 @@ use tokio::process::Command;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::site::{MEMBERS, Site, successful};
+use super::site::{MEMBERS, Site};
 
 /// The path of the agent's configuration in commands that are meant for a member's host.
 const INSTALLED_CONFIG: &str = "/etc/quorate/agent/agent.toml";
@@ -125,23 +125,17 @@ impl<'a> Operators<'a> {
 
     /// Runs a suggested command, on its member's host if it is meant for one.
     ///
-    /// Without a terminal a confirmation prompt is a refusal that names the flags which answer it.
-    /// Answering is part of the same command.
+    /// Answering its confirmation prompt is part of the same command.
     pub(super) async fn paste(&self, step: &Step) -> Result<()> {
         self.typed.borrow_mut().push(step.command.clone());
         let is_local = step.arguments.iter().any(|word| word == INSTALLED_CONFIG);
         let host = MEMBERS.iter().position(|name| is_local && step.member.as_deref() == Some(name));
         let config = host.map(|at| self.site.agent_config(at)).unwrap_or_default();
         let words = step.arguments.iter().skip(1);
-        let mut words: Vec<&str> = words
+        let words: Vec<&str> = words
             .map(|word| if word == INSTALLED_CONFIG { &config } else { word }.as_str())
             .collect();
-        let first = self.site.run(host, &words).await?;
-        let said = String::from_utf8_lossy(&first.stderr);
-        let prompt = said.lines().find_map(|line| line.split_once("needs a confirmation; add "));
-        let Some((_, answers)) = prompt else { return successful(&words, &first).map(drop) };
-        words.extend(answers.split(' '));
-        self.site.succeed(host, &words).await.map(drop)
+        self.site.confirm(host, &words).await.map(drop)
     }
 
     /// Waits until `status` suggests a step, and runs it.

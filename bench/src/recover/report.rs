@@ -4,13 +4,13 @@ use std::io::{self, Write};
 
 use serde::Serialize;
 
-use super::{Evidence, Options, Unattended};
+use super::{Options, Scenario, Unattended};
 use crate::report::Machine;
 
 /// The measurements of one recovery. Times are seconds from the loss.
 #[derive(Debug, Clone, Default, Serialize)]
 pub struct Figures {
-    /// Whether every member and coordinator had a network namespace of its own.
+    /// Whether every host had a network namespace of its own.
     pub separate_hosts: bool,
     /// The time for which the healthy deployment ran before the loss.
     pub age_seconds: f64,
@@ -20,7 +20,7 @@ pub struct Figures {
     pub full_size_seconds: f64,
     /// The time at which the coordinators' leader was killed.
     pub leader_killed_seconds: Option<f64>,
-    /// The operators' commands before the first write, `status --watch` included.
+    /// The operators' commands before the first write, `status` included.
     pub commands: Vec<String>,
     /// Writes that etcd acknowledged, before and after the loss.
     pub keys_written: usize,
@@ -28,13 +28,15 @@ pub struct Figures {
     pub keys_lost: usize,
     /// Acknowledged writes that share a revision with another; only two clusters can cause one.
     pub revisions_reused: usize,
+    /// Whether two old hosts that had coordinators booted again, and started and certified nothing.
+    pub old_hosts_stayed_idle: Option<bool>,
 }
 
 /// One run of one scenario.
 #[derive(Debug, Serialize)]
 pub struct Run {
     /// Its scenario.
-    pub scenario: Evidence,
+    pub scenario: Scenario,
     /// The seed of its random moments.
     pub seed: u64,
     /// Whether the hosts were lost by dropped packets.
@@ -56,7 +58,13 @@ pub struct Report {
     pub attested_commands: Option<usize>,
     /// Seconds to the first write, with signed stops and all operators.
     pub stopped_seconds: Option<f64>,
-    /// Seconds until three members vote again.
+    /// Seconds to the first write, when two of three coordinators are lost with the members.
+    pub colocated_seconds: Option<f64>,
+    /// Commands that this took.
+    pub colocated_commands: Option<usize>,
+    /// Seconds until both clusters have three members again.
+    pub colocated_full_size_seconds: Option<f64>,
+    /// Seconds until three members vote again, in the other scenarios.
     pub full_size_seconds: Option<f64>,
     /// Acknowledged writes that were lost, in all runs together.
     pub keys_lost: Option<usize>,
@@ -85,7 +93,7 @@ impl Report {
         mut runs: Vec<Run>,
         unattended: Unattended,
     ) -> Self {
-        runs.sort_by_key(|run| (run.seed, run.scenario == Evidence::Stopped));
+        runs.sort_by_key(|run| (run.seed, run.scenario));
         let all = || runs.iter().filter_map(|run| run.figures.as_ref());
         let of = |scenario| {
             let runs = runs.iter().filter(move |run| run.scenario == scenario);
@@ -93,14 +101,22 @@ impl Report {
         };
         let first_write =
             |scenario| of(scenario).map(|one| one.first_write_seconds).reduce(f64::max);
+        let commands = |scenario| of(scenario).map(|one| one.commands.len()).max();
+        let full_size = |scenarios: &[Scenario]| {
+            let figures = scenarios.iter().flat_map(|scenario| of(*scenario));
+            figures.map(|one| one.full_size_seconds).reduce(f64::max)
+        };
         let failed = runs.iter().filter(|run| run.error.is_some()).count();
         let failed = failed + unattended.failures().count();
         Self {
             counts: !options.debug_short_timers,
-            attested_seconds: first_write(Evidence::Attested),
-            attested_commands: of(Evidence::Attested).map(|one| one.commands.len()).max(),
-            stopped_seconds: first_write(Evidence::Stopped),
-            full_size_seconds: all().map(|one| one.full_size_seconds).reduce(f64::max),
+            attested_seconds: first_write(Scenario::Attested),
+            attested_commands: commands(Scenario::Attested),
+            stopped_seconds: first_write(Scenario::Stopped),
+            colocated_seconds: first_write(Scenario::Colocated),
+            colocated_commands: commands(Scenario::Colocated),
+            colocated_full_size_seconds: full_size(&[Scenario::Colocated]),
+            full_size_seconds: full_size(&[Scenario::Attested, Scenario::Stopped]),
             keys_lost: all().map(|one| one.keys_lost).reduce(|sum, lost| sum + lost),
             succeeded: runs.len() + unattended.count() - failed,
             failed,
@@ -119,6 +135,8 @@ impl Report {
             ("attested_seconds", self.attested_seconds, 180.0),
             ("attested_commands", count(self.attested_commands), 3.0),
             ("stopped_seconds", self.stopped_seconds, 30.0),
+            ("colocated_seconds", self.colocated_seconds, 300.0),
+            ("colocated_commands", count(self.colocated_commands), 6.0),
             ("full_size_seconds", self.full_size_seconds, 360.0),
             ("keys_lost", count(self.keys_lost), 0.0),
         ];

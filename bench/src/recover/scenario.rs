@@ -4,19 +4,18 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, bail};
 use futures::future::try_join_all;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
+use super::colocated;
 use super::operator::Operators;
 use super::report::{Figures, Run};
-use super::site::{HOSTS, MEMBERS, Site};
+use super::site::{LOST, Layout, MEMBERS, Site};
 use super::writes::{self, Writers};
-use super::{Evidence, Loss, Options};
+use super::{Loss, Options, Scenario};
 use crate::ground::Ground;
 
-/// The members that are lost.
-const LOST: [usize; 2] = [1, 2];
 /// The age of the deployment at the loss: every rule that favours a new one has run out by then.
 const AGE: Duration = Duration::from_secs(125);
 const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
@@ -25,13 +24,11 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
 /// than facts stay fresh, as an operator's pause between two commands is.
 const RETURN_SPAN: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(500);
-/// The exit code of a gate that refuses.
-const GATE_REFUSED: i32 = 7;
 
 /// The scenario and faults of one run.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Plan {
-    evidence: Evidence,
+    scenario: Scenario,
     seed: u64,
     drops_packets: bool,
     kill_leader_after: Option<Duration>,
@@ -41,13 +38,13 @@ pub(super) struct Plan {
 
 impl Plan {
     /// Plans run `nth` of a scenario.
-    pub(super) fn new(options: &Options, evidence: Evidence, nth: u64) -> Self {
+    pub(super) fn new(options: &Options, scenario: Scenario, nth: u64) -> Self {
         let seed = options.seed.wrapping_add(nth);
         // The least time that the recovery takes, so that the kill always falls into it.
-        let window_ms = match (evidence, options.debug_short_timers) {
-            (Evidence::Attested, false) => 185_000,
-            (Evidence::Attested, true) => 25_000,
-            (Evidence::Stopped, _) => 10_000,
+        let window_ms = match (scenario, options.debug_short_timers) {
+            (Scenario::Attested, false) => 185_000,
+            (Scenario::Attested, true) => 25_000,
+            (Scenario::Stopped | Scenario::Colocated, _) => 10_000,
         };
         let mut random = DefaultHasher::new();
         seed.hash(&mut random);
@@ -58,10 +55,11 @@ impl Plan {
             Loss::Alternate => nth.is_multiple_of(2),
         };
         Self {
-            evidence,
+            scenario,
             seed,
-            drops_packets: drops && evidence == Evidence::Attested,
-            kill_leader_after: options.kill_leader.then_some(moment),
+            drops_packets: drops && scenario != Scenario::Stopped,
+            kill_leader_after: (options.kill_leader && scenario != Scenario::Colocated)
+                .then_some(moment),
             old_members_return: options.old_members_return,
             is_shortened: options.debug_short_timers,
         }
@@ -69,16 +67,16 @@ impl Plan {
 
     /// Returns the operators who vote after the proposer.
     fn voters(&self) -> &'static [&'static str] {
-        match self.evidence {
-            Evidence::Attested => &["--context ben"],
-            Evidence::Stopped => &["--context ben", "--context chen"],
+        match self.scenario {
+            Scenario::Attested | Scenario::Colocated => &["--context ben"],
+            Scenario::Stopped => &["--context ben", "--context chen"],
         }
     }
 }
 
 /// Makes one run in a new directory under `directory`.
 pub(super) async fn run(plan: Plan, binary: &Path, directory: &Path) -> Run {
-    let name = format!("{:?}-{}", plan.evidence, plan.seed).to_lowercase();
+    let name = format!("{:?}-{}", plan.scenario, plan.seed).to_lowercase();
     let (figures, error) = match measure(&plan, binary, &directory.join(&name)).await {
         Ok(figures) if figures.keys_lost == 0 && figures.revisions_reused == 0 => {
             (Some(figures), None)
@@ -91,19 +89,26 @@ pub(super) async fn run(plan: Plan, binary: &Path, directory: &Path) -> Run {
         Err(error) => (None, Some(format!("{error:#}"))),
     };
     eprintln!("{name}: {}", error.as_deref().unwrap_or("recovered"));
-    let Plan { evidence: scenario, seed, drops_packets: dropped_packets, .. } = plan;
+    let Plan { scenario, seed, drops_packets: dropped_packets, .. } = plan;
     Run { scenario, seed, dropped_packets, figures, error }
 }
 
 async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
-    let ground = match Ground::machines(HOSTS) {
+    let is_colocated = plan.scenario == Scenario::Colocated;
+    let layout = if is_colocated { Layout::Shared } else { Layout::Separate };
+    let ground = match Ground::machines(layout.coordinator_hosts().end) {
         Ok(ground) => ground,
+        Err(error) if is_colocated => {
+            return Err(
+                error.context("shared hosts need network namespaces: run as root, or use --only")
+            );
+        }
         Err(error) if plan.drops_packets => {
             return Err(error.context("dropping packets needs network namespaces"));
         }
         Err(_) => Ground::Loopback,
     };
-    let site = Site::init(binary, root, ground).await?;
+    let site = Site::init(binary, root, ground, layout).await?;
     let started = timeout(SETUP_TIMEOUT, start(plan, &site)).await;
     let (mut writers, healthy) = started.context("the deployment did not start in time")??;
     if !plan.is_shortened {
@@ -117,8 +122,13 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
     }
     let operators = Operators::new(&site)?;
     let recovery = async {
-        let written = async { anyhow::Ok((writers.first_after(lost).await?, operators.typed())) };
-        let (first, ()) = tokio::try_join!(written, declare(plan, &site, &operators))?;
+        let first = if is_colocated {
+            tokio::try_join!(writers.first_after(lost), colocated::recover(&site))?
+        } else {
+            let written =
+                async { anyhow::Ok((writers.first_after(lost).await?, operators.typed())) };
+            tokio::try_join!(written, declare(plan, &site, &operators))?.0
+        };
         Ok((first, grow_back(plan, &site, &operators).await?))
     };
     let faulty = async { tokio::try_join!(recovery, kill_leader(plan, &site, &operators, loss)) };
@@ -128,6 +138,10 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
     let (((first_write, commands), full_size), leader_killed) = recovered?;
     let written = writers.stop().await;
     let members = try_join_all((0..MEMBERS.len()).map(|at| site.etcd.keys(at))).await?;
+    let old_hosts_return = is_colocated && plan.old_members_return;
+    if old_hosts_return {
+        Box::pin(colocated::boot_old_hosts(&site)).await?;
+    }
     let (keys_lost, revisions_reused) = writes::check(&written, &members);
     if (keys_lost, revisions_reused) == (0, 0) {
         site.delete_hosts()?;
@@ -143,6 +157,7 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
         keys_written: written.len(),
         keys_lost,
         revisions_reused,
+        old_hosts_stayed_idle: old_hosts_return.then_some(true),
     })
 }
 
@@ -151,9 +166,17 @@ async fn start(plan: &Plan, site: &Site) -> Result<(Writers, Instant)> {
     if plan.is_shortened {
         site.shorten_timers().await?;
     }
-    site.start_coordinators()?;
+    let is_colocated = plan.scenario == Scenario::Colocated;
+    if !is_colocated {
+        site.start_coordinators()?;
+    }
     try_join_all((0..MEMBERS.len()).map(async |at| {
         site.install_host(at).await?;
+        if is_colocated {
+            let folder = format!("coordinator-{}", at + 1);
+            site.copy_from_init(&folder, &site.host(at).join("coordinator")).await?;
+            site.start_coordinator_beside(at)?;
+        }
         site.start_agent(at)?;
         site.succeed(Some(at), &["agent", "start-member", "--config", &site.agent_config(at)]).await
     }))
@@ -167,12 +190,17 @@ async fn start(plan: &Plan, site: &Site) -> Result<(Writers, Instant)> {
 fn lose(plan: &Plan, site: &Site) -> Result<()> {
     site.note("LOSS of n2 and n3")?;
     for at in LOST {
-        match (&site.ground, plan.evidence) {
+        match (&site.ground, plan.scenario) {
+            // The operators attest at once that the hosts are off.
+            (_, Scenario::Colocated) => {
+                site.ground.set_connected(at, !plan.drops_packets)?;
+                site.power_off(at);
+            }
             (Ground::Machines(_), _) if plan.drops_packets => {
                 site.ground.set_connected(at, false)?
             }
-            (_, Evidence::Attested) => site.power_off(at),
-            (_, Evidence::Stopped) => site.kill_member(at),
+            (_, Scenario::Attested) => site.power_off(at),
+            (_, Scenario::Stopped) => site.kill_member(at),
         }
     }
     Ok(())
@@ -192,14 +220,14 @@ async fn kill_leader(
 
 /// Proposes and approves the declaration, and waits until it is effective.
 async fn declare(plan: &Plan, site: &Site, operators: &Operators<'_>) -> Result<()> {
-    let declaration = match plan.evidence {
-        Evidence::Attested => {
+    let declaration = match plan.scenario {
+        Scenario::Attested | Scenario::Colocated => {
             let declaration = operators.suggested("declare", None, "").await?;
             // The attestation says that the hosts are off. One that is only cut off still runs.
             LOST.into_iter().for_each(|at| site.power_off(at));
             declaration
         }
-        Evidence::Stopped => {
+        Scenario::Stopped => {
             try_join_all(LOST.map(|at| operators.follow("hold", Some(at), ""))).await?;
             operators.suggested("declare", None, "n2=stop --dead n3=stop").await?
         }
@@ -215,8 +243,12 @@ async fn approve(plan: &Plan, operators: &Operators<'_>, member: Option<usize>) 
 
 /// Brings both members back; returns the time at which all three were voters.
 async fn grow_back(plan: &Plan, site: &Site, operators: &Operators<'_>) -> Result<Instant> {
-    // Both hosts are prepared together: two old members that return together could form a quorum.
-    try_join_all(LOST.map(|at| prepare_host(plan, site, operators, at))).await?;
+    if plan.scenario == Scenario::Colocated {
+        colocated::replace_hosts(site).await?;
+    } else {
+        // Both hosts are prepared together: two old members that return together could form a quorum.
+        try_join_all(LOST.map(|at| prepare_host(plan, site, operators, at))).await?;
+    }
     let rejoin = async |at| {
         operators.follow("rejoin", Some(at), "").await?;
         approve(plan, operators, Some(at)).await
@@ -237,7 +269,7 @@ async fn prepare_host(
     if plan.drops_packets {
         site.ground.set_connected(at, true)?;
     }
-    if plan.evidence == Evidence::Attested {
+    if plan.scenario == Scenario::Attested {
         if !plan.old_members_return {
             site.install_host(at).await?;
             operators.follow("enrol", Some(at), "").await?;
@@ -245,16 +277,10 @@ async fn prepare_host(
         site.start_agent(at)?;
     }
     if plan.old_members_return {
-        let words = ["agent", "start-member", "--config", &site.agent_config(at)];
-        let status = site.run(Some(at), &words).await?.status;
-        let name = MEMBERS[at];
-        ensure!(
-            status.code() == Some(GATE_REFUSED),
-            "the start of the old {name} ended with {status}"
-        );
+        site.expect_closed_gate(at).await?;
         sleep(RETURN_SPAN).await;
     }
-    if plan.old_members_return || plan.evidence == Evidence::Stopped {
+    if plan.old_members_return || plan.scenario == Scenario::Stopped {
         site.move_data_aside(at)?;
     }
     Ok(())

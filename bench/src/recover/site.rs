@@ -1,8 +1,9 @@
-//! Three member hosts and three coordinator hosts, set up by `quorate init` alone.
+//! Three members and three coordinators on six hosts or on three, set up by `quorate init` alone.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io::Write as _;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 
@@ -19,8 +20,31 @@ use crate::world::NETWORK;
 
 /// The members; the first one survives. Their hosts come before the coordinators'.
 pub(super) const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
-/// The number of hosts.
-pub(super) const HOSTS: usize = 6;
+/// The members that are lost.
+pub(super) const LOST: [usize; 2] = [1, 2];
+/// The client port of a coordinator in a network namespace.
+pub(super) const COORDINATOR_PORT: u16 = 7700;
+/// The exit code of a gate that refuses.
+const GATE_REFUSED: i32 = 7;
+
+/// The hosts of the coordinators.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Layout {
+    /// Each has a host of its own.
+    Separate,
+    /// Each shares the host of a member.
+    Shared,
+}
+
+impl Layout {
+    /// Returns the indexes of the coordinators' hosts, which are the last ones.
+    pub(super) fn coordinator_hosts(self) -> Range<usize> {
+        match self {
+            Self::Separate => MEMBERS.len()..2 * MEMBERS.len(),
+            Self::Shared => 0..MEMBERS.len(),
+        }
+    }
+}
 
 /// A deployment. Dropping it ends every process that it or its agents started.
 pub(super) struct Site {
@@ -28,29 +52,37 @@ pub(super) struct Site {
     root: PathBuf,
     binary: PathBuf,
     created: Instant,
+    layout: Layout,
     pub(super) ground: Ground,
     pub(super) etcd: EtcdAccess,
 }
 
 impl Site {
     /// Runs `quorate init` in the new directory `root`.
-    pub(super) async fn init(binary: &Path, root: &Path, ground: Ground) -> Result<Self> {
+    pub(super) async fn init(
+        binary: &Path,
+        root: &Path,
+        ground: Ground,
+        layout: Layout,
+    ) -> Result<Self> {
         std::fs::create_dir(root).with_context(|| root.display().to_string())?;
         let (port, members) = match &ground {
             Ground::Loopback => {
                 let first = ports::block(16);
                 (first, [first + 10, first + 12, first + 14])
             }
-            Ground::Machines(_) => (7700, [2379; 3]),
+            Ground::Machines(_) => (COORDINATOR_PORT, [2379; 3]),
         };
         let members = members.iter().enumerate().map(|(at, port)| (ground.host(at), *port));
         let etcd = EtcdAccess::create(&root.join("pki"), members.collect())?;
         let (root, binary, created) = (root.to_owned(), binary.to_owned(), Instant::now());
-        let site = Self { processes: RefCell::default(), root, binary, created, ground, etcd };
+        let site =
+            Self { processes: RefCell::default(), root, binary, created, layout, ground, etcd };
         let etcd = &site.etcd;
         let members: Vec<String> =
             (0..).zip(MEMBERS).map(|(at, name)| format!("{name}={}", etcd.address(at))).collect();
-        let hosts: Vec<String> = (MEMBERS.len()..HOSTS).map(|at| site.ground.host(at)).collect();
+        let hosts: Vec<String> =
+            layout.coordinator_hosts().map(|at| site.ground.host(at)).collect();
         let flags = [
             ("--network", NETWORK.to_owned()),
             ("--cluster", "kv".to_owned()),
@@ -136,6 +168,21 @@ impl Site {
         successful(words, &self.run(host, words).await?)
     }
 
+    /// Runs a `quorate` command that must succeed, and answers its confirmation prompt.
+    ///
+    /// Without a terminal the prompt is a refusal that names the flags which answer it.
+    pub(super) async fn confirm(&self, host: Option<usize>, words: &[&str]) -> Result<Output> {
+        let mut output = self.run(host, words).await?;
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        let prompt = said.lines().find_map(|line| line.split_once("needs a confirmation; add "));
+        if let Some((_, answers)) = prompt {
+            let words: Vec<&str> = words.iter().copied().chain(answers.split(' ')).collect();
+            output = self.run(host, &words).await?;
+        }
+        successful(words, &output)?;
+        Ok(output)
+    }
+
     fn spawn(&self, name: String, host: usize, words: &[&str]) -> Result<()> {
         self.note(&format!("start {name}"))?;
         let log = self.root.join(format!("{name}.log"));
@@ -144,9 +191,9 @@ impl Site {
         Ok(())
     }
 
-    /// Starts the three coordinators.
+    /// Starts the three coordinators on hosts of their own.
     pub(super) fn start_coordinators(&self) -> Result<()> {
-        (1..).zip(MEMBERS.len()..HOSTS).try_for_each(|(id, host)| {
+        (1..).zip(self.layout.coordinator_hosts()).try_for_each(|(id, host)| {
             let config = format!("prod/coordinator-{id}/coordinator.toml");
             self.spawn(
                 format!("coordinator-{id}"),
@@ -156,6 +203,12 @@ impl Site {
         })
     }
 
+    /// Starts the coordinator on the host of member `at`.
+    pub(super) fn start_coordinator_beside(&self, at: usize) -> Result<()> {
+        let words = ["coordinator", "run", "--config", &self.coordinator_config(at)];
+        self.spawn(format!("coordinator-{}", MEMBERS[at]), at, &words)
+    }
+
     /// Kills coordinator `id`.
     pub(super) fn kill_coordinator(&self, id: &str) -> Result<()> {
         self.note(&format!("kill coordinator-{id}"))?;
@@ -163,7 +216,8 @@ impl Site {
         process.map(drop).with_context(|| format!("coordinator {id} does not run"))
     }
 
-    fn host(&self, at: usize) -> PathBuf {
+    /// Returns the folder that is the disk of the host of member `at`.
+    pub(super) fn host(&self, at: usize) -> PathBuf {
         self.root.join(format!("host-{}", MEMBERS[at]))
     }
 
@@ -172,17 +226,36 @@ impl Site {
         self.host(at).join("agent/agent.toml").display().to_string()
     }
 
-    /// Gives member `at` a new host that has only its folder from `init`.
+    /// Returns the path of `coordinator.toml` on the host of member `at`.
+    pub(super) fn coordinator_config(&self, at: usize) -> String {
+        self.host(at).join("coordinator/coordinator.toml").display().to_string()
+    }
+
+    /// Gives member `at` a new host that has only its agent's folder from `init`.
     pub(super) async fn install_host(&self, at: usize) -> Result<()> {
         let host = self.host(at);
         if host.exists() {
             std::fs::rename(&host, host.with_extension("lost"))?;
         }
         std::fs::create_dir(&host)?;
-        let folder = self.root.join(format!("prod/agent-{}", MEMBERS[at]));
-        let copied =
-            Command::new("cp").arg("-a").arg(folder).arg(host.join("agent")).status().await?;
-        ensure!(copied.success(), "cannot copy the agent's folder to {}", host.display());
+        self.copy_from_init(&format!("agent-{}", MEMBERS[at]), &host.join("agent")).await
+    }
+
+    /// Copies a folder that `init` wrote.
+    pub(super) async fn copy_from_init(&self, folder: &str, to: &Path) -> Result<()> {
+        let folder = self.root.join("prod").join(folder);
+        let copied = Command::new("cp").arg("-a").arg(folder).arg(to).status().await?;
+        ensure!(copied.success(), "cannot copy a folder to {}", to.display());
+        Ok(())
+    }
+
+    /// Exchanges the disk of host `at` with the one that it had before it was replaced.
+    pub(super) fn swap_disks(&self, at: usize) -> Result<()> {
+        let host = self.host(at);
+        let (lost, spare) = (host.with_extension("lost"), host.with_extension("spare"));
+        for (from, to) in [(&host, &spare), (&lost, &host), (&spare, &lost)] {
+            std::fs::rename(from, to)?;
+        }
         Ok(())
     }
 
@@ -197,6 +270,15 @@ impl Site {
         self.spawn(format!("agent-{}", MEMBERS[at]), at, &words)
     }
 
+    /// Tries to start member `at` from its old disk, which its gate must refuse.
+    pub(super) async fn expect_closed_gate(&self, at: usize) -> Result<()> {
+        let words = ["agent", "start-member", "--config", &self.agent_config(at)];
+        let (status, name) = (self.run(Some(at), &words).await?.status, MEMBERS[at]);
+        let is_refused = status.code() == Some(GATE_REFUSED);
+        ensure!(is_refused, "the start of the old {name} ended with {status}");
+        Ok(())
+    }
+
     /// Ends the members' hosts and deletes their disks: etcd preallocates 128 MB for each.
     pub(super) fn delete_hosts(&self) -> Result<()> {
         (0..MEMBERS.len()).for_each(|at| self.power_off(at));
@@ -206,24 +288,28 @@ impl Site {
             .try_for_each(|it| if it.exists() { std::fs::remove_dir_all(it) } else { Ok(()) })?)
     }
 
+    /// Returns the etcd process of member `at`, if it runs.
+    fn member_process(&self, at: usize) -> Option<Pid> {
+        let named = std::fs::read_to_string(self.host(at).join("agent/data/member.pid")).ok()?;
+        let (pid, start) = named.trim().split_once(' ')?;
+        // The start time, field 22, tells the member from a later process with the same id.
+        let is_same = stat_field(pid.parse().ok()?, 22).ok()? == start;
+        Pid::from_raw(pid.parse().ok()?).filter(|_| is_same)
+    }
+
     /// Kills the etcd process of member `at`, if it runs.
     pub(super) fn kill_member(&self, at: usize) {
-        let named = std::fs::read_to_string(self.host(at).join("agent/data/member.pid"));
-        let named = named.unwrap_or_default();
-        let Some((pid, start)) = named.trim().split_once(' ') else { return };
-        // The start time, field 22, tells the member from a later process with the same id.
-        let started = pid.parse().ok().and_then(|pid| stat_field(pid, 22).ok());
-        if let Some(pid) = pid.parse().ok().and_then(Pid::from_raw)
-            && started.as_deref() == Some(start)
-        {
+        if let Some(pid) = self.member_process(at) {
             // It may have ended in between.
             let _gone = kill_process(pid, Signal::KILL);
         }
     }
 
-    /// Kills the agent and the member of host `at`.
+    /// Kills every process on the host of member `at`.
     pub(super) fn power_off(&self, at: usize) {
-        self.processes.borrow_mut().remove(&format!("agent-{}", MEMBERS[at]));
+        for role in ["coordinator", "agent"] {
+            self.processes.borrow_mut().remove(&format!("{role}-{}", MEMBERS[at]));
+        }
         self.kill_member(at);
     }
 }
@@ -235,7 +321,7 @@ impl Drop for Site {
 }
 
 /// Returns the standard output of a command that succeeded, or an error with all its output.
-pub(super) fn successful(words: &[&str], output: &Output) -> Result<String> {
+fn successful(words: &[&str], output: &Output) -> Result<String> {
     let [out, error] = [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes));
     ensure!(
         output.status.success(),

@@ -1,0 +1,171 @@
+//! The steps for shared hosts, where one loss takes the quorum of etcd and that of the coordinators.
+//!
+//! The operators start from `quorate status`, and run the command that each command prints.
+
+use std::process::Output;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use anyhow::{Context as _, Result, ensure};
+use futures::future::try_join_all;
+use quorate_attest::cosignature::Cosignature;
+use quorate_attest::note::Note;
+use tokio::time::{Instant, sleep};
+
+use super::site::{COORDINATOR_PORT, LOST, MEMBERS, Site};
+use crate::world::NETWORK;
+
+/// The host that is left.
+const SURVIVOR: usize = 0;
+/// The operators give up after this many commands.
+const COMMANDS_MAX: usize = 12;
+/// The time for which the old hosts are watched: several elections, probes and renewals of the head.
+const WATCHED: Duration = Duration::from_secs(30);
+/// The time that the old coordinators get to elect a leader.
+const ELECTION_TIMEOUT: Duration = Duration::from_secs(90);
+const POLL: Duration = Duration::from_secs(1);
+
+/// Recovers both quorums; returns the commands that were typed.
+pub(super) async fn recover(site: &Site) -> Result<Vec<String>> {
+    let status = site.run(None, &["status"]).await?;
+    let mut typed = vec!["quorate status".to_owned()];
+    let mut next = next_command(&status);
+    let config = site.coordinator_config(SURVIVOR);
+    loop {
+        let line = next.with_context(|| format!("no next command follows {typed:?}"))?;
+        let mut words: Vec<&str> = line.split(' ').skip(1).collect();
+        let verb = words.get(1).copied().unwrap_or_default();
+        let host = matches!(verb, "collect" | "apply").then_some(SURVIVOR);
+        // On an installed host, and on the second operator's machine, these are the defaults.
+        words.extend(host.iter().flat_map(|_| ["--config", &config]));
+        if verb == "sign" {
+            words.extend(["--context", "ben"]);
+        }
+        typed.push(line.clone());
+        ensure!(typed.len() <= COMMANDS_MAX, "the commands do not end: {typed:?}");
+        let output = site.confirm(host, &words).await?;
+        if verb == "verify" {
+            return Ok(typed);
+        }
+        next = next_command(&output);
+    }
+}
+
+/// Returns the last `quorate recover` command that was printed.
+fn next_command(output: &Output) -> Option<String> {
+    let said = [&output.stderr[..], &output.stdout].concat();
+    let said = String::from_utf8_lossy(&said);
+    let rest = &said[said.rfind("quorate recover ")?..];
+    rest.split(['`', '\n']).next().map(str::to_owned)
+}
+
+/// Gives both lost members a new host at the old address, with an agent and a new coordinator.
+pub(super) async fn replace_hosts(site: &Site) -> Result<()> {
+    let folder = |at: usize| site.host(at).display().to_string();
+    for at in LOST {
+        site.install_host(at).await?;
+        site.ground.set_connected(at, true)?;
+        let address = format!("{}:{COORDINATOR_PORT}", site.ground.host(at));
+        let request = ["join", "request", &folder(at), "--network", NETWORK];
+        let roles = ["--coordinator", &address, "--beside", MEMBERS[at]];
+        site.succeed(Some(at), &[&request[..], &roles].concat()).await?;
+        let (name, config) = (MEMBERS[at], site.agent_config(at));
+        let enrol = ["agent", "enrol", name, "--new-journal", &config, "--reason", "new host"];
+        site.confirm(Some(at), &enrol).await?;
+        site.start_agent(at)?;
+    }
+    let requests = LOST.map(|at| format!("{}/join.request", folder(at)));
+    let keys = ["--key", "prod/operators/ana/key.pem", "--key", "prod/operators/ben/key.pem"];
+    let approve = ["join", "approve", &requests[0], &requests[1]];
+    site.confirm(None, &[&approve[..], &keys].concat()).await?;
+    for at in LOST {
+        let grant = format!("{}/join.grant", folder(at));
+        site.succeed(Some(at), &["join", "accept", &folder(at), &grant]).await?;
+        site.start_coordinator_beside(at)?;
+    }
+    // A new coordinator is a learner until it has caught up.
+    while voters(site).await? < MEMBERS.len() {
+        sleep(POLL).await;
+    }
+    Ok(())
+}
+
+/// Counts the coordinators that vote.
+async fn voters(site: &Site) -> Result<usize> {
+    let output = site.run(None, &["quorum", "list", "-o", "json"]).await?;
+    let page: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+    let coordinators = page["coordinators"].as_array().into_iter().flatten();
+    let votes = |role: &str| role.ends_with("_LEADER") || role.ends_with("_FOLLOWER");
+    Ok(coordinators.filter(|one| one["role"].as_str().is_some_and(votes)).count())
+}
+
+/// Boots the two old hosts together from their old disks, first without and then with a route to
+/// the survivor. Their replacements are powered off, because they have the same addresses.
+///
+/// # Errors
+/// An old host starts etcd or cosigns a head.
+pub(super) async fn boot_old_hosts(site: &Site) -> Result<()> {
+    for at in LOST {
+        site.power_off(at);
+        site.swap_disks(at)?;
+    }
+    let booted = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
+    for has_route in [false, true] {
+        site.note(&format!("BOOT of the old n2 and n3; route to the survivor: {has_route}"))?;
+        site.ground.set_connected(SURVIVOR, has_route)?;
+        for at in LOST {
+            site.start_coordinator_beside(at)?;
+            site.start_agent(at)?;
+        }
+        if !has_route {
+            append_to_old_log(site).await?;
+        }
+        let starts = try_join_all(LOST.map(|at| site.expect_closed_gate(at)));
+        tokio::try_join!(starts, watch_old_hosts(site, booted))?;
+        LOST.into_iter().for_each(|at| site.power_off(at));
+    }
+    Ok(())
+}
+
+/// Returns the option that selects only the old coordinators.
+fn old_endpoints(site: &Site, hosts: &[usize]) -> String {
+    let one = |at: &usize| format!("{}={}:{COORDINATOR_PORT}", at + 1, site.ground.host(*at));
+    format!("--endpoints={}", hosts.iter().map(one).collect::<Vec<_>>().join(","))
+}
+
+/// Has the old majority commit a leaf. That proves that it has a leader and something to certify.
+async fn append_to_old_log(site: &Site) -> Result<()> {
+    let endpoints = old_endpoints(site, &LOST);
+    // The pause is short, so that it does not keep automation from trying to start the members.
+    let pause = ["automation", "pause", "--reason", "old quorum", "--for", "5s", &endpoints];
+    let end = Instant::now() + ELECTION_TIMEOUT;
+    while !site.run(None, &pause).await?.status.success() {
+        ensure!(
+            Instant::now() < end,
+            "the old coordinators formed no quorum, so nothing was tested"
+        );
+        sleep(POLL).await;
+    }
+    Ok(())
+}
+
+/// Checks for a while that no old member runs, and that no head has a cosignature after `booted`.
+async fn watch_old_hosts(site: &Site, booted: u64) -> Result<()> {
+    let end = Instant::now() + WATCHED;
+    while Instant::now() < end {
+        for at in LOST {
+            let name = MEMBERS[at];
+            ensure!(site.etcd.is_down(at).await, "the old {name} has started etcd");
+            let read = ["log", "checkpoint", "--note", "--stale", &old_endpoints(site, &[at])];
+            let output = site.run(None, &[&read[..], &["--timeout=3s"]].concat()).await?;
+            // A coordinator that has no certified head, or has retired, answers with an error.
+            if output.status.success() {
+                for line in Note::parse(&output.stdout)?.lines {
+                    let time = Cosignature::from_line(&line)?.time.get();
+                    ensure!(time < booted, "{} has cosigned a head of the old log", line.name);
+                }
+            }
+        }
+        sleep(POLL).await;
+    }
+    Ok(())
+}
