@@ -51,5 +51,6 @@ pub mod seed;
 pub mod settings;
 pub mod sim;
 pub mod wall_clock;
+pub mod working_copy;
 
 pub use quorate_harness::{namespaces, ports, wait};

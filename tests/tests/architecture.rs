@@ -75,7 +75,7 @@ const LAYERS: &[(&str, &str)] = &[
         "tests/src",
         "namespaces ports wait binary effects evidence history impostor journals mutants settings \
          client etcd hunt invariants manual process deployment log seed wall_clock disks etcd_stage \
-         liar scenario robustness sim scenes bin",
+         working_copy liar scenario robustness sim scenes bin",
     ),
 ];
 

@@ -8,8 +8,8 @@ use quorate_node::adapters::{Action, Adapter as _, Held};
 use quorate_node::plan::plan_of;
 use quorate_tests::client::now;
 
-use crate::released::copy::fixture;
 use crate::released::program::{self, Switch};
+use quorate_tests::working_copy::fixture;
 
 #[test]
 fn its_verifier_accepts_the_released_certificate_only_unchanged() {

@@ -12,7 +12,7 @@ use quorate_proto::key_file;
 use quorate_store::solo::Solo;
 use quorate_store::{Disk, OpenOptions, Store, WriterMode};
 
-use crate::released::copy::{WorkingCopy, released_hash};
+use quorate_tests::working_copy::{WorkingCopy, released_hash};
 
 /// Opens a coordinator's store and returns its state machine after the snapshot and the log.
 pub(crate) async fn machine_of(copy: &WorkingCopy, id: u64, last_index: u64) -> Machine {

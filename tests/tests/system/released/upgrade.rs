@@ -8,8 +8,8 @@ use quorate_tests::client::now;
 use quorate_tests::process::Process;
 use quorate_tests::{binary, settings, wait};
 
-use crate::released::copy::WorkingCopy;
 use crate::released::program;
+use quorate_tests::working_copy::WorkingCopy;
 
 const WITHIN: Duration = Duration::from_secs(60);
 

@@ -6,8 +6,8 @@ use quorate_attest::vote::{Verdict, Vote};
 use quorate_node::vote::{Guard, GuardError};
 use quorate_proto::key_file;
 
-use crate::released::copy::{WorkingCopy, fixture, ledger_hash};
 use crate::released::files::{assert_agent_files_open, machine_of};
+use quorate_tests::working_copy::{WorkingCopy, fixture, ledger_hash};
 
 /// A time after the fixture was written, in milliseconds.
 const FROZEN: &str = "1798261500000";

@@ -9,39 +9,44 @@ use std::time::Duration;
 use quorate_attest::charter::Charter;
 use quorate_proto::authority::Authority;
 use quorate_proto::identity::{Identity, Role};
-use quorate_tests::process::{Process, Spec};
-use quorate_tests::{binary, ports, settings};
 use tempfile::TempDir;
+
+use crate::process::{Process, Spec};
+use crate::{binary, ports, settings};
 
 /// The first port in the fixture's configuration files, and the number of ports after it.
 const FIXTURE_PORT: u16 = 26_000;
 const PORTS: u16 = 14;
 
-pub(crate) fn fixture(name: &str) -> PathBuf {
+/// Returns the path of a file of the released fixture.
+pub fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/released").join(name)
 }
 
 /// Returns the ledger hash that the released coordinators reported.
-pub(crate) fn released_hash() -> String {
+pub fn released_hash() -> String {
     ledger_hash(&fixture("replay.json"))
 }
 
 /// Returns the ledger hash in the output of `log replay`.
-pub(crate) fn ledger_hash(report: &Path) -> String {
+pub fn ledger_hash(report: &Path) -> String {
     let report: serde_json::Value =
         serde_json::from_slice(&fs::read(report).expect("the report")).expect("JSON");
     report["ledgerHash"].as_str().expect("the hash").to_owned()
 }
 
-pub(crate) struct WorkingCopy {
+/// A copy of a fixture in a temporary directory.
+pub struct WorkingCopy {
     folder: TempDir,
-    pub(crate) charter: Charter,
-    pub(crate) port: u16,
+    /// Its first charter.
+    pub charter: Charter,
+    /// The first of its ports.
+    pub port: u16,
 }
 
 impl WorkingCopy {
     /// Copies a fixture's files, and adds no TLS files.
-    pub(crate) fn of(fixture: &Path) -> Self {
+    pub fn of(fixture: &Path) -> Self {
         let copy = Self {
             folder: tempfile::tempdir().expect("a temporary directory"),
             charter: settings::read_charter(&fixture.join("charter.leaf")).statement,
@@ -51,7 +56,9 @@ impl WorkingCopy {
         copy
     }
 
-    pub(crate) fn new() -> Self {
+    /// Copies the released fixture, and issues its TLS files.
+    #[expect(clippy::new_without_default, reason = "it writes files")]
+    pub fn new() -> Self {
         let copy = Self::of(&fixture(""));
         let authority = Authority::new(&copy.charter.origin.network).expect("an authority");
         for (id, operator) in [(1, "ana"), (2, "ben"), (3, "chen")] {
@@ -67,22 +74,24 @@ impl WorkingCopy {
         copy
     }
 
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
+    /// Returns the path of a file in the copy.
+    pub fn path(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
-    pub(crate) fn file(&self, name: &str) -> String {
+    /// Returns the same as a command-line argument.
+    pub fn file(&self, name: &str) -> String {
         self.path(name).display().to_string()
     }
 
     /// Runs `quorate` as an operator.
-    pub(crate) fn run(&self, operator: &str, arguments: &[&str]) -> Output {
+    pub fn run(&self, operator: &str, arguments: &[&str]) -> Output {
         let config = self.path("config.toml");
         binary::run(arguments, Some(&binary::Identity { config: &config, context: operator }))
     }
 
     /// Runs a command that must succeed, and returns its standard output.
-    pub(crate) fn stdout(&self, operator: &str, arguments: &[&str]) -> String {
+    pub fn stdout(&self, operator: &str, arguments: &[&str]) -> String {
         let output = self.run(operator, arguments);
         let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
         let stderr = String::from_utf8_lossy(&output.stderr);
@@ -91,7 +100,7 @@ impl WorkingCopy {
     }
 
     /// Starts `coordinator` or `agent` with this id, from `program`.
-    pub(crate) fn start(&self, program: PathBuf, role: &str, id: &str) -> Process {
+    pub fn start(&self, program: PathBuf, role: &str, id: &str) -> Process {
         let name = format!("{role}-{id}");
         let config = self.file(&format!("{name}/{role}.toml"));
         let mut process = Process::new(Spec {
