@@ -43,6 +43,7 @@ mod rush;
 mod second_thoughts;
 mod shortcuts;
 mod twin;
+mod two_recoveries;
 mod wrong_clocks;
 
 use crate::seed::Seed;
@@ -62,7 +63,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 36] = [
+pub const ALL: [Scene; 37] = [
     scene("debate", "all parties propose, vote, veto and report concurrently", debate::play),
     scene("rush", "every proposal is approved at once, and only the budget refuses", rush::play),
     scene("rush-and-reset", "the same, across resets of the log's time", rush::across_resets),
@@ -170,6 +171,7 @@ pub const ALL: [Scene; 36] = [
         offline::newcomer,
     ),
     scene("permits", "operators are asked for a permit for a dead member", offline::permits),
+    scene("two-recoveries", "two survivors plan a recovery each", two_recoveries::play),
     scene("second-thoughts", "a validator changes its mind after a restart", second_thoughts::play),
 ];
 

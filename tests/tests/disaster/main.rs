@@ -1,2 +1,4 @@
 //! Quorate's own disasters and maintenance, through the command line: lost quorums, backups, new
 //! members, certificates and charter changes.
+
+mod recover;

@@ -1,0 +1,139 @@
+//! The offline steps and their refusals, on the stores that the first release wrote.
+
+use std::fs;
+use std::path::Path;
+
+use quorate_tests::working_copy::WorkingCopy;
+use serde_json::json;
+
+use super::{Console, REFUSED, UNVERIFIED, config};
+
+fn apply(id: u64, plan: &str) -> String {
+    format!("recover apply @{plan} {}", config(id))
+}
+
+#[test]
+fn two_conflicting_recoveries_cannot_both_be_signed() {
+    let copy = WorkingCopy::new();
+    let console = Console::of_released(&copy);
+    console.collect(1);
+    console.collect(2);
+    let first = console.signed_plan("@c1", "one");
+    assert_eq!(first["report"]["tombstones"], json!(["kv/n2", "kv/n3"]));
+    assert_eq!((&first["kept"], &first["coordinators"]), (&json!(103), &json!([1])));
+    // Planning again gives the same plan, and keeps its signatures.
+    assert_eq!(console.json("recover plan @c1 --out @one")["missingSignatures"], 0);
+
+    console.json("recover plan @c2 --out @two");
+    console.text_as(2, &console.sign_line("two"));
+    for operator in 0..2 {
+        console.fails(operator, &console.sign_line("two"), REFUSED, "WOULD_EQUIVOCATE");
+    }
+    console.fails(0, &apply(2, "two"), REFUSED, "signatures of 1 more");
+    console.fails(0, &apply(2, "one"), REFUSED, "is not in the plan");
+
+    // Only the abort of the first plan's survivor releases its signers.
+    console.collect(3);
+    console.json(&format!("recover abort {} --out @abort3", config(3)));
+    let sign_after = |abort: &str| format!("{} --abort @{abort}", console.sign_line("two"));
+    console.fails(0, &sign_after("abort3"), REFUSED, "WOULD_EQUIVOCATE");
+    console.json(&format!("recover abort {} --out @abort1", config(1)));
+    console.text_as(0, &sign_after("abort1"));
+    console.fails(0, &console.sign_line("one"), REFUSED, "WOULD_EQUIVOCATE");
+
+    console.fails(0, &apply(1, "one"), REFUSED, "has ended");
+    console.collect(1);
+    console.fails(0, &apply(1, "one"), REFUSED, "has ended");
+    assert_eq!(console.json(&apply(2, "two"))["repeated"], false);
+    assert_eq!(console.json(&apply(2, "two"))["repeated"], true);
+    console.fails(0, &format!("recover abort {}", config(2)), REFUSED, "cannot be undone");
+
+    console.json("recover plan @c1 --out @three");
+    console.fails(0, &console.sign_line("three"), REFUSED, "--survivor-destroyed");
+    console.text_as(0, &format!("{} --survivor-destroyed", console.sign_line("three")));
+}
+
+#[test]
+fn altered_truncated_and_foreign_files_are_refused() {
+    let copy = WorkingCopy::new();
+    let console = Console::of_released(&copy);
+    console.collect(1);
+    console.signed_plan("@c1", "plan");
+    let read = |name: &str| fs::read_to_string(console.path(name)).expect("a file");
+    let write = |text: &str| fs::write(console.path("bad"), text).expect("a file");
+    let (collection, plan) = (read("c1"), read("plan"));
+
+    for length in [0, 10, 100, collection.len() / 2] {
+        write(&collection[..length]);
+        console.fails(0, "recover plan @bad --out @other", UNVERIFIED, "recover collect");
+    }
+    write(&collection.replacen("collection/v1", "collection/v2", 1));
+    console.fails(0, "recover plan @bad --out @other", UNVERIFIED, "newer release");
+    console.fails(0, "recover plan @log.export --out @other", 2, "no file is a collection");
+    console.fails(0, "recover plan @c1 --out @charter.leaf", 1, "not overwritten");
+    let over_charter = format!("recover collect {} --out @charter.leaf", config(1));
+    console.fails(0, &over_charter, 1, "not overwritten");
+
+    for (from, to) in [("size 103", "size 102"), ("skew ", "skew 1"), ("plan/v1", "plan/v2")] {
+        assert!(plan.contains(from));
+        write(&plan.replace(from, to));
+        console.fails(0, &apply(1, "bad"), UNVERIFIED, "no valid recovery plan");
+    }
+    console.fails(2, "recover sign @plan", 6, "--confirm=example.org/released");
+    let as_agent = format!("{} --key @agent-n1/vote.pem", console.sign_line("plan"));
+    console.fails(0, &as_agent, 2, "not an operator's key");
+
+    let foreign = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/version-2/log.export");
+    fs::copy(foreign, console.path("foreign")).expect("a copy");
+    console.fails(0, "recover plan @c1 @foreign --out @other", UNVERIFIED, "VERIFICATION_FAILED");
+    console.fails(0, &format!("{} --log @foreign", apply(1, "plan")), REFUSED, "the plan keeps");
+    assert!(!console.path("other").exists());
+    assert!(!console.path("coordinator-1/data/incarnation-1").exists());
+
+    // Files that passed through an editor on another system still work.
+    write(&format!("\u{feff}{}", plan.replace('\n', "\r\n")));
+    console.json(&apply(1, "bad"));
+}
+
+#[test]
+fn a_survivor_needs_only_its_leaves_and_a_certified_head() {
+    let copy = WorkingCopy::new();
+    let console = Console::of_released(&copy);
+    let data = console.path("coordinator-1/data");
+    fs::remove_dir_all(data.join("heads")).expect("the cached heads");
+    fs::remove_file(data.join("sign_once.redb")).expect("a store");
+    fs::write(data.join("raft.redb"), "damaged").expect("a store");
+    let collect = format!("recover collect {} --out @c1", config(1));
+    console.fails(0, &collect, REFUSED, "--head FILE");
+
+    let early = console.json(&format!("{collect} --head @decision-1.tlog-proof"));
+    let planned = console.json("recover plan @c1 --out @short");
+    let lost =
+        early["stored"].as_u64().expect("a size") - planned["kept"].as_u64().expect("a size");
+    assert!(lost > 50 && planned["report"]["lostEntries"] == lost, "{planned}");
+    assert!(planned["report"]["lost"].to_string().contains("automation"), "{planned}");
+    assert!(planned["report"]["warnings"].to_string().contains("Raft log"), "{planned}");
+
+    // A newer export supplies the entries that the survivor cannot prove.
+    assert_eq!(console.signed_plan("@c1 @log.export", "plan")["kept"], 103);
+    console.fails(0, &apply(1, "plan"), REFUSED, "--log log.export");
+    assert_eq!(console.json(&format!("{} --log @log.export", apply(1, "plan")))["kept"], 103);
+}
+
+#[test]
+fn the_frozen_collection_plan_and_abort_are_read() {
+    let copy = WorkingCopy::new();
+    let console = Console::of_released(&copy);
+    let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/recovery");
+    for name in ["collection", "plan", "abort"] {
+        fs::copy(frozen.join(name), console.path(name)).expect("a copy");
+    }
+    // The frozen plan is kept only if the collection still gives the same incarnation.
+    let planned = console.json("recover plan @collection --out @plan");
+    assert_eq!(planned["signedBy"], json!(["example.org/released/operator/ana"]));
+    console.text_as(1, &console.sign_line("plan"));
+    console.collect(2);
+    console.json("recover plan @c2 --out @next");
+    console.fails(1, &console.sign_line("next"), REFUSED, "WOULD_EQUIVOCATE");
+    console.text_as(1, &format!("{} --abort @abort", console.sign_line("next")));
+}
