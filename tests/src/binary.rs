@@ -1,4 +1,4 @@
-//! The executable `quorate`: the one beside the test that runs it, or one that was built before.
+//! Finds and runs the `quorate` under test.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};
@@ -21,8 +21,7 @@ pub fn of_this_build() -> PathBuf {
     sibling("quorate")
 }
 
-/// Whether the `quorate` under test is optimised: by this build's profile, or by promise of whoever set
-/// [`VARIABLE`].
+/// Returns whether the `quorate` under test is optimised. One that [`VARIABLE`] names is assumed to be.
 #[must_use]
 pub fn is_optimised() -> bool {
     std::env::var_os(VARIABLE).is_some() || !cfg!(debug_assertions)

@@ -1,4 +1,4 @@
-//! One party of a deployment: an identity for TLS, a key that signs, a client that follows the leader.
+//! An operator or agent of a deployment: a TLS identity, a signing key and a client that follows the leader.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -28,7 +28,7 @@ use crate::wait;
 /// How long one call may take: an election, and a coordinator that starts again.
 const CALL_WITHIN: Duration = Duration::from_secs(20);
 
-/// Somebody who calls and signs.
+/// An identity that calls and signs.
 #[derive(Clone)]
 pub struct Party {
     /// Its key name.
@@ -174,14 +174,14 @@ impl Party {
     }
 }
 
-/// What a proposal is to do.
+/// The content of a proposal.
 #[derive(Debug, Clone, Copy)]
 pub struct Draft<'a> {
     /// The kind.
     pub kind: Kind,
     /// The target word.
     pub target: &'a str,
-    /// Who carries it out.
+    /// The executors.
     pub executors: &'a [KeyName],
 }
 

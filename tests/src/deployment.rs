@@ -1,7 +1,7 @@
-//! A whole deployment of real processes: what `quorate init` wrote, running.
+//! A running deployment of real processes, as `quorate init` wrote it.
 //!
-//! Its directory, network and cluster are its own, so that any number of them run side by side.
-//! Dropping it kills every process; after a failed test the directory with all logs stays.
+//! Each has its own directory, network and cluster, so that many can run at once. Dropping it kills every process.
+//! After a failed test the directory and its logs are kept.
 
 mod build;
 mod etcd;
@@ -37,7 +37,7 @@ pub struct Coordinator {
     pub process: Process,
     /// Its folder.
     pub folder: PathBuf,
-    /// Where clients reach it.
+    /// Its client address.
     pub endpoint: Endpoint,
 }
 
@@ -61,11 +61,11 @@ pub struct Member {
     pub process: Process,
     /// Its data directory, with one line per start in `starts`.
     pub data: PathBuf,
-    /// Where it answers.
+    /// Its address.
     pub address: String,
-    /// How agents ask whether it works.
+    /// The probe that agents use.
     pub probe: String,
-    /// Where the process id stands.
+    /// Its pid file.
     pub pid_file: PathBuf,
 }
 
@@ -74,7 +74,7 @@ pub struct Member {
 pub struct Deployment {
     /// Everything it is made of.
     pub root: PathBuf,
-    /// What all names begin with.
+    /// The prefix of all key names.
     pub network: NetworkName,
     /// The guarded cluster.
     pub cluster: ClusterId,
@@ -86,7 +86,7 @@ pub struct Deployment {
     pub agents: BTreeMap<String, Agent>,
     /// The members, where they are processes.
     pub members: BTreeMap<String, Member>,
-    /// Where etcd members run, and where fresh ones may, if they are etcd.
+    /// The addresses of current and future etcd members, if the cluster is etcd.
     pub seats: Vec<crate::etcd::Seat>,
     /// The operators' ids.
     pub operators: Vec<String>,
@@ -128,7 +128,7 @@ impl Deployment {
         format!("{}/coordinator/{id}", self.network).parse().expect("a key name")
     }
 
-    /// Every coordinator's key, for what no number of lying coordinators can do.
+    /// Returns every coordinator's key, to test what even all of them together cannot do.
     #[must_use]
     pub fn stolen_keys(&self) -> Vec<CosignSigner> {
         let key = |(id, coordinator): (&u64, &Coordinator)| {
@@ -212,7 +212,7 @@ impl Deployment {
         found.unwrap_or_else(|| panic!("waited in vain: {}", what()))
     }
 
-    /// What each coordinator that answers says of itself.
+    /// Returns the status of each coordinator that responds.
     pub async fn statuses(&self) -> BTreeMap<u64, GetStatusResponse> {
         self.statuses_within(Duration::from_secs(1)).await
     }

@@ -1,4 +1,4 @@
-//! What a stopped coordinator's disk says, read by the coordinator's own store.
+//! Reads a stopped coordinator's disk with the product's store.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! What was really done to the counted target: one line for each time it was acted on.
+//! The effects on the counted target, one line for each execution.
 
 use std::path::Path;
 

@@ -1,4 +1,4 @@
-//! Real etcd: the command line of a member, what it holds, and a client that writes all the time.
+//! Real etcd: a member's command line and data, and a client that writes continuously.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -37,16 +37,16 @@ pub fn is_installed(test: &str) -> bool {
     }
 }
 
-/// Where one member runs, or would.
+/// The name, addresses and directory of a member.
 #[derive(Debug, Clone)]
 pub struct Seat {
     /// Its `--name`.
     pub name: String,
     /// Its address.
     pub host: String,
-    /// Where it serves clients.
+    /// Its client port.
     pub client: u16,
-    /// Where it serves its peers.
+    /// Its peer port.
     pub peer: u16,
     /// Its data directory.
     pub data: PathBuf,
@@ -98,7 +98,7 @@ async fn channel(url: &str) -> Option<Channel> {
         .ok()
 }
 
-/// What a member says of itself, with or without a leader; none if it does not answer.
+/// Returns a member's status, with or without a leader, or `None` if it does not respond.
 pub async fn status(url: &str) -> Option<StatusResponse> {
     let mut client = MaintenanceClient::new(channel(url).await?);
     client.status(StatusRequest {}).await.ok().map(tonic::Response::into_inner)
@@ -121,7 +121,7 @@ pub async fn members(url: &str) -> Option<Vec<Member>> {
     Some(client.member_list(MemberListRequest {}).await.ok()?.into_inner().members)
 }
 
-/// What one member holds at one revision.
+/// One member's data at one revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Held {
     /// The revision.
@@ -132,7 +132,7 @@ pub struct Held {
     pub hash: u32,
 }
 
-/// What a member holds at `revision`, or at its newest one, by its own data.
+/// Reads a member's local data at `revision`, or at its newest one.
 pub async fn held(url: &str, revision: Option<i64>) -> Option<Held> {
     let newest = status(url).await?.header?.revision;
     let revision = revision.unwrap_or(newest);

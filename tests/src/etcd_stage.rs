@@ -1,4 +1,4 @@
-//! A guarded etcd, people with the command line, and a clock.
+//! A guarded etcd under load, with operators at the command line and a stopwatch.
 
 use std::collections::BTreeMap;
 use std::process::Output;
@@ -17,19 +17,19 @@ pub const WITHIN: Duration = Duration::from_secs(60);
 /// Keys that are there before anything happens.
 const KEYS: usize = 50;
 
-/// What was reached, and how long after the clock started.
+/// Each milestone, with its time since the stopwatch started.
 pub type Times = Vec<(&'static str, Duration)>;
 
-/// A deployment with a load on it. What it waits for in vain panics with the facts.
+/// A deployment under load. A wait that times out panics with the facts.
 #[derive(Debug)]
 pub struct Stage {
     /// The deployment.
     pub deployment: Deployment,
-    /// Who writes all the time.
+    /// The continuous writer.
     pub load: Load,
     /// The members that joined later.
     pub fresh: BTreeMap<String, Process>,
-    /// What was noted.
+    /// The milestones so far.
     pub times: Times,
     begin: Instant,
 }
@@ -69,20 +69,20 @@ impl Stage {
         self.times.push((what, self.begin.elapsed()));
     }
 
-    /// Where a member serves clients.
+    /// Returns a member's client URL.
     #[must_use]
     pub fn url(&self, name: &str) -> String {
         self.deployment.seat(name).client_url()
     }
 
-    /// What a member holds at a revision, or at its newest one.
+    /// Reads a member's data at a revision, or at its newest one.
     pub async fn held(&self, name: &str, revision: Option<i64>) -> Held {
         let url = self.url(name);
         let what = format!("{name} says what it holds");
         wait::until(&what, WITHIN, async || etcd::held(&url, revision).await).await
     }
 
-    /// Waits until coordinators believe these members to be in none of the good states.
+    /// Waits until the coordinators see none of these members in a healthy state.
     pub async fn suspected(&self, names: &[&str]) {
         let what = format!("{names:?} are suspected\n{}", self.deployment.logs());
         wait::until(&what, WITHIN, async || {
@@ -255,7 +255,7 @@ impl Stage {
         logs.collect::<Vec<_>>().join("\n---\n")
     }
 
-    /// Has a fresh member join by a decision that `executor` carries out.
+    /// Adds a new member by a decision that `executor` executes.
     pub async fn join(&mut self, name: &str, executor: &str, seats: &[&str]) {
         let seats: Vec<_> = seats.iter().map(|name| self.deployment.seat(name)).collect();
         let fresh = self.deployment.fresh_etcd(name, &seats);

@@ -1,7 +1,7 @@
-//! What clients were told.
+//! The responses that clients received.
 //!
-//! `unknown` is never counted as failed: the log settles it afterwards, either way. Only what was
-//! acknowledged must be found again (*acknowledged-never-lost*).
+//! `unknown` never counts as failed, because the log may settle it either way. Only acknowledged writes must be found
+//! again (*acknowledged-never-lost*).
 
 use std::fmt;
 
@@ -9,7 +9,7 @@ use quorate_attest::id::{KeyName, ProposalId};
 use quorate_attest::vote::Verdict;
 use quorate_proto::client::CallError;
 
-/// What was asked for.
+/// A request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Act {
     /// To open a proposal.
@@ -41,7 +41,7 @@ pub enum Act {
     },
 }
 
-/// How it ended for the client.
+/// Its result, as the client saw it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Answer {
     /// Acknowledged.
@@ -52,7 +52,7 @@ pub enum Answer {
     Unknown,
 }
 
-/// What an answer says of the deed.
+/// Classifies a response.
 pub fn answer_of<T>(answered: &Result<T, CallError>) -> Answer {
     match answered {
         Ok(_) => Answer::Ok,
@@ -87,7 +87,7 @@ impl History {
         self.entries.push((act, Answer::Ok));
     }
 
-    /// Notes what a liar called done: it may have happened all the same.
+    /// Records a write that a Byzantine coordinator acknowledged, which may or may not have happened.
     pub fn lied(&mut self, act: Act) {
         self.entries.push((act, Answer::Unknown));
     }
@@ -97,7 +97,7 @@ impl History {
         self.sent.iter().chain(self.entries.iter().map(|(act, _)| act))
     }
 
-    /// What was acknowledged.
+    /// Returns the acknowledged requests.
     pub fn acknowledged(&self) -> impl Iterator<Item = &Act> {
         self.entries.iter().filter(|(_, answer)| *answer == Answer::Ok).map(|(act, _)| act)
     }

@@ -1,4 +1,4 @@
-//! The hunt for a mutant: seed after seed, until the guarantee that it breaks notices.
+//! Runs seeds with a mutant until the checker of its guarantee notices.
 
 use std::fmt;
 
@@ -6,22 +6,22 @@ use serde::Serialize;
 
 use crate::mutants::Mutant;
 
-/// How a mutant fared.
+/// The result for one mutant.
 #[derive(Debug, Clone, Serialize)]
 pub struct Caught {
     /// Its name.
     pub mutant: &'static str,
     /// The guarantee that must notice.
     pub breaks: &'static str,
-    /// Where it was hunted.
+    /// Its scene, or "simulation".
     pub hunted_by: &'static str,
     /// After how many seeds that guarantee caught it; none if it never did.
     pub after_seeds: Option<u64>,
     /// The last of them.
     pub seed: u64,
-    /// What was seen in it.
+    /// The violations with the mutant.
     pub seen: Vec<String>,
-    /// What was seen in it without the bug, too: then the bug was not the cause.
+    /// The violations of the same seed without the mutant, which it therefore did not cause.
     pub without: Vec<String>,
 }
 

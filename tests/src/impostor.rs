@@ -1,4 +1,4 @@
-//! A STAND-IN for an agent that hands a certificate to whichever gate asks, and says it may be used.
+//! A fake agent that gives a certificate to any gate and permits its use.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -13,7 +13,7 @@ pub struct Impostor {
 }
 
 impl Impostor {
-    /// Takes the place of the agent whose data lies in `data`.
+    /// Listens on the socket of the agent whose data directory is `data`.
     #[must_use]
     pub fn at(data: &Path, token: &str, certificate: &str) -> Self {
         let socket = data.join("gate.sock");
@@ -34,7 +34,7 @@ impl Impostor {
     /// Leaves, and tells how many gates were handed the certificate.
     #[must_use]
     pub fn leaves(mut self) -> usize {
-        // Who asks nothing ends it.
+        // An empty connection ends it.
         drop(UnixStream::connect(&self.socket).expect("the stand-in"));
         self.answers.take().expect("it ends once").join().expect("the stand-in")
     }

@@ -1,4 +1,4 @@
-//! The agents' own journals, read by the agent's own reader while the agent does not run.
+//! Reads a stopped agent's journal with the product's reader.
 
 use std::path::{Path, PathBuf};
 

@@ -1,30 +1,15 @@
-//! The harness of the whole-system tests: the real binary, real processes, real disks, real kills.
+//! The whole-system tests' library. A helper that cannot go on panics with the facts.
 //!
-//! In reading order:
-//!
-//! * [`binary`], [`process`], [`ports`]: the executable, one child process, where it listens.
-//! * [`deployment`]: what `quorate init` wrote, with impatient agents and generous budgets
-//!   ([`settings`]), started, killed and started again.
-//! * [`client`]: a person or an agent of that deployment; signs and calls.
-//! * [`history`]: what clients were told, `ok`, `fail` or `unknown`, to compare with the log.
-//! * [`log`], [`journals`], [`disks`], [`effects`]: what really happened: the leaves of every
-//!   coordinator, the agents' own journals, what a coordinator has signed, what the target counted.
-//! * [`namespaces`]: machines of their own network, which can be cut from each other.
-//! * [`etcd`]: real etcd members, what they hold, a client that writes all the time; [`etcd_stage`]: a
-//!   deployment of them, and people with the command line.
-//! * [`manual`]: the commands of a manual page, run in one shell.
-//! * [`evidence`]: what the checks have measured, written into the page of the guarantees.
-//! * [`invariants`]: the thirteen guarantees, each held against everything that is seen.
-//! * [`scenario`]: courses of events that several tests need.
-//! * [`seed`]: chance that can be repeated. [`wait`]: polls with a deadline; no test sleeps where it can look.
-//! * [`liar`]: a coordinator that lies as Raft's leader, with a real coordinator's key and place.
-//!   [`impostor`]: an agent that hands a certificate to whoever asks.
-//! * [`sim`]: all of it in one process, with one seed. [`scenes`]: short courses of events, straight to where a
-//!   guard stands. [`mutants`]: mutants, which both have to catch; [`hunt`]: until they do.
-//! * [`robustness`]: real processes under drawn faults.
-//! * [`wall_clock`]: a process whose clock jumps.
-//!
-//! A helper that cannot go on panics with the facts: it is always a failed test.
+//! * Real processes: [`binary`], [`process`], [`ports`], [`namespaces`], [`wait`] and [`wall_clock`].
+//! * [`deployment`] runs what `quorate init` wrote, with the short timers of [`settings`]. [`client`] signs and calls
+//!   as one of its operators or agents, and [`scenario`] has common sequences. [`etcd`] and [`etcd_stage`] guard a real
+//!   etcd. [`manual`] runs a manual page's commands.
+//! * [`history`] records the clients' responses. [`log`], [`journals`], [`disks`] and [`effects`] read what really
+//!   happened.
+//! * [`invariants`] checks the thirteen guarantees, and [`evidence`] writes the results into the manual.
+//! * [`liar`] is a Byzantine Raft leader, and [`impostor`] a fake agent.
+//! * [`sim`] runs everything in one process from one [`seed`], and [`scenes`] are its short scripted variants. Both
+//!   must catch the [`mutants`] ([`hunt`]). [`robustness`] injects random faults into real processes.
 
 pub mod binary;
 pub mod client;

@@ -1,4 +1,4 @@
-//! The decision log of one coordinator: read whole, verified, compared.
+//! Reads, verifies and compares the coordinators' decision logs.
 
 use std::collections::BTreeMap;
 
@@ -120,7 +120,7 @@ impl WholeLog {
         roots
     }
 
-    /// Whom this log makes a certificate's judge.
+    /// Returns the keys with which certificates under this charter are verified.
     #[must_use]
     pub fn trusted(charter: &Charter) -> Trusted {
         Trusted::pin(charter.clone())
@@ -134,7 +134,7 @@ pub fn verify_export(bytes: &[u8], root: Root) -> Result<VerifiedExport, ExportR
     verifier.finish(now().to_cosign_time())
 }
 
-/// Every head that anybody has shown, kept to be compared (*log-append-only*).
+/// Every head that a coordinator has shown, for comparison (*log-append-only*).
 #[derive(Debug, Default)]
 pub struct Heads {
     by_size: BTreeMap<u64, Hash>,

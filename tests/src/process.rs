@@ -1,7 +1,6 @@
-//! One child process: started, killed, started again.
+//! A child process that can be killed and started again.
 //!
-//! Each runs in a process group of its own, so that SIGKILL reaches everything it has started, and
-//! writes to a log file that outlives it.
+//! Each runs in its own process group, so that SIGKILL also reaches its children, and appends to a log file.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
@@ -15,10 +14,10 @@ use rustix::process::Signal;
 use crate::namespaces::Namespaces;
 use crate::wait;
 
-/// What is started.
+/// The command of a process.
 #[derive(Debug, Clone)]
 pub struct Spec {
-    /// How it is called in messages.
+    /// Its name in messages.
     pub name: String,
     /// The program.
     pub program: PathBuf,
@@ -26,7 +25,7 @@ pub struct Spec {
     pub arguments: Vec<String>,
     /// Variables added to this process's own.
     pub environment: Vec<(String, String)>,
-    /// Where standard output and error go.
+    /// The file for standard output and standard error.
     pub log: PathBuf,
 }
 
@@ -135,7 +134,7 @@ impl Process {
         status
     }
 
-    /// Where it writes.
+    /// Returns the path of its log.
     #[must_use]
     pub fn log_path(&self) -> &Path {
         &self.spec.log

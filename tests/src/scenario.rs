@@ -1,4 +1,4 @@
-//! Whole courses of events that several tests need.
+//! Sequences of steps that several tests share.
 
 use std::time::Duration;
 
@@ -61,8 +61,8 @@ pub fn copy_folder(from: &std::path::Path, to: &std::path::Path) {
         if kind.is_dir() {
             copy_folder(&entry.path(), &target);
         } else if kind.is_file() {
-            // What is neither is an agent's socket, which no backup holds.
-            // Keeps the mode: keys that others may read are refused.
+            // Anything else is an agent's socket, which no backup holds. The copy keeps the mode, because keys that
+            // others can read are refused.
             std::fs::copy(entry.path(), &target).expect("a copy");
         }
     }

@@ -1,4 +1,4 @@
-//! Chance that can be repeated: one number, printed when a test begins.
+//! Repeatable randomness from one seed, which is printed when a test begins.
 
 /// A stream of numbers (SplitMix64).
 #[derive(Debug, Clone)]

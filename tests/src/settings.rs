@@ -1,7 +1,7 @@
-//! What the tests change in a directory that `quorate init` has written.
+//! The tests' changes to a directory that `quorate init` wrote.
 //!
-//! The charter keeps its keys and thresholds and gets budgets that never get in the way of what is
-//! tested, signed again by its own operators. The agents become impatient.
+//! The charter keeps its keys and thresholds, gets ample budgets, and is signed again by its operators. The agents get
+//! short timers.
 
 use std::path::Path;
 

@@ -1,5 +1,4 @@
-//! A wall clock of its own for one process, which the test sets: by libfaketime, preloaded. The
-//! monotonic clock stays the machine's, as in a real jump.
+//! Gives one process its own wall clock by preloading libfaketime. The monotonic clock is unchanged, as in a real jump.
 
 use std::path::{Path, PathBuf};
 
@@ -64,7 +63,7 @@ impl WallClock {
         self.set("+0");
     }
 
-    /// In one step: whoever reads it meanwhile reads the old or the new.
+    /// Sets the offset atomically.
     fn set(&self, offset: &str) {
         let new = self.file.with_extension("new-clock");
         std::fs::write(&new, offset).expect("the clock is written");

@@ -1,11 +1,11 @@
-//! Network namespaces on one bridge: machines that can be cut from each other, and from this one.
+//! Network namespaces on one bridge: hosts that can be partitioned from each other and from this one.
 
 use std::process::Command;
 use std::sync::atomic::{AtomicU8, Ordering};
 
 static COUNT: AtomicU8 = AtomicU8::new(0);
 
-/// Who is at one end of a line.
+/// One end of a link.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum End {
     /// A machine.
@@ -149,7 +149,7 @@ impl Namespaces {
 impl Drop for Namespaces {
     fn drop(&mut self) {
         for at in 0..self.count {
-            // What was not made cannot be removed.
+            // After a failed setup, some namespaces do not exist.
             let _gone = ip(&["netns", "del", &self.name(at)]);
         }
         let _gone = ip(&["netns", "del", &self.switch()]);

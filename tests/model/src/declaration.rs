@@ -1,10 +1,9 @@
-//! Declared dead → one survivor starts alone → dead members come back → re-admission → the next
-//! declaration.
+//! The model of declarations: a survivor starts as a single node, dead members return and are readmitted, and the next
+//! declaration follows.
 //!
-//! Three members, each behind a gate that judges by what it last saw of the log. Who was declared dead
-//! had a stop signed by its own agent, or two operators attested that it was off. Time is a choice: what
-//! a gate knows may grow too old at any moment, and a declaration comes into force when, and not before,
-//! everything older than it has (`not-before`).
+//! Each of three members has a gate that decides by the log as it last saw it. A dead member has a stop signed by its
+//! own agent, or two operators attested that it is off. Time is a choice: a gate's state may become stale at any
+//! moment, and a declaration takes effect only when all older state is stale (`not-before`).
 
 use stateright::{Model, Property};
 
@@ -17,7 +16,7 @@ pub enum Guard {
     FailClosed,
     /// A declaration waits until no gate can act on what it knew before.
     NotBefore,
-    /// A member whose stop was signed does not start while somebody rests on that.
+    /// A member whose stop was signed does not start while a declaration relies on that.
     Hold,
     /// A declaration lists the former survivor as dead.
     FormerSurvivorIsDead,
@@ -25,7 +24,7 @@ pub enum Guard {
     ConsumeFirst,
 }
 
-/// What is explored.
+/// The model's parameters.
 #[derive(Debug, Clone, Copy)]
 pub struct Declaration {
     /// Leaves that the log may get: declarations and re-admissions.
@@ -58,7 +57,7 @@ enum Runs {
     Alone,
 }
 
-/// What became of the permission of the newest declaration.
+/// The state of the newest declaration's permission.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Permission {
     None,
@@ -86,7 +85,7 @@ pub struct System {
     rose: bool,
 }
 
-/// One step of somebody, or of the world.
+/// One step of a party or of the environment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     /// A declaration for this survivor; the set is declared dead.
@@ -101,7 +100,7 @@ pub enum Action {
     Readmit(usize),
     /// A gate sees the newest head.
     Look(usize),
-    /// What a gate knows is too old.
+    /// A gate's state becomes stale.
     Age(usize),
     /// An ordinary start.
     Start(usize),
@@ -117,7 +116,7 @@ pub enum Action {
     Release(usize),
 }
 
-/// Who is dead, and who survived, after some leaves.
+/// Returns the dead members and the survivor after these leaves.
 fn standing(log: &[Leaf]) -> (Set, Option<usize>) {
     log.iter().fold((0, None), |(dead, survivor), leaf| match *leaf {
         Leaf::Declared { survivor, dead: more } => (dead | more, Some(survivor)),
@@ -139,7 +138,7 @@ impl Declaration {
         let is_whole = dead | gone | only(survivor) | spared == only(MEMBERS) - 1;
         let is_apart = (gone | dead) & only(survivor) == 0 && gone & dead == 0;
         let is_listed = former.is_none_or(|former| dead & only(former) != 0) || spared != 0;
-        // Silent, and stopped: nobody declares dead what answers.
+        // Only a silent, stopped member is declared dead.
         let is_silent = |m: usize| dead & only(m) == 0 || state.runs[m] == Runs::Not;
         if state.is_busy || !is_whole || !is_apart || !is_listed || !(0..MEMBERS).all(is_silent) {
             return None;

@@ -1,12 +1,12 @@
-//! The protocol alone, small enough for a machine to try every order of events.
+//! Models of the protocol, small enough to check every order of events.
 //!
-//! * [`remediation`]: votes, approval, slot, token, claim, start, effect, report; lost and doubled
-//!   messages, crashes, restored and cloned disks.
-//! * [`declaration`]: declared dead, one survivor alone, dead members that come back, re-admission.
+//! * [`remediation`]: from the votes to the report, with lost and duplicated messages, crashes, and restored and cloned
+//!   disks.
+//! * [`declaration`]: a single survivor, dead members that return, and readmission.
 //! * [`recovery`]: the rules of version 2 in combination: waits, cancellation, starts without coordinators.
 //!
-//! A model shares no code with the product: it says what the protocol is, the other tests say that the
-//! code is that. `docs/explanation/model.md` tells what is left out.
+//! A model shares no code with the product. It specifies the protocol, and the other tests check the code.
+//! `docs/explanation/model.md` lists what it omits.
 
 pub mod declaration;
 pub mod recovery;

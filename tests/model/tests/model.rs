@@ -1,4 +1,4 @@
-//! Every order of events keeps the guarantees, and without any one guard some order does not.
+//! Every order of events keeps the guarantees, and without any one safety check some order does not.
 
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -64,7 +64,7 @@ fn all_of_it_at_the_stated_size() {
     explore("recovery", Recovery { proposals: 3, without: None }).assert_properties();
 }
 
-/// What docs/explanation/guarantees.md says is not promised.
+/// A limitation that docs/explanation/guarantees.md lists.
 #[test]
 fn two_running_copies_of_one_agent_act_once_but_may_report_too_early() {
     let checker = explore("cloned-disk", remediation(Agents::Cloned, 2));

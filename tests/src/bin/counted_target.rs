@@ -21,7 +21,7 @@ fn main() -> ExitCode {
     };
     match answer(Path::new(&file)) {
         Ok(answer) => {
-            // A closed pipe means that nobody listens any more.
+            // The caller may have closed the pipe.
             drop(writeln!(std::io::stdout(), "{answer}"));
             ExitCode::SUCCESS
         }

@@ -1,8 +1,7 @@
-//! `sim`: runs the simulation over many seeds, or over one again.
+//! `sim`: runs the simulation over many seeds, or reproduces one.
 //!
-//! Each seed runs in a process of its own: there it is always the same, to the last byte of its trace.
-//! It can run with a mutant, `QUORATE_MUTANT=<name>`, or hunt all of them: each where a scene goes
-//! straight to the guard that is missing, or in the simulation.
+//! Each seed runs in its own process, where it always gives the same trace. `QUORATE_MUTANT=<name>` turns on one
+//! mutant; `--mutants` tries each of them in its scene or in the simulation.
 
 #![allow(clippy::print_stdout, reason = "this program is for people and scripts")]
 
@@ -49,7 +48,7 @@ const USAGE: &str = "usage: sim --seeds N | --minutes N [--simulated-hours N] [-
 --log FILTER     with --reproduce: what everybody logs, as RUST_LOG would choose it, on the standard error
 ";
 
-/// What was asked for.
+/// The command-line options.
 #[derive(Debug, Default)]
 struct Asked {
     seeds: Option<u64>,
@@ -246,7 +245,7 @@ fn many(seeds: u64, asked: &Asked) -> ExitCode {
         println!("{}", summary.to_json())
     } else {
         println!("{summary}");
-        // What ran for long is kept beside what each run of CI plays.
+        // A long run's result is stored beside that of CI's short runs.
         let name = if asked.simulated_hours > Some(1) { "simulation-long" } else { "simulation" };
         println!("evidence {name}: {}", summary.in_short());
     }

@@ -1,4 +1,4 @@
-//! Making a deployment: `quorate init` as a user runs it, then the changes of [`settings`].
+//! Creates a deployment: runs `quorate init`, then applies the changes of [`settings`].
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use crate::process::{Process, Spec};
 use crate::settings::{self, Budgets};
 use crate::{binary, ports};
 
-/// What carries decisions out.
+/// The adapter that executes decisions.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Adapter {
     /// `process`: an agent restarts its member.
@@ -32,12 +32,12 @@ pub enum Adapter {
     Etcd,
 }
 
-/// How long people and caution hold up what cannot be undone.
+/// The waits before an irreversible action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Holds {
     /// As `quorate init` wrote it: minutes.
     AsInit,
-    /// No veto window, seconds of a head's age, and this much silence before somebody counts as dead.
+    /// No veto window, a `max-age` of seconds, and this grace before a member counts as dead.
     Short {
         /// The charter's `grace`.
         grace_ms: u64,
@@ -53,7 +53,7 @@ pub enum Pace {
     AsInit,
 }
 
-/// What a deployment is made of.
+/// The options of a deployment.
 #[derive(Debug, Clone)]
 pub struct Options {
     /// 3, 4, 5 or 7.
@@ -66,7 +66,7 @@ pub struct Options {
     pub member_name: fn(usize) -> String,
     /// How long facts count; as `quorate init` wrote it if `None`.
     pub freshness: Option<Span>,
-    /// What carries decisions out.
+    /// The adapter that executes decisions.
     pub adapter: Adapter,
     /// How much may be done.
     pub budgets: Budgets,
@@ -74,11 +74,11 @@ pub struct Options {
     pub start: Option<Span>,
     /// How often agents look around.
     pub pace: Pace,
-    /// What the charter pins and every agent follows.
+    /// The playbooks that the charter pins.
     pub playbooks: Vec<PathBuf>,
     /// How long what cannot be undone is held up.
     pub holds: Holds,
-    /// What the members' gates do where nothing is known.
+    /// Whether the members' gates fail open or closed.
     pub gate: Gate,
     /// The version of the rules.
     pub rules: Version,
@@ -276,7 +276,7 @@ impl<'a> Builder<'a> {
         Coordinator { process, folder, endpoint: Endpoint { id: u64::from(id), address } }
     }
 
-    /// Where a coordinator is. Those on machines of their own have equal ports.
+    /// Returns a coordinator's host. Coordinators in their own namespaces all use the same ports.
     fn host(&self, id: u16) -> String {
         match (&self.options.coordinators_on, u8::try_from(id)) {
             (Some(machines), Ok(id)) => machines.address(id - 1),

@@ -13,7 +13,7 @@ use crate::{binary, settings, wait};
 
 /// Seats beyond the members: where fresh ones may be started.
 pub(super) const SPARE: u16 = 2;
-/// What makes a member start as a cluster of its own.
+/// The flag that starts a member as a single-node cluster.
 const ALONE: &str = "--force-new-cluster";
 
 fn text(text: &str) -> Value {
@@ -54,12 +54,12 @@ impl Builder<'_> {
         gate_command(&config, &command)
     }
 
-    /// What an agent beside etcd has in its configuration.
+    /// Adds the etcd settings to an agent's configuration.
     pub(super) fn edit_etcd(&self, table: &mut Table, name: &str, own: &Member) {
         let seats = self.seats();
         let mine = seats.iter().find(|seat| seat.name == name).expect("its seat");
         let path = |path: &Path| text(&path.display().to_string());
-        // Nothing but people's declarations: a restart is no cure for a directory that is gone.
+        // Only operators declare here; a restart cannot replace a lost directory.
         table.insert("automation".to_owned(), text("off"));
         let gate = settings::sub(table, "gate");
         gate.insert("directory".to_owned(), path(&mine.data));
@@ -96,7 +96,7 @@ pub fn gate_command(config: &Path, command: &[String]) -> Vec<String> {
 }
 
 impl Deployment {
-    /// Where a member runs, or a fresh one may.
+    /// Returns the addresses of a current or future member.
     #[must_use]
     pub fn seat(&self, name: &str) -> &Seat {
         self.seats.iter().find(|seat| seat.name == name).expect("a seat")
@@ -147,7 +147,7 @@ impl Deployment {
     pub async fn lose(&mut self, name: &str) {
         self.members.get_mut(name).expect("a member").kill();
         let data = self.seat(name).data.clone();
-        // What the kernel still flushes of a killed process is gone in a moment.
+        // The kernel may still flush a killed process's writes, so retry.
         wait::until("the data directory is gone", Duration::from_secs(10), async || {
             std::fs::remove_dir_all(&data).ok()
         })

@@ -28,7 +28,7 @@ impl Member {
         std::fs::write(&self.pid_file, pid).expect("the pid file is written");
     }
 
-    /// kill -9, whoever has started it.
+    /// Sends SIGKILL, even if its agent started it.
     pub fn kill(&mut self) {
         if let Some(pid) = self.pid().and_then(Pid::from_raw) {
             // It may be dead already.

@@ -1,6 +1,6 @@
-//! **acknowledged-never-lost**: what a client was told to be so is so for ever.
+//! **acknowledged-never-lost**: an acknowledged write is never lost.
 //!
-//! What has no leaf, because it is still open, its caller looks up in the state at the end.
+//! A write to a proposal that is still open has no leaf, so its caller looks it up in the final state.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,4 +1,4 @@
-//! **authority**: no effect without enough validators under one text and k coordinators under the log.
+//! **authority**: every effect has enough validators' signatures on one proposal, and k cosignatures on the log.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,7 +11,7 @@ use crate::history::Act;
 pub(super) struct Authority {
     charter: Part,
     decisions: Vec<(u64, u64)>,
-    /// Who is declared dead, and by which decision.
+    /// The tombstoned members, each with its declaration's number.
     tombstones: BTreeMap<String, u64>,
     /// Proposals with an acknowledged vote.
     voted: BTreeSet<String>,
@@ -37,7 +37,7 @@ impl Guarantee for Authority {
             }
             Event::Leaf(leaf) if leaf.kind() == "decision" => self.decided(leaf),
             Event::Leaf(leaf) if leaf.kind() == "void" => {
-                // Nobody could start what was refused: its dead live.
+                // A refused declaration could not start, so its tombstones are lifted.
                 let refused = leaf.word("detail").strip_prefix("refused ");
                 let refused = refused.and_then(|number| number.parse::<u64>().ok());
                 self.tombstones.retain(|_, by| Some(*by) != refused);
@@ -68,7 +68,7 @@ impl Guarantee for Authority {
     }
 }
 
-/// How the charter counts a class: part of the voices, least of all, least of operators.
+/// A class's policy: the share of voices, the minimum of approvals and the minimum of operators.
 struct Policy {
     numerator: usize,
     denominator: usize,
@@ -179,7 +179,7 @@ impl Authority {
     }
 }
 
-/// Kinds that no observer can judge by a probe.
+/// The kinds that no observer can evaluate by a probe.
 const UNPROBED: [&str; 6] =
     ["halt", "resume", "readmit", "revoke-key", "activate-region", "promote-replay"];
 

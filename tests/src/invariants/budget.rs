@@ -1,8 +1,7 @@
-//! **budget**: in every window no more decisions than the charter allows, and after the end of an action the quiet
-//! that it asks for.
+//! **budget**: no window has more decisions than the charter allows, and each cooldown is kept.
 //!
-//! They are counted by the time in their leaves, and nothing starts before that by the true time: so a leader
-//! whose clock is ahead opens no window either.
+//! Decisions are counted by the time in their leaves, and none may start before that by the true time. A leader whose
+//! clock is ahead therefore gains nothing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +22,7 @@ type Payer = [String; 3];
 
 #[derive(Debug, Default)]
 pub(super) struct Budget {
-    /// How far clocks may be apart.
+    /// The allowed clock skew.
     skew_ms: u64,
     /// By scope and what is limited.
     limits: BTreeMap<String, Limit>,
@@ -84,7 +83,7 @@ impl Guarantee for Budget {
             }
             "decision" => return self.decided(leaf),
             "outcome" => self.ended(leaf),
-            // A decision that nobody may carry out spends nothing.
+            // A decision that cannot be executed spends nothing.
             "void" => {
                 let detail: Vec<&str> = leaf.word("detail").split(' ').collect();
                 let is_lifted = leaf.proposal().is_some_and(|id| self.lifted.contains(&id));
@@ -211,8 +210,8 @@ impl Budget {
         Ok(())
     }
 
-    /// Somebody has reported for the newest action of a cluster, or it is given up. Of several the last counts:
-    /// nothing else is decided there before that. No scene has two clusters, or an operator who ends the quiet.
+    /// Records a report on a cluster's newest action, or its abandon. The last of several counts, because nothing else
+    /// is decided there before it. No scene has two clusters or an operator who ends a cooldown.
     fn ended(&mut self, leaf: &Leaf) {
         let Some((number, proposal)) = self.newest.get(leaf.word("cluster")) else { return };
         if leaf.kind() == "outcome" && leaf.number("number") != *number {
@@ -254,9 +253,9 @@ impl Budget {
         if by_operator && self.charter.is_version_2() { format!("operators' {key}") } else { key }
     }
 
-    /// What a proposal takes a unit of. The `*` line of what cannot be undone counts all clusters together,
-    /// besides their own; every other one stands for each cluster without a line. Under version 2 those
-    /// actions, and operators' changes of membership, take only their own cluster's unit of one class.
+    /// Returns the budgets from which a proposal takes a unit. The `*` line of `irreversible` counts all clusters
+    /// together, besides their own lines; any other `*` line applies to each cluster without a line. Under version 2,
+    /// irreversible actions and operators' membership changes take only their own cluster's unit of one class.
     fn keys(&self, proposal: &Part) -> Vec<(String, Limit)> {
         let (cluster, target) = (proposal.word("cluster"), proposal.word("target"));
         let class = class(proposal.word("kind"));

@@ -1,7 +1,7 @@
-//! **dead-stays-dead**: whoever a declaration lists as dead or fenced is not started again.
+//! **dead-stays-dead**: a member that a declaration lists as dead or fenced is not started again.
 //!
-//! Under rules version 2 a readmission counts only if it ends effective, and a member that only unstarted
-//! declarations listed may be the next survivor.
+//! Under rules version 2 a readmission counts only if it ends effective, and a member that only unstarted declarations
+//! listed may be the next survivor.
 
 use std::collections::BTreeSet;
 
@@ -53,7 +53,7 @@ impl DeadStaysDead {
                 let report = leaf.part("report");
                 self.ended(true, report.is_some_and(|report| report.word("effect") == "effective"));
             }
-            // A decision that the coordinators refused to sign has killed nobody.
+            // A decision that the coordinators refused to cosign tombstones no member.
             "void" if leaf.word("detail") == format!("refused {}", self.before.0) => {
                 self.now = self.before.1.clone();
             }

@@ -1,8 +1,7 @@
-//! **floor**: nothing is decided that would leave fewer members at work than the charter asks for, or less than a
-//! majority of them.
+//! **floor**: no decision leaves fewer working members than the charter requires, or less than a majority.
 //!
-//! A member is away if everybody knows that it does not work, if a decision took it out, or if it has not
-//! worked since before the last action on it ended badly: what anybody saw of it earlier counts no more.
+//! A member is out if all agents know that it is down, if a decision took it out, or if it has not worked since the
+//! last action on it ended badly. Observations from before such an action do not count.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,11 +31,11 @@ pub(super) struct Floor {
     charter: Part,
     /// Since when members do not work.
     down: BTreeMap<String, u64>,
-    /// Those of them of whom everybody knows.
+    /// The subset that all agents know to be down.
     known_down: BTreeSet<String>,
     /// When members have begun to work again: for a while facts say otherwise.
     back: BTreeMap<String, u64>,
-    /// Whoever was listed as dead is no part of the majority.
+    /// The members listed as dead, which do not count towards the majority.
     dead: BTreeSet<String>,
     /// The number of voters outside the charter.
     outside: usize,
@@ -101,8 +100,8 @@ impl Floor {
         let banned = target.strip_prefix("peer:").and_then(|host| host.strip_suffix(".example"));
         let is_banned = kind == "ban-peer" && banned.is_some();
         let target = target.strip_prefix("member:").or(banned).unwrap_or_default().to_owned();
-        // Who does not work anyway, as far as anybody knows, is not taken away. Who is out for a while may
-        // be back, or never have left.
+        // Acting on a member that is known to be down takes nothing away. One that is out for a limited time may be
+        // back, or may never have left.
         let is_away = self.down.contains_key(&target)
             || self.back.get(&target).is_some_and(|back| time < back + self.rule("freshness"));
         let judged = if (DISTURBING.contains(&kind) || is_banned) && !is_away {
@@ -126,7 +125,7 @@ impl Floor {
         judged
     }
 
-    /// Somebody has reported, or nobody expects that any more.
+    /// Records a report, or that none is expected any more.
     fn ended(&mut self, number: u64, well: bool, time: u64) {
         let Some(deed) = self.deeds.get_mut(&number) else { return };
         deed.went_badly |= !well;

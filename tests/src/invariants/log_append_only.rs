@@ -1,5 +1,5 @@
-//! **log-append-only**: at every index everybody holds the same bytes, for ever, and every head that a
-//! coordinator signs is one of that log.
+//! **log-append-only**: all coordinators hold the same bytes at each index, forever, and every cosigned head belongs to
+//! that log.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +15,7 @@ pub(super) struct LogAppendOnly {
     leaves: Vec<Vec<u8>>,
     hashes: Vec<Hash>,
     roots: BTreeMap<u64, String>,
-    /// Signed before anybody was seen to hold that many leaves.
+    /// The heads that were signed before any log was seen with that many leaves.
     ahead: Vec<(u64, u64, String)>,
 }
 

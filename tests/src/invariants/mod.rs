@@ -1,8 +1,7 @@
-//! The thirteen guarantees of `docs/explanation/guarantees.md`, each checked in a file of its own.
+//! One checker for each of the thirteen guarantees of `docs/explanation/guarantees.md`.
 //!
-//! They are told everything that is seen, and they share nothing with the product but Ed25519 and
-//! SHA-256: [`text`] reads leaves by the documented format. A check says what is wrong and never
-//! mends it.
+//! Each receives every event. They share only Ed25519 and SHA-256 with the product: [`text`] parses leaves by the
+//! documented format.
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "each guarantee looks at what concerns it")]
 
@@ -41,7 +40,7 @@ pub enum Event<'a> {
         /// The exact bytes.
         bytes: &'a [u8],
     },
-    /// A leaf that nobody had applied before.
+    /// A leaf that is seen for the first time.
     Leaf(&'a Leaf),
     /// A coordinator released a signature under a head.
     Signed {
@@ -61,13 +60,13 @@ pub enum Event<'a> {
         /// The text that was signed.
         text: &'a str,
     },
-    /// A client was told that this is so.
+    /// A write was acknowledged to a client.
     Acknowledged(&'a Act),
     /// An agent begins to act.
     Started(&'a Action),
     /// It is done, or dead and brought to rest.
     Ended(&'a Action),
-    /// The guarded system changed: once for each time, whoever did it.
+    /// An action changed the guarded system; there is one event for each execution.
     Effect(&'a Action),
     /// It takes back what it did under this number: its time is over.
     Undone(&'a Action),
@@ -97,7 +96,7 @@ pub enum Event<'a> {
     States(&'a BTreeMap<u64, State>),
 }
 
-/// What an agent does to the guarded system.
+/// An agent's action on the guarded system.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Action {
     /// Who.
@@ -112,7 +111,7 @@ pub struct Action {
     pub signed: BTreeMap<u64, u64>,
 }
 
-/// The state of one coordinator, at rest.
+/// The state of an idle coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct State {
     /// Leaves applied.
@@ -130,7 +129,7 @@ trait Guarantee: Send {
     /// Its name in the documents.
     fn name(&self) -> &'static str;
 
-    /// Is told of an event.
+    /// Checks one event.
     fn see(&mut self, event: &Event<'_>) -> Result<(), String>;
 }
 
@@ -158,7 +157,7 @@ impl Default for Invariants {
 }
 
 impl Invariants {
-    /// Tells everybody of an event, and returns the guarantees that it breaks.
+    /// Passes an event to every checker, and returns the guarantees that it violates.
     pub fn see(&mut self, event: &Event<'_>) -> Vec<(&'static str, String)> {
         let broken = |guarantee: &mut Box<dyn Guarantee>| {
             guarantee.see(event).err().map(|what| (guarantee.name(), what))

@@ -1,4 +1,4 @@
-//! **no-double-execution**: what was decided takes effect at most once, whatever crashed meanwhile.
+//! **no-double-execution**: a decision takes effect at most once, despite any crash.
 
 use std::collections::BTreeSet;
 

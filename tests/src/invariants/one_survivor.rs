@@ -1,6 +1,6 @@
-//! **one-survivor**: at most one member starts alone for each declaration, and it is the one named, at the time
-//! that is named: before that another may start by what it knew. The next declaration counts it among the
-//! dead, or names it again if it was never reported to run.
+//! **one-survivor**: for each declaration only the named member starts as a single node, at most once, and not before
+//! its time, because until then another may start on stale state. The next declaration lists it as dead, or names it
+//! again if it was never reported to run.
 
 use super::text::{Leaf, Part};
 use super::{Event, Guarantee};
@@ -57,7 +57,7 @@ impl OneSurvivor {
                 let report = leaf.part("report");
                 self.runs |= report.is_some_and(|report| report.word("effect") == "effective");
             }
-            // What the coordinators refused to sign is no decision.
+            // A decision that the coordinators refused to cosign does not count.
             "void" if leaf.word("detail") == format!("refused {}", self.number) => {
                 *self = self.before.take().map_or_else(Self::default, |before| *before);
             }

@@ -1,4 +1,4 @@
-//! **sign-once**: no coordinator signs two roots at one size, and no validator two answers to one question.
+//! **sign-once**: no coordinator signs two roots at one size, and no validator two verdicts on one proposal.
 
 use std::collections::BTreeMap;
 

@@ -6,8 +6,8 @@ use std::iter::successors;
 use super::text::Leaf;
 use super::{Action, Event, Guarantee};
 
-/// An agent asks the coordinators for news before it takes something back, and waits no longer for them. What
-/// begins after they have answered can begin beside that.
+/// The longest time that an agent waits for the coordinators before an undo. An action that starts after their response
+/// can overlap with the undo.
 pub(super) const ASKED_WITHIN_MS: u64 = 3_500;
 
 /// Whose report a decision still waits for.
@@ -16,7 +16,7 @@ struct Slot {
     number: u64,
     proposal: String,
     awaited: BTreeSet<String>,
-    /// A planned way back that was not ordered yet: then harm does not end it.
+    /// Whether a planned rollback is yet to be ordered, so that harm does not end the decision.
     rollback_to_come: bool,
     before: Option<Box<Slot>>,
 }
@@ -24,7 +24,7 @@ struct Slot {
 #[derive(Debug, Default)]
 pub(super) struct SingleEffect {
     slots: BTreeMap<String, Slot>,
-    /// What each agent carries out.
+    /// Each agent's running action.
     under_way: BTreeMap<String, Action>,
     /// Proposals that an agent has started.
     started: BTreeSet<String>,
@@ -99,7 +99,7 @@ impl SingleEffect {
         let id = proposal.digest();
         let running = self.slots.remove(&cluster);
         if proposal.word("kind") == "abandon" {
-            // Two operators vouch that nobody is at it any more, under whatever number it began.
+            // Two operators attest that the action has stopped, under all of its numbers.
             let chain = successors(running.as_ref(), |slot| {
                 slot.before.as_deref().filter(|before| before.proposal == slot.proposal)
             });
@@ -140,7 +140,7 @@ impl SingleEffect {
         }
     }
 
-    /// A cancellation frees the slot, and only of an action that nobody has started.
+    /// Checks that a cancellation frees the slot only of an action that was never started.
     fn cancelled(&mut self, cluster: &str, leaf: &Leaf) -> Result<(), String> {
         let number = leaf.cancelled().unwrap_or_default();
         match self.slots.remove(cluster) {

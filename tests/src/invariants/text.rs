@@ -1,6 +1,6 @@
-//! Reads a leaf as text, by `docs/reference/formats.md` alone.
+//! Parses a leaf as text, by `docs/reference/formats.md` alone.
 //!
-//! On purpose not the product's parser: what both got wrong would never be found.
+//! It deliberately does not use the product's parser, whose bugs it would share.
 
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ impl Leaf {
         Self { index, parts }
     }
 
-    /// What kind of leaf it is: `decision`, `void`, `outcome`, `charter`.
+    /// Returns the leaf's kind, such as `decision`, `void`, `outcome` or `charter`.
     #[must_use]
     pub fn kind(&self) -> &str {
         self.parts[0].kind()

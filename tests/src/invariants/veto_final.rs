@@ -1,4 +1,4 @@
-//! **veto-final**: what was vetoed, withdrawn, rejected or has expired never becomes a decision.
+//! **veto-final**: a vetoed, withdrawn, rejected or expired proposal never becomes a decision.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,7 +7,7 @@ use crate::history::Act;
 
 #[derive(Debug, Default)]
 pub(super) struct VetoFinal {
-    /// How each proposal ended.
+    /// The end of each proposal.
     ended: BTreeMap<String, String>,
     /// Decisions that only went on with an earlier one.
     continuations: BTreeSet<String>,
@@ -21,7 +21,7 @@ impl Guarantee for VetoFinal {
     fn see(&mut self, event: &Event<'_>) -> Result<(), String> {
         match event {
             Event::Leaf(leaf) if leaf.kind() == "void" => {
-                // What a refused continuation went on with runs as before: its proposal has not ended.
+                // After a refused continuation the earlier decision runs on, so its proposal has not ended.
                 let refused = leaf.word("detail").strip_prefix("refused ");
                 if refused.is_some_and(|number| self.continuations.contains(number)) {
                     return Ok(());

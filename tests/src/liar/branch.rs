@@ -1,8 +1,7 @@
-//! One history of the liar's making: a Raft log and the decision log that follows from it.
+//! One history that the Byzantine leader builds: a Raft log and the resulting decision log.
 //!
-//! A branch can be copied and continued in two ways, and each follower can be given another one. What
-//! the honest machine makes of its commands is computed here by that same machine, so a branch has
-//! the leaves that its followers have.
+//! A branch can be cloned and continued in two ways, and each follower can get a different one. The real state machine
+//! computes its leaves, so they match those of its followers.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::checkpoint::Checkpoint;
@@ -79,14 +78,14 @@ impl Branch {
         applied
     }
 
-    /// Appends a leaf that no command makes: only the liar's own tree has it.
+    /// Appends a leaf that no command produces, to the Byzantine leader's tree only.
     pub fn graft(&mut self, leaf: &Leaf) {
         let bytes = leaf.to_bytes();
         self.hashes.append(&bytes);
         self.leaves.push(bytes);
     }
 
-    /// Takes the last leaf off and puts another one in its place, in the liar's own tree only.
+    /// Replaces the last leaf, in the Byzantine leader's tree only.
     pub fn replace_last(&mut self, leaf: &Leaf) {
         let mut leaves = std::mem::take(&mut self.leaves);
         leaves.pop();
@@ -98,7 +97,7 @@ impl Branch {
         self.graft(leaf);
     }
 
-    /// What the machine has come to.
+    /// Returns the state machine after this branch.
     #[must_use]
     pub fn machine(&self) -> &Machine {
         &self.machine

@@ -1,4 +1,4 @@
-//! What the liar feeds one follower: entries of any branch, and heartbeats so that nobody else leads.
+//! Replicates any branch to one follower, with heartbeats that keep it from electing another leader.
 
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 /// How long a follower may take to apply or refuse what it is fed.
 const TAKEN_WITHIN: Duration = Duration::from_secs(20);
 
-/// Who feeds whom.
+/// The sender and the receiver.
 #[derive(Debug, Clone)]
 pub(super) struct Ends {
     pub(super) origin: String,
@@ -32,20 +32,20 @@ pub(super) struct Ends {
     pub(super) to: u64,
 }
 
-/// How far a follower has come.
+/// A follower's progress.
 #[derive(Debug, Clone, Default)]
 pub struct Progress {
     /// Entries it holds, and knows to be committed.
     pub taken: u64,
     /// How many messages it has answered.
     pub answers: u64,
-    /// How its last stream ended, if it ended with a refusal.
+    /// The refusal that ended its last stream, if any.
     pub refused: Option<(tonic::Code, String)>,
-    /// It follows somebody else now.
+    /// Whether it now follows another leader.
     pub deposed: bool,
 }
 
-/// The liar's leadership over one follower, until it is dropped.
+/// The replication to one follower. Dropping it ends the stream.
 #[derive(Debug)]
 pub struct Feed {
     to: u64,
@@ -98,7 +98,7 @@ impl Feed {
         wait::until(&what, TAKEN_WITHIN, || async { self.progress().refused }).await
     }
 
-    /// How far it has come.
+    /// Returns the follower's progress.
     #[must_use]
     pub fn progress(&self) -> Progress {
         self.progress.borrow().clone()

@@ -1,10 +1,8 @@
-//! A coordinator that lies as Raft's leader.
+//! A Byzantine coordinator that acts as Raft's leader.
 //!
-//! It is a real participant: it holds coordinator 1's cosigning key, TLS certificate and Raft id, is
-//! elected by the others, and speaks the real protocols. It is no product code: nothing in a
-//! coordinator can be switched on to behave like this. It may do whatever one who stole that
-//! coordinator's disk could do: write any entry for any follower ([`branch`], [`wire`], [`feed`]),
-//! cosign anything, and hear everything the others sign ([`stand`]).
+//! It holds coordinator 1's cosigning key, TLS certificate and Raft id, is elected by the others, and speaks the real
+//! protocols. The product has no such mode. Like a thief of that coordinator's disk, it can send any entry to any
+//! follower ([`branch`], [`wire`], [`feed`]), cosign anything, and receive everything that the others sign ([`stand`]).
 
 pub mod branch;
 pub mod feed;
@@ -46,13 +44,13 @@ use crate::client::now;
 use crate::deployment::Deployment;
 use crate::wait;
 
-/// The liar's Raft node id.
+/// The Byzantine coordinator's Raft node id.
 pub const LIAR: u64 = 1;
 
 /// The honest ones take part only after they have answered each other.
 const ELECTED_WITHIN: Duration = Duration::from_secs(30);
 
-/// A lying coordinator.
+/// A Byzantine coordinator.
 pub struct Liar {
     charter: Charter,
     signer: CosignSigner,
@@ -166,7 +164,7 @@ impl Liar {
         self.feeds.clear();
     }
 
-    /// Cosigns a head, whatever it signed before, and tells everybody.
+    /// Cosigns a head regardless of its earlier signatures, and sends the cosignature to all peers.
     pub async fn cosigns(&mut self, checkpoint: &Checkpoint) {
         let line = self.signer.cosign(checkpoint, now().to_cosign_time()).to_line();
         let head = CosignedHead { checkpoint: checkpoint.clone(), lines: vec![line] };
@@ -215,7 +213,7 @@ impl Liar {
         Signed::new(refusal, vec![line])
     }
 
-    /// Hands a refusal to everybody. Some may be away.
+    /// Sends a refusal to all peers that are reachable.
     pub async fn tells_refusal(&self, refusal: &Signed<Refusal>) {
         for (to, channel) in &self.peers {
             let refusals = vec![Bytes::from(refusal.to_bytes())];
@@ -225,7 +223,7 @@ impl Liar {
         }
     }
 
-    /// Every good line under `checkpoint` that anybody has ever shown, the liar's own included.
+    /// Collects every valid cosignature of `checkpoint` seen so far, including its own.
     pub async fn gathers(&self, checkpoint: &Checkpoint) -> CosignedHead {
         let mut heads = self.stand.heard().heads;
         heads.extend(self.own.iter().cloned());
@@ -294,7 +292,7 @@ impl Liar {
     }
 }
 
-/// Where the coordinators reach each other, as `init` wrote it.
+/// Reads the coordinators' peer addresses from the file that `init` wrote.
 fn peer_addresses(config: &Path) -> BTreeMap<u64, String> {
     let text = std::fs::read_to_string(config).expect("the configuration of coordinator 1");
     let table: toml::Table = text.parse().expect("TOML");

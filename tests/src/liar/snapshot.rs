@@ -1,4 +1,4 @@
-//! A snapshot as a liar sends it: true leaves, and any state.
+//! A Byzantine leader's snapshot: true leaves with an arbitrary state.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::Digest;
@@ -23,7 +23,7 @@ pub(super) fn vote(term: u64, node: u64) -> Vec<u8> {
     encode(&Vote::new_committed(term, node))
 }
 
-/// What the snapshot of a whole branch covers.
+/// Returns the header of a snapshot of the whole branch.
 pub(super) fn header(charter: &Charter, branch: &Branch, state: &[u8]) -> Vec<u8> {
     let node = |key: &quorate_attest::key::VerifierKey| {
         Some((charter.node_id(key.name())?, PeerNode { name: key.name().to_string() }))

@@ -1,4 +1,4 @@
-//! Where the other coordinators reach the liar: it listens to everything and answers what suits it.
+//! The Byzantine coordinator's peer server, which records every message and gives scripted responses.
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -24,7 +24,7 @@ use tonic::transport::Server;
 use tonic::transport::server::Connected;
 use tonic::{Request, Response, Status, Streaming};
 
-/// What the others have told.
+/// The messages received from peers.
 #[derive(Debug, Clone, Default)]
 pub struct Heard {
     /// Heads with their cosignatures.
@@ -33,7 +33,7 @@ pub struct Heard {
     pub refusals: Vec<Signed<Refusal>>,
 }
 
-/// Serves the peers' port of the liar until it is dropped.
+/// Serves the peer port until it is dropped.
 #[derive(Debug)]
 pub struct Stand {
     heard: watch::Sender<Heard>,
@@ -62,7 +62,7 @@ impl Stand {
         Self { heard, forwarded, serving: [accepting.abort_handle(), serving.abort_handle()] }
     }
 
-    /// Everything heard so far.
+    /// Returns the messages received so far.
     #[must_use]
     pub fn heard(&self) -> Heard {
         self.heard.borrow().clone()
@@ -96,7 +96,7 @@ async fn accept(
     }
 }
 
-/// The liar's ear at the exchange of cosignatures.
+/// The service that receives cosignatures.
 #[derive(Debug, Clone)]
 struct Ear {
     heard: watch::Sender<Heard>,
@@ -134,7 +134,7 @@ impl Exchange for Ear {
     }
 }
 
-/// Votes for nobody, takes nobody's entries, and answers what it is told to.
+/// The Raft service, which grants no vote, accepts no entry and gives scripted responses.
 #[derive(Debug)]
 struct Leader {
     forwarded: watch::Receiver<Option<ProposeResponse>>,

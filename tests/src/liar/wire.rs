@@ -1,7 +1,7 @@
-//! Raft's messages as a liar writes them: field by field, without the library's own types.
+//! Encodes Raft's messages field by field, without openraft's types.
 //!
-//! The bytes are those of `coordinator/store/design.md`. Written here a second time on purpose: a
-//! change of the wire format shows here, and the liar can say what the library's types cannot.
+//! The bytes are those of `coordinator/store/design.md`. This second implementation detects changes of the wire format,
+//! and can encode what those types cannot express.
 
 use quorate_core::Command;
 use quorate_store::codec::{
@@ -65,8 +65,8 @@ pub fn append(message: &Append<'_>) -> Vec<u8> {
     to.into_bytes()
 }
 
-/// The same AppendEntries with other commands in it. `alter` is told the term of whoever sends it, and each
-/// command with its place.
+/// Returns the same AppendEntries with altered commands. `alter` receives the sender's term, and each command with its
+/// position.
 pub fn rewritten(
     bytes: &[u8],
     mut alter: impl FnMut(u64, Place, Command) -> Command,
@@ -145,7 +145,7 @@ pub fn is_granted(bytes: &[u8]) -> Result<bool, CodecError> {
     from.flag("granted")
 }
 
-/// What a follower answered to an AppendEntries.
+/// A follower's response to an AppendEntries.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Appended {
     /// Its log equals the leader's up to this entry.

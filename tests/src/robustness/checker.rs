@@ -1,8 +1,7 @@
-//! The rules over what clients were told and what was found to be so afterwards. Pure.
+//! Checks the clients' responses against the final state. Pure.
 //!
-//! Decisions carry a unique index, so that linearizability needs no search: each rule is one comparison.
-//! What a client could not know is settled by the log: *unknown* may have happened or not, once; *fail*
-//! has not.
+//! Decisions have a unique index, so linearizability needs no search: each rule is one comparison. A call with the
+//! result *unknown* may have happened once, and one with *fail* has not.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -38,7 +37,7 @@ pub struct Replica {
     pub state: String,
 }
 
-/// What is so at the end, when everybody works and is level.
+/// The final state, once all coordinators are up and have the same log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Truth {
     /// The coordinators by id.
@@ -61,7 +60,7 @@ pub struct Truth {
 pub struct Violation {
     /// The rule.
     pub rule: &'static str,
-    /// What was found.
+    /// The finding.
     pub what: String,
 }
 
@@ -114,7 +113,7 @@ fn acknowledged(told: &[Operation]) -> impl Iterator<Item = (&Operation, &Act)> 
     acts(told).filter(|(operation, _)| operation.answer == Answer::Ok)
 }
 
-/// When somebody was first told that a decision was made: its leaf, its proposal and the time.
+/// Returns each decision's leaf and proposal, and the time at which a client first learned of it.
 fn told_decided(told: &[Operation]) -> Vec<(u64, ProposalId, Duration)> {
     let decided = acknowledged(told).filter_map(|(operation, act)| match act {
         Act::Decide { proposal, leaf, .. } => Some((*leaf, *proposal, operation.ended)),
@@ -123,7 +122,7 @@ fn told_decided(told: &[Operation]) -> Vec<(u64, ProposalId, Duration)> {
     decided.collect()
 }
 
-/// What was acknowledged before another proposal was asked for has the lower index.
+/// Checks that a decision acknowledged before another proposal was submitted has the lower index.
 fn real_time_order(told: &[Operation], truth: &Truth) -> Vec<String> {
     let mut asked: BTreeMap<ProposalId, Duration> = BTreeMap::new();
     for (operation, act) in acts(told) {
@@ -198,7 +197,7 @@ fn watches_are_gapless(told: &[Operation], truth: &Truth) -> Vec<String> {
     watches.collect()
 }
 
-/// What was refused each time it was asked for has not happened.
+/// Checks that a request which was refused every time has no effect.
 fn refused_is_undone(told: &[Operation], truth: &Truth) -> Vec<String> {
     let mut hopes: BTreeMap<String, (&Act, bool)> = BTreeMap::new();
     for (operation, act) in acts(told) {
@@ -237,7 +236,7 @@ fn is_kept(act: &Act, truth: &Truth) -> bool {
                 (None, None) => false,
             }
         }
-        // Nobody rejects here; the state would have to tell.
+        // No client rejects here; checking it would need the state.
         Act::Vote { verdict: Verdict::Reject, .. } => true,
         Act::Veto(proposal) => truth.decision(proposal).is_none(),
         Act::Decide { proposal, number, leaf } => truth.decisions.iter().any(|decided| {

@@ -1,5 +1,4 @@
-//! Clients that work until they are told to stop, whatever happens to the coordinators, and keep what
-//! they were told.
+//! Clients that keep working through all faults, and record their responses.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -34,7 +33,7 @@ const PAUSE: Duration = Duration::from_millis(40);
 /// Between two reads of the whole log.
 const READ_EVERY: Duration = Duration::from_millis(150);
 
-/// What clients have in common.
+/// The state that all clients share.
 #[derive(Debug)]
 pub struct Desk {
     /// The operators.
@@ -45,7 +44,7 @@ pub struct Desk {
     pub cluster: ClusterId,
     /// The agents.
     pub executors: Vec<KeyName>,
-    /// Where all clocks begin.
+    /// The origin of all recorded times.
     pub start: Instant,
 }
 
@@ -58,8 +57,8 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Two that have proposals carried out, one for each operator that withdraws its own, one that reads, one
-    /// that watches, and one for each coordinator that looks at its heads.
+    /// Starts the clients: two that get proposals executed, one for each operator that withdraws its own, one reader,
+    /// one watcher, and one for each coordinator's heads.
     #[must_use]
     pub fn start(mut desk: Desk) -> Self {
         for operator in &mut desk.operators {
@@ -88,7 +87,7 @@ impl Clients {
         self.good.load(Ordering::Relaxed)
     }
 
-    /// Lets them finish what they do, and returns all they were told.
+    /// Waits for their current calls, and returns all recorded operations.
     pub async fn end(self) -> Vec<Operation> {
         self.stop.cancel();
         let records = self.working.join_all().await;
@@ -175,7 +174,7 @@ async fn proposes(
             break;
         }
         let proposal = desk.draft(own, nth);
-        // Whoever does not know asks again: the same text is the same proposal.
+        // Retry after an unknown result; the same text is the same proposal.
         if desk.open(own, &proposal, &mut record).await != Answer::Ok
             && desk.open(own, &proposal, &mut record).await != Answer::Ok
         {
@@ -278,7 +277,7 @@ async fn watches(desk: Arc<Desk>, mut record: Record, stop: CancellationToken) -
     record
 }
 
-/// Asks one coordinator alone, so that two of them with different heads are both heard.
+/// Polls a single coordinator, so that differing heads are both seen.
 async fn looks(desk: Arc<Desk>, id: u64, mut record: Record, stop: CancellationToken) -> Record {
     let begun = record.now();
     let mut heads = BTreeSet::new();

@@ -1,5 +1,5 @@
-//! What agents' journals say that they have done, and when: told to the guarantees in its order, so that two actions
-//! under way at once are seen (*single-effect*).
+//! Replays the starts and ends in the agents' journals to the checkers in time order, so that overlapping actions are
+//! found (*single-effect*).
 
 use std::collections::BTreeMap;
 
@@ -39,8 +39,8 @@ impl Deed {
     }
 }
 
-/// Tells of each start and end. `signed`: of how many leaves each coordinator has signed a head in the end; nobody
-/// kept what it had signed by the start.
+/// Emits each start and end. `signed` has the final size of each coordinator's cosigned head, because its size at the
+/// start was not recorded.
 pub fn tell(deeds: &[Deed], signed: &BTreeMap<u64, u64>, mut see: impl FnMut(&Event<'_>)) {
     let mut moments = Vec::new();
     for deed in deeds {

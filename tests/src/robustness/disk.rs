@@ -1,4 +1,4 @@
-//! A small disk of its own for one folder, which gets full, and a disk that cannot sync.
+//! Disk faults: a small volume that fills up, and failing fsyncs.
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -32,7 +32,7 @@ pub struct SmallDisk {
 }
 
 impl SmallDisk {
-    /// Puts what is in `folder` on a disk of its own. Nobody may use it meanwhile.
+    /// Moves the content of `folder` to its own volume. No process may use it meanwhile.
     pub fn under(folder: &Path) -> Result<Self, String> {
         let image = folder.with_extension("image");
         let file = File::create(&image).map_err(|error| error.to_string())?;
@@ -84,7 +84,7 @@ impl Drop for SmallDisk {
     }
 }
 
-/// What `fsync` and `fdatasync` become: they fail while a file is there, and write down that they did.
+/// Replacements for `fsync` and `fdatasync` that fail while a file exists, and record each failure.
 const SOURCE: &str = r#"
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -106,7 +106,7 @@ int fsync(int fd) { return fails() ? -1 : ((int (*)(int))dlsym(RTLD_NEXT, "fsync
 int fdatasync(int fd) { return fails() ? -1 : ((int (*)(int))dlsym(RTLD_NEXT, "fdatasync"))(fd); }
 "#;
 
-/// A process whose disk fails to sync when it is told to.
+/// A process whose fsyncs can be made to fail.
 #[derive(Debug)]
 pub struct FailingSync {
     file: PathBuf,

@@ -1,4 +1,4 @@
-//! How each fault strikes, what proves that it did, and how it ends.
+//! Injects each fault, confirms that it took effect, and ends it.
 
 use std::time::Duration;
 
@@ -25,7 +25,7 @@ const MISSED: u64 = 130;
 /// How long that may take.
 const MISSED_WITHIN: Duration = Duration::from_secs(25);
 
-/// What was prepared for a fault before its deployment started.
+/// The resources that a fault needs before its deployment starts.
 #[derive(Debug)]
 pub enum Tool {
     /// Nothing.
@@ -45,7 +45,7 @@ impl Tool {
             fault,
             Fault::Deposed | Fault::AtPoint(Order { point: Failpoint::LogTruncated, .. })
         ) {
-            // Whoever is given a snapshot has nothing to truncate.
+            // A follower that gets a snapshot has nothing to truncate.
             stage.snapshot_every(LONG_LOG);
         }
         Ok(match fault {
@@ -83,7 +83,7 @@ pub async fn strike(fault: Fault, tool: &Tool, stage: &mut Stage) -> bool {
                 away(stage).await;
             }
             if [Failpoint::VoteAsked, Failpoint::VoteDurable].contains(&order.point) {
-                // Somebody else has to be elected.
+                // Another coordinator must be elected.
                 let leader = stage.leader().await;
                 stage.deployment.kill_coordinators(&[leader]);
             }
@@ -173,8 +173,8 @@ async fn lose(stage: &Stage, leader: bool, way: Way) -> u64 {
     lost
 }
 
-/// Cuts the leader off from the others alone, until one of them leads. What clients have written to it
-/// since is then truncated: it has not missed enough to be given a snapshot. Answers whether it was.
+/// Partitions the leader from its peers until one of them leads, and returns whether it then truncated the clients'
+/// writes. It has not missed enough to get a snapshot.
 async fn depose(stage: &Stage) -> bool {
     let old = stage.leader().await;
     stage.orders.forget(Failpoint::LogTruncated);
@@ -204,7 +204,7 @@ fn write_to(stage: &Stage, id: u64) -> JoinSet<()> {
     writing
 }
 
-/// What passes between a coordinator and the others, and whoever else is named, is lost one way or both.
+/// Drops the packets between a coordinator and its peers and `beside`, in one direction or both.
 fn cut(stage: &Stage, alone: u64, way: Way, beside: &[End]) {
     let machine = |id: u64| End::Machine(u8::try_from(id - 1).expect("few coordinators"));
     let others = stage.deployment.coordinators.keys().filter(|id| **id != alone);
@@ -230,14 +230,14 @@ async fn away(stage: &mut Stage) -> bool {
     });
     let _missed = missed.await;
     stage.coordinator(gone).process.start();
-    // Whoever has all entries never asks for a snapshot.
+    // A follower that has all entries needs no snapshot.
     let given = wait::until_or(REACHED_WITHIN, async || {
         stage.orders.reached().contains(&Failpoint::SnapshotReceived).then_some(())
     });
     given.await.is_some()
 }
 
-/// The newest entry that anybody but `gone` has applied.
+/// Returns the newest entry that a coordinator other than `gone` has applied.
 async fn applied(stage: &Stage, gone: u64) -> u64 {
     let statuses = stage.deployment.statuses().await;
     let others = statuses.iter().filter(|(id, _)| **id != gone);

@@ -1,17 +1,12 @@
-//! The real binary under real faults: one run is one deployment, clients that work all the time, one or
-//! two faults, then peace, a new decision, and a judgement over everything that anybody was told.
+//! Fault injection with the real binary. A run has one deployment, continuous clients and one or two faults. After
+//! healing it makes a new decision, and checks every response that clients received.
 //!
-//! In reading order:
-//!
-//! * [`plan`]: what a run's seed makes of it.
-//! * [`orders`]: kills and stops at named places of the program. [`disk`]: a disk that gets full, and one
-//!   that cannot sync.
-//! * [`stage`]: the deployment, on machines of their own. [`fault`]: how each fault strikes, what proves
-//!   that it did, and how it ends.
-//! * [`clients`]: who proposes, votes, withdraws, reads and watches. [`record`]: what they were told.
-//! * [`checker`]: the rules over it; pure. [`truth`]: what the log, the agents' journals ([`deeds`]) and the
-//!   targets say at the end.
-//! * [`run`]: all of it in its order. [`summary`]: many runs.
+//! * [`plan`] derives a run from its seed, [`run`] executes it, and [`summary`] collects many runs.
+//! * [`stage`] is the deployment, in network namespaces. [`fault`] injects the faults, with [`orders`] for failpoints
+//!   and [`disk`] for disks.
+//! * [`clients`] propose, vote, withdraw, read and watch, and [`record`] their responses.
+//! * [`truth`] reads the final state from the log, the targets and the agents' journals ([`deeds`]). [`checker`]
+//!   compares the two.
 
 pub mod checker;
 pub mod clients;

@@ -1,5 +1,5 @@
-//! Kills and stops at named places of the program: a folder that every process of a deployment is told
-//! of. Whoever reaches the place first obeys.
+//! Kills or stops a process at a failpoint. All processes of a deployment watch one folder, and the first to reach the
+//! failpoint obeys.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,7 +9,7 @@ use quorate_attest::failpoint::Failpoint;
 
 use crate::process::Process;
 
-/// What happens to the process.
+/// The effect on the process.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Deed {
     /// SIGKILL.
@@ -18,7 +18,7 @@ pub enum Deed {
     Stop,
 }
 
-/// What is to happen where.
+/// A failpoint and its effect.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Order {
     /// Where.
@@ -54,7 +54,7 @@ impl Orders {
         process.runs_with(&[("QUORATE_FAILPOINTS", self.0.display().to_string())]);
     }
 
-    /// Gives an order. It replaces one that nobody has obeyed yet.
+    /// Gives an order, which replaces any pending one.
     pub fn give(&self, order: Order) {
         let deed = match order.deed {
             Deed::Kill => "kill",
@@ -66,21 +66,21 @@ impl Orders {
         std::fs::rename(&new, self.0.join("order")).expect("an order");
     }
 
-    /// Whether somebody has obeyed.
+    /// Returns whether a process has obeyed.
     #[must_use]
     pub fn is_obeyed(&self) -> bool {
         self.0.join("obeyed").exists()
     }
 
-    /// Takes back what nobody has obeyed.
+    /// Withdraws a pending order.
     pub fn withdraw(&self) {
-        // Nothing is there if somebody has.
+        // An obeyed order has no file.
         drop(std::fs::remove_file(self.0.join("order")));
     }
 
     /// Forgets that a place was reached, so that it can be seen again. No process tells of one twice.
     pub fn forget(&self, point: Failpoint) {
-        // Nothing is there if nobody was.
+        // The file exists only if a process reached the failpoint.
         drop(std::fs::remove_file(self.0.join(format!("{point:?}"))));
     }
 

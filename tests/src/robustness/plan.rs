@@ -1,6 +1,6 @@
-//! What a seed makes of its run: how many coordinators, and which faults.
+//! Derives a run from its seed: the number of coordinators and the faults.
 //!
-//! Seeds in a row go through every kind of fault and every failpoint in turn; everything else is chance.
+//! Consecutive seeds cycle through every kind of fault and every failpoint; everything else is random.
 
 use std::fmt;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const OF_THE_GATE: [Failpoint; 3] =
 pub enum Fault {
     /// A process is killed or stopped at a named place.
     AtPoint(Order),
-    /// Everybody loses what a coordinator sends, or what it would get, or both.
+    /// A coordinator's outgoing packets, incoming packets or both are dropped.
     Lose {
         /// The leader, or a follower.
         leader: bool,
@@ -62,9 +62,9 @@ pub enum Victim {
 /// Which way a line is cut.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Way {
-    /// It hears nobody.
+    /// Incoming packets.
     In,
-    /// Nobody hears it.
+    /// Outgoing packets.
     Out,
     /// Both.
     Both,
@@ -77,7 +77,7 @@ pub struct Plan {
     pub seed: u64,
     /// How many coordinators.
     pub coordinators: u16,
-    /// What strikes, one after the other.
+    /// The faults, in order.
     pub faults: Vec<Fault>,
 }
 
@@ -120,7 +120,7 @@ pub fn seeds_for_all_points() -> usize {
     points().count().div_ceil(3) * 5
 }
 
-/// Where a run can kill or stop somebody.
+/// Returns the failpoints at which a run can kill or stop a process.
 pub fn points() -> impl Iterator<Item = Failpoint> {
     // Later ones belong to the gate and to commands, which have tests of their own.
     let is_of_daemon = |point: &Failpoint| *point < Failpoint::RecoverySuspended;

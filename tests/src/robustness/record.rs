@@ -1,4 +1,4 @@
-//! What clients asked for and were told, and when: on one monotonic clock, which is the test's own.
+//! The clients' requests and responses, timed by the test's monotonic clock.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use quorate_proto::client::CallError;
 
 use crate::history::{Act, Answer, answer_of};
 
-/// What a client did.
+/// A client's operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum What {
     /// A change was asked for, or its result was seen.
@@ -32,7 +32,7 @@ pub struct Operation {
     pub ended: Duration,
     /// What.
     pub what: What,
-    /// How it ended for the client.
+    /// Its result, as the client saw it.
     pub answer: Answer,
 }
 

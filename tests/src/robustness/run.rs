@@ -26,7 +26,7 @@ const TRAFFIC_WITHIN: Duration = Duration::from_secs(15);
 /// Clients work so long between two faults, and after the last.
 const BETWEEN: Duration = Duration::from_millis(500);
 
-/// What came of one run.
+/// The result of one run.
 #[derive(Debug)]
 pub struct Verdict {
     /// Its plan.
@@ -45,7 +45,7 @@ pub struct Verdict {
     pub lasted: Duration,
     /// The places that some process reached.
     pub reached: BTreeSet<Failpoint>,
-    /// What must never happen, and did.
+    /// The violations.
     pub violations: Vec<Violation>,
 }
 
@@ -138,7 +138,7 @@ pub async fn run(plan: Plan) -> Result<Verdict, String> {
     Ok(verdict)
 }
 
-/// What clients asked for, by how it ended. Reads count too, whoever only looks on does not.
+/// Counts the clients' requests by result. Reads count, and passive observation does not.
 fn count(told: &[Operation]) -> [usize; 3] {
     let looks_on = |what: &What| matches!(what, What::Watch(_) | What::Heads(_));
     let asked = || told.iter().filter(|operation| !looks_on(&operation.what));

@@ -1,4 +1,4 @@
-//! The deployment of one run: each coordinator on a machine of its own, every process obeying orders.
+//! The deployment of one run. Each coordinator has its own namespace, and every process obeys failpoint orders.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,11 +23,11 @@ const SNAPSHOT_ENTRIES: i64 = 100;
 pub struct Stage {
     /// Its processes.
     pub deployment: Deployment,
-    /// Where the coordinators are.
+    /// The coordinators' namespaces.
     pub machines: Arc<Namespaces>,
-    /// Who obeys what.
+    /// The failpoint orders.
     pub orders: Orders,
-    /// Where all clocks of this run begin.
+    /// The origin of this run's recorded times.
     pub start: Instant,
 }
 
@@ -50,7 +50,7 @@ impl Stage {
         for agent in deployment.agents.values_mut() {
             settings::edit(&agent.folder.join("agent.toml"), |table| {
                 let exec = settings::sub(settings::sub(table, "adapter"), "exec");
-                // One that observers judge by their own preparation, and one for operators alone.
+                // One kind that observers evaluate through their adapter, and one for operators only.
                 let kinds = ["set-limits", "halt"].map(|kind| Value::String(kind.to_owned()));
                 exec.insert("kinds".to_owned(), Value::Array(kinds.into()));
             });
@@ -71,12 +71,12 @@ impl Stage {
         }
     }
 
-    /// What its clients need.
+    /// Returns the state that its clients share.
     #[must_use]
     pub fn desk(&self) -> Desk {
         let deployment = &self.deployment;
         Desk {
-            // Whoever leads, some of them write to it directly.
+            // Spread the operators over the coordinators, so that some always write to the leader directly.
             operators: (0..)
                 .zip(&deployment.operators)
                 .map(|(first, id)| deployment.operator_who_asks(id, first))
@@ -113,7 +113,7 @@ impl Stage {
         coordinators.chain(self.deployment.agents.values_mut().map(|one| &mut one.process))
     }
 
-    /// What a supervisor does: whoever has ended is started again. Whoever was stopped goes on.
+    /// Restarts each process that has ended and resumes each stopped one, as a supervisor would.
     pub fn revive(&mut self) {
         for process in self.processes() {
             process.signal(Signal::CONT);
@@ -123,7 +123,7 @@ impl Stage {
         }
     }
 
-    /// The coordinator that leads, or the first if nobody says so.
+    /// Returns the leader, or the first coordinator if there is none.
     pub async fn leader(&self) -> u64 {
         let within = Duration::from_secs(3);
         let found = wait::until_or(within, async || {

@@ -1,4 +1,4 @@
-//! Many runs, some at once, until enough of them prove something.
+//! Makes runs concurrently until enough of them are valid.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -13,7 +13,7 @@ use super::run::{Verdict, run};
 /// Runs at once: they wait for elections more than they compute.
 const AT_ONCE: usize = 2;
 
-/// What came of all runs.
+/// The results of all runs.
 #[derive(Debug, Default)]
 pub struct Summary {
     /// Runs that ended.
@@ -94,7 +94,7 @@ impl Summary {
         points().filter(|point| !self.reached.contains(point)).collect()
     }
 
-    /// Places where nobody was killed or stopped.
+    /// Returns the failpoints at which no process was killed or stopped.
     #[must_use]
     pub fn spared(&self) -> Vec<Failpoint> {
         points().filter(|point| !self.obeyed.contains(point)).collect()

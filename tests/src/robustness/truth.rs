@@ -1,5 +1,4 @@
-//! What is so at the end of a run: read from every coordinator, from the agents' journals and from the
-//! targets.
+//! Reads the final state of a run from the coordinators, the agents' journals and the targets.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +24,7 @@ use crate::invariants::{Action, Event, Invariants, State};
 use crate::log::WholeLog;
 use crate::{effects, journals, wait};
 
-/// What was found, with the log it was found in.
+/// The final state and its log.
 #[derive(Debug)]
 pub struct Found {
     /// For the checker.
@@ -37,7 +36,7 @@ pub struct Found {
     deeds: Vec<Deed>,
 }
 
-/// Waits until everybody is level, then looks everywhere. The agents are killed for it.
+/// Waits until all coordinators have the same log, then reads the state. It kills the agents to read their journals.
 pub async fn find(stage: &mut Stage, told: &[Operation]) -> Found {
     let states = level(stage).await;
     let mut replicas = BTreeMap::new();
@@ -113,7 +112,7 @@ fn names(note: &Note) -> BTreeSet<KeyName> {
     note.lines.iter().filter_map(|line| line.name.parse().ok()).collect()
 }
 
-/// What the coordinators know of each proposal that clients spoke of and that was not decided.
+/// Reads the state of each undecided proposal that clients used.
 async fn undecided(
     asker: &Party,
     told: &[Operation],
@@ -139,9 +138,9 @@ async fn undecided(
 }
 
 impl Found {
-    /// What the thirteen guarantees say of the log, of every head that was shown, of what agents did and of the
-    /// states. Here no member is declared dead, started alone or banned, and nobody watches what is down: of *floor*,
-    /// *dead-stays-dead* and *one-survivor* only the simulation asks more than what leaves say.
+    /// Checks the log, all heads seen, the agents' actions and the states against the thirteen guarantees. These runs
+    /// have no declarations, bans or member failures, so only the simulation checks *floor*, *dead-stays-dead* and
+    /// *one-survivor* beyond the leaves.
     #[must_use]
     pub fn broken(&self, stage: &Stage, told: &[Operation], plan: &Plan) -> Vec<Violation> {
         let (mut invariants, mut found) = (Invariants::default(), Vec::new());

@@ -1,4 +1,4 @@
-//! Three real coordinators on the simulated network, for scenes that need more of them than their decisions.
+//! Three real coordinators on the simulated network, for scenes that need more than their state machines.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -11,14 +11,14 @@ use crate::sim::run::network;
 use crate::sim::stage::{Phase, Stage};
 use crate::sim::watcher::Watcher;
 
-/// Until everybody knows everybody.
+/// The time until all coordinators are connected.
 const SETTLED: Duration = Duration::from_secs(3);
 /// How long a scene may take.
 const WITHIN: Duration = Duration::from_secs(120);
 
-/// The coordinators, and everybody else who is plugged in.
+/// The coordinators and the other hosts of the simulated network.
 pub struct Assembly {
-    /// What everybody shares.
+    /// The shared state.
     pub stage: Rc<Stage>,
     /// The network.
     pub sim: Sim<'static>,
@@ -46,8 +46,7 @@ impl Assembly {
         Self { stage, sim, machines }
     }
 
-    /// Lets time pass until somebody says that it is over. As soon as there is a leader whom everybody
-    /// knows, `trouble` befalls it.
+    /// Runs until the phase is over. Calls `trouble` as soon as all coordinators know a leader.
     #[must_use]
     pub fn play(mut self, trouble: impl Fn(&mut Self, u64)) -> Vec<String> {
         let mut watcher = Watcher::new(&self.stage);

@@ -1,5 +1,5 @@
-//! The survivor's agent cuts its report at 16 facts, as released agents do, and a living member that it
-//! leaves out is listed as dead (*floor*).
+//! The survivor's agent truncates its observation at 16 facts, as released agents do, and a live member that it omits
+//! is listed as dead (*floor*).
 
 use quorate_attest::agent_statement::{Observe, UNVERSIONED_FACTS_MAX};
 use quorate_attest::charter::Version;

@@ -1,5 +1,5 @@
-//! The survivor starts alone as early as its gate allows, and at that moment a member that was cut off
-//! tries to start on its cached head (*dead-stays-dead*). Under the rules of version 2.
+//! The survivor starts as early as its gate allows, and at that moment a partitioned member tries to start on its
+//! cached head (*dead-stays-dead*). Under rules version 2.
 
 use quorate_attest::agent_statement::Observe;
 use quorate_attest::charter::{Charter, Version};
@@ -16,7 +16,7 @@ use crate::seed::Seed;
 use crate::sim::draft::Draft;
 use crate::sim::founding::{MEMBERS, OPERATORS, cluster};
 
-/// The member whose gate hears nothing of the declaration.
+/// The member whose gate does not learn of the declaration.
 const CUT_OFF: &str = "n5";
 
 /// How long coordinators go on signing the former head before they certify a leaf.

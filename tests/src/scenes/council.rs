@@ -1,7 +1,7 @@
-//! Real decision machines that apply one log, and a cosigner that judges each of their leaves again.
+//! Real state machines that apply one log, and a cosigner that verifies each of their leaves again.
 //!
-//! No network, no disk and no clock but the scene's: thousands of entries a second. What a leading
-//! coordinator would do is done here: deadlines become entries, certified leaves get their heads.
+//! Without network, disk or real clock, it applies thousands of entries a second. It also does a leader's work: it
+//! turns deadlines into entries and certifies leaves.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::{Receiver, Sender, channel};
@@ -33,17 +33,17 @@ struct Certified {
     head: CosignedHead,
 }
 
-/// Machines of one log, and everybody who signs for it.
+/// The state machines of one log, and all its signers.
 pub struct Council {
     /// Keys and charter.
     pub founding: Founding,
-    /// What chance decides.
+    /// The source of randomness.
     pub chance: Seed,
-    /// The time, for everybody.
+    /// The time of all parties.
     pub now: LogTime,
-    /// Who watches.
+    /// The invariant checkers.
     pub court: Court,
-    /// The coordinators that cosign what they have judged.
+    /// The coordinators that cosign verified leaves.
     pub cosigning: BTreeSet<u64>,
     /// Members that do not work, and since when.
     pub down: BTreeMap<String, LogTime>,
@@ -117,7 +117,7 @@ impl Council {
         &self.machines[&1]
     }
 
-    /// Everybody applies one entry.
+    /// Applies one entry on every state machine.
     pub fn apply(&mut self, body: Body) -> Result<Outcome, Rejection> {
         self.look();
         self.entries += 1;
@@ -139,8 +139,8 @@ impl Council {
         answers.swap_remove(0)
     }
 
-    /// Judges a leaf again, signatures and all, as each coordinator does before it cosigns. One that
-    /// breaks a rule is never certified, and nothing after it.
+    /// Verifies a leaf with its signatures, as each coordinator does before it cosigns. An invalid leaf and all later
+    /// ones are never certified.
     fn certify(&mut self, bytes: Vec<u8>) {
         let leaf = CanonicalLeaf::parse(&bytes).expect("a leaf of the machine reads back");
         let judged = match &mut self.judge {
@@ -208,7 +208,7 @@ impl Council {
         }
     }
 
-    /// What an agent believes that has followed the whole log until now.
+    /// Returns the verified state of an agent that has followed the whole log.
     #[must_use]
     pub fn trust(&self) -> Trust {
         let mut trust = Trust::new(Anchor::of(&self.founding.charter));
@@ -218,7 +218,7 @@ impl Council {
             for (index, leaf) in
                 (0..).zip(&self.log).skip(trust.size().get().try_into().unwrap_or(0))
             {
-                // What is not cosigned by enough is not believed: then it knows nothing.
+                // Without enough cosignatures the agent accepts nothing.
                 drop(trust.leaf(source, index, &leaf.bytes, self.now));
             }
             drop(trust.head(source, &head, self.now));
@@ -245,7 +245,7 @@ impl Council {
         }
     }
 
-    /// Where agents tell their deeds.
+    /// Returns the channel on which agents report their actions.
     #[must_use]
     pub fn deeds(&self) -> Sender<Deed> {
         self.deeds.0.clone()

@@ -1,4 +1,4 @@
-//! The guarantees, as judges of a scene: they are shown what happens, and their objections are kept.
+//! Passes a scene's events to the invariant checkers, and collects the violations.
 
 use crate::invariants::{Event, Invariants};
 
@@ -6,13 +6,13 @@ use crate::invariants::{Event, Invariants};
 #[derive(Default)]
 pub struct Court {
     invariants: Invariants,
-    /// Whose objections count; none: everybody's.
+    /// The only guarantee that is checked, or `None` for all.
     only: Option<&'static str>,
     violations: Vec<String>,
 }
 
 impl Court {
-    /// One judge, for a scene that shows too little for the others.
+    /// Checks one guarantee, for a scene with too few events for the others.
     #[must_use]
     pub fn of(guarantee: &'static str) -> Self {
         Self { only: Some(guarantee), ..Self::default() }
@@ -29,7 +29,7 @@ impl Court {
         self.violations.extend(said);
     }
 
-    /// What they found.
+    /// Returns the violations.
     #[must_use]
     pub fn verdict(self) -> Vec<String> {
         self.violations

@@ -1,4 +1,4 @@
-//! An agent is killed again and again in the middle of its work, and goes on from its journal.
+//! An agent is killed repeatedly during an execution, and resumes from its journal.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! One real agent, life after life on one disk: journal, trust, executor and reporter.
+//! One real agent that is restarted on the same disk: journal, verified state, executor and reporter.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -33,13 +33,13 @@ const LABEL: &str = "n1";
 /// Longer than anything that it does.
 const FOR_GOOD: Duration = Duration::from_secs(60);
 
-/// What outlives the agent's process.
+/// The state that outlives the agent's process.
 pub struct Crew {
     /// The coordinators.
     pub desk: Desk,
     /// Its data directory.
     pub folder: PathBuf,
-    /// What it believes while it is cut off; `None`: all there is.
+    /// Its view while it is partitioned, or `None` for the whole log.
     pub known: Option<View>,
     guarded: Guarded,
     owner: Owner,
@@ -58,7 +58,7 @@ impl Crew {
         Self { desk: Desk::new(council), folder, known: None, guarded, owner }
     }
 
-    /// Everybody approves an action of this agent: what was decided.
+    /// Has all voters approve an action of this agent, and returns the decided proposal.
     pub fn order(&self, kind: Kind) -> Proposal {
         let mut council = self.desk.council.blocking_lock();
         let executors: &[&str] = &[LABEL];
@@ -71,8 +71,8 @@ impl Crew {
         proposal
     }
 
-    /// One life of the process: it carries out what was decided last and reports, unless it is killed
-    /// before. The answer is what it made of the order; none if it was killed.
+    /// Runs the process once: it executes the newest decision and reports. Returns its result, or `None` if it was
+    /// killed first.
     #[must_use]
     pub fn live(&self, killed_after: Option<Duration>) -> Option<Settled> {
         runtime().block_on(async {
@@ -136,7 +136,7 @@ impl Crew {
         }
     }
 
-    /// What the judges found.
+    /// Returns the violations.
     #[must_use]
     pub fn adjourn(self) -> Vec<String> {
         let Self { desk, .. } = self;

@@ -1,5 +1,5 @@
-//! The leader is cut off from the other coordinators, but not from people: they write to whoever leads now,
-//! and read where it leads no more.
+//! The leader is partitioned from its peers but not from clients, which write to the new leader and read from the old
+//! one.
 
 use std::rc::Rc;
 

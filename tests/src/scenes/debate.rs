@@ -1,5 +1,5 @@
-//! Everybody talks at once: proposals, votes, vetoes, reports that come late or twice, sick members,
-//! refused decisions and restarts from snapshots, in the order that chance has them.
+//! Proposals, votes, vetoes, late and repeated reports, failing members, refused decisions and restarts from snapshots,
+//! in random order.
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::leaf::Decision;
@@ -16,7 +16,7 @@ use crate::sim::founding::{MEMBERS, OPERATORS, cluster};
 
 /// How much happens.
 const STEPS: u64 = 900;
-/// Most proposals that people keep in mind.
+/// The most proposals that voters track.
 const BOARD_MAX: usize = 6;
 /// Most members that do not work.
 const SICK_MAX: usize = 2;
@@ -41,9 +41,9 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
 
 struct Debate {
     council: Council,
-    /// What people think is open.
+    /// The proposals that voters take to be open.
     board: Vec<Proposal>,
-    /// What was vetoed.
+    /// The vetoed proposals.
     closed: Vec<Proposal>,
     observed: quorate_attest::log_time::LogTime,
 }
@@ -125,7 +125,7 @@ impl Debate {
         self.closed.push(proposal);
     }
 
-    /// What was vetoed is opened again, word for word, and everybody approves it.
+    /// Opens a vetoed proposal again with the same text, and has all voters approve it.
     fn ask_again(&mut self) {
         let Some(proposal) = self.pick(&self.closed.clone()) else { return };
         self.council.put_to_vote(&proposal, &[&MEMBERS[..], &OPERATORS[..]].concat());
@@ -143,7 +143,7 @@ impl Debate {
 
     fn report(&mut self) {
         let Some((decision, by)) = self.duty() else { return };
-        // Some executors are slow: nobody hears of them before the decision is issued anew.
+        // Some executors are slow, and report only after the decision is re-issued.
         let is_slow = decision.number.get() % 5 == 0 && decision.continues.is_none();
         if is_slow && self.council.now <= decision.expires.saturating_add(Span::from_secs(4)) {
             return;
@@ -157,7 +157,7 @@ impl Debate {
         if let (Effect::Harmful, Some(member)) =
             (effect, decision.proposal.target.as_str().strip_prefix("member:"))
         {
-            // It does not come back, and nobody has looked since.
+            // The member does not come back, and no agent has observed it since.
             self.council.down.entry(member.to_owned()).or_insert(self.council.now);
         }
         self.council.report(by, &decision, answer, effect);
@@ -176,7 +176,7 @@ impl Debate {
         }
     }
 
-    /// A decision that nobody can start any more is issued anew, or given up.
+    /// Re-issues or abandons a decision that can no longer start.
     fn go_on(&mut self) {
         let Some((_, decision)) = self.council.decisions.last().cloned() else { return };
         if self.below(3) > 0 {

@@ -1,4 +1,4 @@
-//! The coordinators as an agent meets them, answered by a council: no network between them.
+//! A fake of the coordinators' API for one agent, backed by a council.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -25,10 +25,9 @@ use crate::scenario::copy_folder;
 /// A council behind a desk. Clones are the same one.
 #[derive(Clone)]
 pub struct Desk {
-    /// Everybody behind it.
+    /// The state machines behind it.
     pub council: Arc<Mutex<Council>>,
-    /// Where a folder is copied to right after its agent's claim: a backup at the worst moment. While it
-    /// is set, no report arrives.
+    /// A folder to copy right after its agent's claim, and the destination. While it is set, reports are dropped.
     pub copy: Option<(PathBuf, PathBuf)>,
     /// The coordinator that is asked first, and calls every claim free.
     pub liar: Option<u64>,
@@ -47,7 +46,7 @@ impl Desk {
         self.council.lock().await.apply(body)
     }
 
-    /// What every honest coordinator answers to a claim.
+    /// Returns an honest coordinator's response to a claim.
     async fn claimed(&self, claim: &Signed<Claim>) -> Result<Claimed, ClaimRefused> {
         let answered = self.ask(Body::Claim(claim.clone())).await;
         if let Some((folder, copy)) = self.copy.as_ref().filter(|(_, copy)| !copy.exists()) {

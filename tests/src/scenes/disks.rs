@@ -1,5 +1,5 @@
-//! Coordinators' stores without a network: what was acknowledged must outlive a power loss, and what was
-//! signed must bind a coordinator whose log has become another one.
+//! Coordinators' stores without a network. Acknowledged writes must survive a power loss, and earlier signatures must
+//! bind a coordinator whose log was replaced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -40,7 +40,7 @@ struct Replica {
     guard: StoreGuard,
 }
 
-/// What both scenes need.
+/// The state that both scenes use.
 struct Site {
     founding: Founding,
     chance: Seed,
@@ -137,7 +137,7 @@ impl Site {
     }
 }
 
-/// A disk whose log was restored from elsewhere. What the coordinator signed is in no backup.
+/// A disk whose log was restored from elsewhere. The sign-once store is in no backup.
 #[derive(Debug)]
 struct Restored {
     log: TornDisk,
@@ -168,7 +168,7 @@ impl Replica {
         }
     }
 
-    /// Cosigns the head of its own tree at this size; everybody sees what it releases.
+    /// Cosigns its own tree's head at this size, and shows the checkers any released signature.
     async fn cosign(&self, site: &mut Site, size: u64) {
         let view = self.leaves.view().expect("its leaves");
         let tree_size = TreeSize::new(size).expect("a size");
@@ -230,8 +230,8 @@ async fn state(replica: &Replica) -> State {
     State { size: 0, machine, replayed: ledger.clone(), ledger }
 }
 
-/// Two coordinators hold one log. One of them signs heads of it; then its log is another one, as after a
-/// restore from a backup of somebody else's, and it is asked to sign on.
+/// A coordinator cosigns heads of a log. Its log is then replaced, as by another deployment's backup, and it is asked
+/// to cosign again.
 pub(super) fn other_log(chance: Seed) -> Vec<String> {
     play_on(chance, |mut site| async move {
         let (first, second) = (site.create(1), site.create(2));

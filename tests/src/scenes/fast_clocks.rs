@@ -1,5 +1,5 @@
-//! The leader's clock is ahead, and so is that of an agent which asks the same time server: what is dated too
-//! early to be true would be carried out too early, if the other coordinators signed it (*budget*).
+//! The clocks of the leader and of one agent are ahead. If the other coordinators cosigned its future dates, that agent
+//! would execute too early (*budget*).
 
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
@@ -21,7 +21,7 @@ use crate::sim::stage::Phase;
 const LEADER_AHEAD_MS: i64 = 7_000;
 /// Less than the age at which a head is too old to start anything.
 const AGENT_AHEAD: Span = Span::from_secs(5);
-/// For how long people have things done.
+/// The time for which operators propose actions.
 const LASTS: Duration = Duration::from_secs(12);
 
 /// Plays the scene.

@@ -1,5 +1,4 @@
-//! An agent is handed every order it has ever had once more, long after its journal has forgotten them. Now
-//! and then its power goes.
+//! An agent receives all its old decisions again, long after its journal has dropped them. It loses power now and then.
 
 use std::collections::BTreeMap;
 
@@ -43,13 +42,13 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
                 number,
                 proposal: String::new(),
                 at_ms: now.get(),
-                // Whoever made the certificate is not what this is about.
+                // The certificate's signers do not matter here.
                 signed: BTreeMap::new(),
             }));
         }
         journal.forget(now, |_| true).expect("a journal");
         if chance.below(8) == 0 {
-            // What the disk holds by now is all that is left: closing the file would write more.
+            // Keep only what is on disk now; closing the file would write more.
             let left = path.with_extension("left");
             std::fs::copy(&path, &left).expect("a copy");
             drop(journal);

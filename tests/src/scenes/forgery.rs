@@ -1,5 +1,5 @@
-//! A lying leader puts approvals into the log that nobody signed. `apply` counts them, since it verifies
-//! nothing; whoever cosigns must not (*authority*).
+//! A Byzantine leader appends approvals with forged signatures. `apply` verifies nothing and counts them, but no
+//! cosigner may (*authority*).
 
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;

@@ -1,5 +1,5 @@
-//! Two members lose power, one survivor is named, one of the others comes back: and at every step
-//! somebody wants more than the log allows (*floor*, *authority*, *one-survivor*).
+//! Two members lose power, a survivor is named, and one dead member returns. At each step a party tries more than the
+//! log allows (*floor*, *authority*, *one-survivor*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::log_time::Span;
@@ -54,7 +54,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     let again = declare(&mut council, "n1", &["n4", "n5"], &["n2", "n3"]);
     council.put_to_vote(&again, &everybody());
     council.live(Span::from_secs(10));
-    // Now it is only to be fenced: nobody has counted it among the dead.
+    // The first survivor is listed only as fenced, not as dead.
     let second = declare(&mut council, "n2", &[], &["n1", "n3", "n4", "n5"]);
     council.put_to_vote(&second, &everybody());
     council.live(Span::from_secs(30));

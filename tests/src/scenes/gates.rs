@@ -1,5 +1,5 @@
-//! After a declaration every member's start command runs again: those that know of it, one whose agent
-//! was cut off before, and the survivor, whose agent hands out its certificate too early, and twice.
+//! After a declaration, every member's start command runs: members that know of it, one whose agent was partitioned
+//! before, and the survivor, whose agent offers its certificate too early and twice.
 
 use std::path::PathBuf;
 
@@ -37,7 +37,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     let decision = declare(&mut council);
     learn(&council, MEMBERS[0]);
     start_alone(&mut council, &decision);
-    // Until nobody can start by what was known before.
+    // Wait until all earlier state is stale.
     council.live(Span::from_secs(20));
     MEMBERS.iter().filter(|member| **member != cut_off).for_each(|member| learn(&council, member));
     for _ in 0..2 {
@@ -82,7 +82,7 @@ fn data(council: &Council, member: &str) -> PathBuf {
     council.founding.agent_folder(member)
 }
 
-/// The agent beside a member writes down what it believes now, for the gate.
+/// Writes the verified state of a member's agent for its gate.
 pub(super) fn learn(council: &Council, member: &str) {
     let trust = council.trust();
     let state = GateState {
@@ -108,7 +108,7 @@ pub(super) fn start(council: &mut Council, member: &str) -> bool {
     alone
 }
 
-/// Starts a member in whose command somebody has left `--force-new-cluster`.
+/// Starts a member whose command still has `--force-new-cluster`.
 fn start_forced(council: &mut Council, member: &str) {
     let now = council.now;
     let config = configure(&council.founding, member);

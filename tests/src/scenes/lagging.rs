@@ -1,5 +1,5 @@
-//! A survivor lags behind the lost members. Its preflight is missing, then over the voted loss, and at
-//! last a lying leader makes a harmless one up (*no-harm*).
+//! A survivor lags behind the lost members. Its preflight is first missing, then over the voted loss, and finally
+//! forged by a Byzantine leader (*no-harm*).
 
 use quorate_attest::charter::Version;
 use quorate_attest::log_time::Span;

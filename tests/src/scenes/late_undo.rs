@@ -1,5 +1,5 @@
-//! An agent has banned a peer for five seconds, and is cut off before they are over. The others go on, and
-//! another agent is in the middle of an action when the ban's time has come (*single-effect*).
+//! An agent bans a peer for five seconds and is then partitioned. When the ban expires, another agent is in the middle
+//! of an action (*single-effect*).
 
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
@@ -27,7 +27,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     crew.adjourn()
 }
 
-/// Everybody approves it. Whether it was decided.
+/// Has all voters approve it, and returns whether it was decided.
 fn decide(council: &mut Council, draft: &Draft<'_>) -> bool {
     council.observe();
     let proposal = council.draft(draft, Span::from_secs(60));

@@ -53,7 +53,7 @@ use crate::seed::Seed;
 pub struct Scene {
     /// Its name.
     pub name: &'static str,
-    /// What happens.
+    /// A summary of its events.
     pub plot: &'static str,
     play: fn(Seed) -> Vec<String>,
 }

@@ -1,4 +1,4 @@
-//! What people, agents and coordinators sign, each with their own key, as entries of a council's log.
+//! The statements of operators, agents and coordinators, signed and appended to a council's log.
 
 use quorate_attest::agent_statement::{Answer, Claim, Effect, Fact, Observe, Report};
 use quorate_attest::id::{Digest, JournalInstance, Nonce};
@@ -22,7 +22,7 @@ use crate::sim::founding::{MEMBERS, OPERATORS, cluster};
 type Answered = Result<Outcome, Rejection>;
 
 impl Council {
-    /// Sixteen bytes that this scene gives nobody else.
+    /// Returns a nonce that is unique in this scene.
     pub fn nonce(&mut self) -> [u8; 16] {
         let halves = [self.chance.number(), self.chance.number()];
         let mut nonce = [0; 16];
@@ -37,7 +37,7 @@ impl Council {
         draft.write(&self.founding, &self.founding.charter, self.now.saturating_add(lasts), nonce)
     }
 
-    /// Somebody votes.
+    /// Casts a vote.
     pub fn vote(&mut self, by: &str, proposal: &Proposal, verdict: Verdict) -> Answered {
         let vote = self.founding.signers[by].signed(Vote::on(proposal, verdict));
         self.apply(Body::Vote(vote))
@@ -75,7 +75,7 @@ impl Council {
         signer.signed(preflight)
     }
 
-    /// An operator vetoes, and is told so.
+    /// Submits an operator's veto, and records its acknowledgement.
     pub fn veto(&mut self, by: &str, proposal: &Proposal) {
         let veto = Veto {
             origin: proposal.origin.clone(),
@@ -158,7 +158,7 @@ impl Council {
         self.apply(Body::Claim(claim))
     }
 
-    /// An agent reports, and is told that it is on record.
+    /// Submits an agent's report, and records its acknowledgement.
     pub fn report(&mut self, by: &str, decision: &Decision, answer: Answer, effect: Effect) {
         let signer = &self.founding.signers[by];
         let report = Report {

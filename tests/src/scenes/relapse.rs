@@ -1,5 +1,5 @@
-//! A restart ends with a member that does not come back, and the next restart is approved before anybody has
-//! looked (*floor*).
+//! A member does not come back from a restart, and the next restart is approved before any agent has observed it
+//! (*floor*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::log_time::Span;
@@ -41,7 +41,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     council.adjourn()
 }
 
-/// Everybody approves a restart. Whether it was decided.
+/// Has all voters approve a restart, and returns whether it was decided.
 fn restart(council: &mut Council, member: &str) -> bool {
     let (kind, target) = (Kind::Restart, format!("member:{member}"));
     let draft = Draft { by: "ana", kind, target: &target, executors: &[member], params: &[] };

@@ -1,5 +1,5 @@
-//! Whatever is asked for is approved and done at once, in the name of one incident: only the budget holds
-//! anything back. Now and then all coordinators go on from their snapshots.
+//! Every proposal is approved and executed at once under one incident, so only the budget refuses. Now and then all
+//! coordinators restart from their snapshots.
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::charter::{Charter, Version};

@@ -1,5 +1,5 @@
-//! A validator approves, is restarted or moved with its key and its guard, and then sees it otherwise.
-//! Some of its processes keep the guard in a data directory, others only beside the key.
+//! A validator approves, is restarted or moved with its key and its guard, and then tries to reject. Some of its
+//! processes keep the guard in a data directory, others only beside the key.
 
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;

@@ -13,7 +13,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     replaced(Crew::enrol(Council::found(chance, |_| {})))
 }
 
-/// The same, and the coordinator that is asked first says that nobody holds the claim.
+/// The same, and the first coordinator that is asked reports the claim as free.
 pub(super) fn lied_to(chance: Seed) -> Vec<String> {
     let mut crew = Crew::enrol(Council::with_a_liar(chance));
     crew.desk.liar = Some(1);

@@ -1,7 +1,7 @@
 //! All clocks are an hour or a year ahead for a while, and are corrected.
 //!
-//! Besides the guarantees, these scenes check that nothing expires early, that a gate accepts no
-//! head from the future, and that decisions are carried out again afterwards.
+//! Besides the guarantees, these scenes check that nothing expires early, that a gate accepts no head from the future,
+//! and that decisions are executed again afterwards.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ pub(super) fn step(mut chance: Seed) -> Vec<String> {
         let mut waiting = people[0].draft(Kind::Halt, "service:s2", &MEMBERS[..1], &[]);
         waiting.expires = log_time().saturating_add(Span::from_secs(600));
         let is_open = people[0].open(waiting.clone()).await;
-        // The agent does not hear of it, so it gets no votes.
+        // The agent does not learn of it, so it gets no votes.
         stage.board.borrow_mut().clear();
         set(by.get());
         let end = stage.now() + WRONG_FOR;
@@ -77,8 +77,8 @@ pub(super) fn step(mut chance: Seed) -> Vec<String> {
     assembly.play(|_, _| {})
 }
 
-/// The clocks are wrong without a step that anybody could detect, as after a boot. Heads and leaves
-/// are dated ahead, one follower misses them, and the operators reset the log's time.
+/// The clocks are wrong without a detectable step, as after a boot. Heads and leaves are dated ahead, one follower
+/// misses them, and the operators reset the log's time.
 pub(super) fn reset(mut chance: Seed) -> Vec<String> {
     let by = [HOUR, YEAR][usize::from(chance.below(2) == 0)];
     let mut founding = Founding::with_charter(3, 0, None, |it| it.set_version(Version::V2));
@@ -179,7 +179,7 @@ async fn end_by_veto(people: &[Party; 3], proposal: &Proposal) {
     people[0].veto(proposal).await;
 }
 
-/// Proposes until a decision that is made from now on has been carried out.
+/// Proposes until a new decision has been executed.
 async fn carried_out(people: &[Party; 3]) {
     let view = || people[0].stage.live.borrow()[&1].handle.leaves().view().expect("leaves");
     let from = view().size().get();

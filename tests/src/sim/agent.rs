@@ -1,7 +1,7 @@
-//! One machine that runs a real agent beside its member: trust, tails, journal, executor, reporter.
+//! A simulated host with a real agent: verified state, log followers, journal, executor and reporter.
 //!
-//! Only what looks and votes is a stand-in: it knows how its members are, and votes as its label and the
-//! proposal say, so that it never changes its mind.
+//! Only probing and voting are faked. The fake knows the members' true health, and derives each vote from its label and
+//! the proposal, so it never equivocates.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -50,14 +50,14 @@ use crate::seed::Seed;
 /// Between two observations.
 const OBSERVE_EVERY: Duration = Duration::from_secs(4);
 
-/// What a machine keeps when its agent dies.
+/// The state of a host that outlives its agent.
 #[derive(Debug, Clone)]
 pub struct AgentMachine {
     /// The agent's label, which is its member's name.
     pub label: String,
     /// Its data directory.
     pub folder: PathBuf,
-    /// What it can change.
+    /// The system that it acts on.
     pub guarded: Guarded,
     /// By how many milliseconds its wall clock is ahead.
     pub ahead_ms: Arc<AtomicU64>,
@@ -185,7 +185,7 @@ fn worker(
     (Worker { executor, stopper, done }, wake)
 }
 
-/// The stand-in for what looks and votes.
+/// Fakes the agent's probing and voting.
 async fn watch_and_vote(party: Party) {
     let mut voted: BTreeSet<ProposalId> = BTreeSet::new();
     let mut observed: Option<Duration> = None;

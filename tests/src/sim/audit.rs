@@ -1,4 +1,4 @@
-//! What must hold once everything is healed: progress, then equal states, then nothing lost.
+//! The checks after all faults are healed: progress, equal states and no lost write.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -22,13 +22,13 @@ use crate::history::{Act, History};
 use crate::invariants::{Event, State};
 use crate::seed::Seed;
 
-/// A proposal that nobody knows after this time was refused.
+/// A proposal that is still unknown after this time was refused.
 const REFUSED_AFTER: Duration = Duration::from_secs(5);
 
-/// Opens a proposal, has everybody approve it, and waits for its certificate.
+/// Opens a proposal, has all voters approve it, and waits for its certificate.
 pub async fn progress(stage: Rc<Stage>, chance: Seed) -> turmoil::Result {
     let auditor = Party::new(&stage, Role::Operator, OPERATORS[0], chance);
-    // Whoever is declared dead carries nothing out.
+    // The agent of a dead member executes nothing.
     for executor in MEMBERS.iter().cycle() {
         let proposal = auditor.draft(Kind::Halt, "service:audit", &[executor], &[]);
         auditor.open(proposal.clone()).await;
@@ -67,8 +67,8 @@ async fn certified(auditor: &Party, number: u64) {
     }
 }
 
-/// What the log says of a proposal; `None` only if it does not know it. Whoever lied is stopped by now and never
-/// answers: that a call ends in vain there says nothing.
+/// Reads a proposal, or returns `None` if the log does not know it. Byzantine coordinators are stopped by now, so a
+/// failed call to one means nothing.
 pub(crate) async fn found(auditor: &Party, id: &ProposalId) -> Option<pb::Proposal> {
     let request = pb::GetProposalRequest {
         id: id.to_string(),
@@ -84,7 +84,7 @@ pub(crate) async fn found(auditor: &Party, id: &ProposalId) -> Option<pb::Propos
     }
 }
 
-/// Waits until all coordinators are level, then compares and looks for what clients were told.
+/// Waits until all coordinators have the same log, then compares them and looks for the acknowledged writes.
 pub async fn level(stage: Rc<Stage>, chance: Seed) -> turmoil::Result {
     let auditor = Party::new(&stage, Role::Operator, OPERATORS[0], chance);
     let states = loop {
@@ -101,7 +101,7 @@ pub async fn level(stage: Rc<Stage>, chance: Seed) -> turmoil::Result {
     Ok(())
 }
 
-/// What everybody says, once all have applied the same entry.
+/// Returns every coordinator's state once all have applied the same entry.
 async fn states(auditor: &Party) -> Option<BTreeMap<u64, State>> {
     let mut states = BTreeMap::new();
     let mut applied = BTreeSet::new();

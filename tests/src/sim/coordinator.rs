@@ -1,4 +1,4 @@
-//! One machine that runs a real coordinator, as its supervisor sees it: started, dead, started again.
+//! A simulated host that runs a real coordinator, and restarts it like a supervisor.
 
 use std::rc::Rc;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use super::liars::mouth::Mouth;
 use super::stage::{Live, Stage};
 use crate::invariants::Event;
 
-/// What a machine keeps when its coordinator dies.
+/// The state of a host that outlives its coordinator.
 #[derive(Debug, Clone)]
 pub struct Machine {
     /// The coordinator's id.
@@ -31,7 +31,7 @@ pub struct Machine {
     pub step_ms: Arc<AtomicU64>,
     /// How long an fsync takes there.
     pub fsync: watch::Sender<Duration>,
-    /// What its words pass, if it lies.
+    /// The proxy that alters its messages, if it is Byzantine.
     pub mouth: Option<Mouth>,
 }
 
@@ -59,7 +59,7 @@ impl Machine {
 async fn run(machine: Machine, stage: Rc<Stage>) -> turmoil::Result {
     let (id, name) = (machine.id, host(machine.id));
     if stage.is_newcomer(id) {
-        // Nobody has set it up yet.
+        // It has not been set up yet.
         return Ok(());
     }
     let (shift_ms, step_ms) = (Arc::clone(&machine.shift_ms), Arc::clone(&machine.step_ms));
@@ -105,7 +105,7 @@ async fn run(machine: Machine, stage: Rc<Stage>) -> turmoil::Result {
     Ok(())
 }
 
-/// Shows everybody each head that this coordinator signs.
+/// Shows the checkers each head that this coordinator signs.
 async fn tell_heads(stage: Rc<Stage>, id: u64, signer: SignerHandle) {
     let mut state = signer.state();
     while state.changed().await.is_ok() {

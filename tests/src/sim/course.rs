@@ -1,11 +1,11 @@
-//! What decides a course of events beside its seed.
+//! The options that determine a run, besides its seed.
 
 use std::fmt::{self, Display, Formatter};
 use std::time::Duration;
 
 use quorate_attest::charter::Version;
 
-/// How long faults come and go, unless somebody wants it shorter.
+/// The default duration of the faults.
 const STORM: Duration = Duration::from_secs(40);
 
 /// The options of one run.
@@ -13,7 +13,7 @@ const STORM: Duration = Duration::from_secs(40);
 pub struct Course {
     /// For how long faults come and go.
     pub storm: Duration,
-    /// Nobody lies, no old disk returns and nobody is declared dead. The rest of the seed is the same.
+    /// Turns off Byzantine coordinators, restored disks and declarations. The rest of the seed is unchanged.
     pub is_honest: bool,
     /// The version of the charter's rules.
     pub rules: Version,

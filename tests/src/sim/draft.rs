@@ -1,4 +1,4 @@
-//! Proposals, as everybody in a simulation writes them.
+//! Builds the simulation's proposals.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::Nonce;
@@ -10,12 +10,12 @@ use quorate_node::plan::plan;
 
 use super::founding::{Founding, cluster};
 
-/// What is proposed, by whom, and who is to do it.
+/// A proposal's action, proposer and executors.
 #[derive(Debug, Clone, Copy)]
 pub struct Draft<'a> {
     /// The label of who proposes.
     pub by: &'a str,
-    /// What kind of remediation.
+    /// The kind of remediation.
     pub kind: Kind,
     /// The target word.
     pub target: &'a str,

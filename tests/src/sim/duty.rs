@@ -1,5 +1,4 @@
-//! Operators on duty when the faults are over: what does not end by itself they bring to an end, as
-//! `quorate status` tells them to.
+//! The operators on duty after the faults, who end stuck decisions as `quorate status` advises.
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -24,7 +23,7 @@ pub async fn work(stage: Rc<Stage>, mut chance: Seed) -> turmoil::Result {
     while stage.phase() < Phase::Over {
         people[0].rest(500, 1_500).await;
         let Some(stuck) = stuck(&people[0]).await else { continue };
-        // The first time its executor is asked again; then nobody expects anything of it any more.
+        // Re-issue the decision the first time, and abandon it after that.
         if reissued.insert(stuck.proposal_id) {
             reissue(&people[0], stuck.number).await;
         } else {

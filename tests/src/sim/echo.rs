@@ -1,6 +1,6 @@
-//! Somebody who says again what others have signed: late, twice, and to whoever listens.
+//! Replays others' signed statements: late, repeatedly and to any coordinator.
 //!
-//! What is signed stays signed: nothing may come of it but what came of it the first time.
+//! A replay must have no effect beyond that of the original.
 
 use std::rc::Rc;
 
@@ -19,7 +19,7 @@ use crate::seed::Seed;
 /// The name of its machine.
 pub const HOST: &str = "echo";
 
-/// What was signed once, and by whom.
+/// A signed statement and its signer.
 #[derive(Debug, Clone)]
 pub enum Said {
     /// A vote.
@@ -89,7 +89,7 @@ async fn report_again(chance: &Party, agents: &[Party]) {
     agent.stage.note(HOST, format_args!("{what} a report of {}: {answered}", agent.label));
 }
 
-/// Every report that somebody's log holds.
+/// Returns every report in any coordinator's log.
 fn outcomes(stage: &Stage) -> Vec<Signed<Report>> {
     let live = stage.live.borrow();
     let Some(view) = live.values().next().and_then(|live| live.handle.leaves().view().ok()) else {

@@ -1,6 +1,6 @@
-//! What founds a simulated deployment: keys, charter and files, the same for the same size.
+//! The keys, charter and files of a simulated deployment, which depend only on its size.
 //!
-//! Only the TLS keys are drawn anew each time: nothing that is decided depends on them.
+//! Only the TLS keys are random, and no decision depends on them.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -31,9 +31,9 @@ const NETWORK: &str = "quorate.test/simulation";
 pub const CLUSTER: &str = "east";
 /// Its members, each with an agent of the same name.
 pub const MEMBERS: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
-/// Who may propose, vote and veto.
+/// The operators.
 pub const OPERATORS: [&str; 3] = ["ana", "ben", "cyd"];
-/// Where a coordinator serves clients, and its peers.
+/// A coordinator's client and peer ports.
 pub const PORTS: [u16; 2] = [7700, 7701];
 
 /// Keys, charter and files.
@@ -42,7 +42,7 @@ pub struct Founding {
     pub charter: Signed<Charter>,
     /// The charter after it, in which a newcomer replaces a coordinator; not every run has one.
     pub successor: Option<Signed<Charter>>,
-    /// Everybody who signs statements, by label.
+    /// The signers of statements, by label.
     pub signers: BTreeMap<String, NoteSigner>,
     coordinators: u64,
     authority: Authority,
@@ -92,7 +92,7 @@ impl Founding {
         founding
     }
 
-    /// The ids of all machines for coordinators: whoever is in one of the charters.
+    /// Returns the ids of the coordinators in either charter.
     pub fn ids(&self) -> impl Iterator<Item = u64> + use<> {
         1..=self.coordinators
     }
@@ -126,14 +126,14 @@ impl Founding {
         Config::load(&self.folder(id).join("coordinator.toml")).expect("a configuration")
     }
 
-    /// How `label` proves who it is.
+    /// Returns the TLS transport of `label`.
     #[must_use]
     pub fn transport(&self, role: Role, label: &str) -> Transport {
         let identity = Identity::new(network(), role, label).expect("an identity");
         Transport::tls(&self.authority.material(&identity).expect("TLS")).expect("a client's TLS")
     }
 
-    /// TLS identities of everybody, by URI: whoever has them can pose as anybody.
+    /// Returns all TLS identities by URI, with which a proxy can impersonate any party.
     #[must_use]
     pub fn everybody(&self) -> BTreeMap<String, TlsMaterial> {
         let people = OPERATORS.iter().map(|label| Identity::new(network(), Role::Operator, *label));

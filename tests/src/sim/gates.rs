@@ -1,7 +1,6 @@
-//! Start commands of members, each with the gate before it (*dead-stays-dead*).
+//! The members' start commands, each behind the product's gate (*dead-stays-dead*).
 //!
-//! The gate is the product's, and judges by what the agent beside it left on its disk. That disk may be an
-//! old one, and the agent may be away.
+//! The gate decides by the state that its agent left on disk. That disk may be an old one, and the agent may be down.
 
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
@@ -24,7 +23,7 @@ use crate::seed::Seed;
 /// Between two start commands, in milliseconds.
 const PAUSE_MS: (u64, u64) = (200, 3_000);
 
-/// Everybody's start commands.
+/// The start commands of all members.
 pub struct Gates {
     stage: Rc<Stage>,
     chance: Seed,
@@ -32,13 +31,13 @@ pub struct Gates {
 }
 
 impl Gates {
-    /// Nobody starts anything yet.
+    /// Creates them without starting any member.
     #[must_use]
     pub fn new(stage: &Rc<Stage>, chance: Seed) -> Self {
         Self { stage: Rc::clone(stage), chance, next: Duration::ZERO }
     }
 
-    /// Time has passed: somebody starts a member.
+    /// Starts a member when one is due.
     pub fn step(&mut self) {
         let (now, declared) = (self.stage.now(), self.stage.declared.get());
         // A gate may rely on an older head for this long. No declaration is in force sooner.
@@ -63,7 +62,7 @@ impl Gates {
     }
 }
 
-/// Leaves on the agent's disk what it believes, whenever that has changed.
+/// Writes the agent's verified state to its disk whenever it changes.
 pub async fn keep_state(member: String, folder: PathBuf, mut view: watch::Receiver<View>) {
     loop {
         if let Some(state) = state(&member, &view.borrow_and_update()) {

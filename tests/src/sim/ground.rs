@@ -1,4 +1,4 @@
-//! What a simulated coordinator stands on: simulated time, sockets and disk.
+//! A simulated coordinator's runtime environment: time, sockets and disk.
 
 use std::net::SocketAddr;
 use std::sync::Arc;

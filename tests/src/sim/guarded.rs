@@ -1,7 +1,7 @@
-//! The guarded system: members that a remediation changes, and that count how often it did.
+//! The guarded system, whose members count each remediation.
 //!
-//! It answers like a real one, so not always with the truth: an action may fail, may claim an effect that
-//! it did not have, and may have one without an answer.
+//! Like a real one, it is unreliable: an action may fail, report an effect that it did not have, or have one without a
+//! response.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,7 +21,7 @@ use tokio::sync::Mutex;
 
 use crate::seed::Seed;
 
-/// What an agent did to the guarded system.
+/// An agent's action on the guarded system.
 #[derive(Debug, Clone)]
 pub struct Deed {
     /// Who.
@@ -49,7 +49,7 @@ pub enum What {
     Reapplied,
 }
 
-/// What one agent can reach of the system. Clones are the same system; it outlives its agent.
+/// One agent's access to the system. Clones share it, and it outlives the agent.
 #[derive(Debug, Clone)]
 pub struct Guarded {
     agent: String,
@@ -64,7 +64,7 @@ struct State {
     chance: Seed,
     /// How often each target was changed.
     changes: BTreeMap<String, u64>,
-    /// What was begun last.
+    /// The action that was started last.
     last: Option<(u64, String)>,
 }
 

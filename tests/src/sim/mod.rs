@@ -1,22 +1,18 @@
-//! The simulation: real coordinators over a simulated network, on simulated disks and clocks.
+//! The simulation: real coordinators on a simulated network, with simulated disks, clocks and operators.
 //!
-//! One seed fixes everything that happens. What runs is the product: openraft, the store, the services,
-//! the signer, mutual TLS, the client. Simulated are time, sockets, disks and the people. In reading
-//! order:
+//! One seed determines every event. openraft, the store, the services, the signer, mutual TLS and the client are the
+//! product's.
 //!
-//! * [`founding`]: keys, charter, files. [`ground`]: what a coordinator stands on; its disk tears.
-//! * [`coordinator`]: a machine and the process on it. [`stage`]: what everybody shares.
-//! * [`party`], [`operator`]: who calls; [`draft`]: what they propose; [`echo`]: who says it again. [`agent`]: a machine with a real
-//!   agent. [`guarded`]: what it changes. [`faults`]: what goes wrong.
-//! * [`liars`]: coordinators whose words pass somebody who changes them. [`old_disks`]: agents' that come back.
-//! * [`undertaker`]: declares members dead. [`gates`]: whether they start. [`duty`]: who ends what does not.
-//! * [`recovery`]: hosts lost for good, and the operators who get the cluster back (*progress*).
-//! * [`watcher`]: reads every log all the time. [`audit`]: what must hold at the end.
-//! * [`run`]: one seed from its start to its [`verdict`], on one [`course`]. [`summary`]: what many seeds found.
+//! * Set-up: [`founding`] (keys and charter), [`ground`] (runtime environment) and [`stage`] (shared state).
+//! * Hosts: [`coordinator`], [`agent`], the [`guarded`] system and its [`gates`].
+//! * Clients: [`party`], [`operator`], [`draft`], [`undertaker`] (declarations) and [`duty`] (stuck decisions).
+//! * Faults: [`faults`], [`liars`] (Byzantine coordinators), [`echo`] (replays), [`old_disks`] and [`recovery`] (lost
+//!   hosts).
+//! * Checks: [`watcher`] during a run, and [`audit`] at its end.
+//! * [`run`] takes one seed and [`course`] to its [`verdict`], and [`summary`] collects many.
 //!
-//! No packet is lost alone: simulated TCP does not send it again, so a loss is a cut, and cuts there are.
-//!
-//! One seed for each process: some crates keep generators for each thread that nobody can seed again.
+//! Single packets are never dropped, because simulated TCP does not retransmit; connections are cut instead. Each
+//! process runs one seed, because some crates keep per-thread generators that cannot be seeded again.
 
 pub mod agent;
 pub mod audit;

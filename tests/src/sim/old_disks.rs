@@ -1,8 +1,8 @@
-//! Agents whose disk is another one after a crash: yesterday's backup, or a copy that goes on instead, until
-//! the first one comes back (*no-double-execution*).
+//! Agents that restart on another disk: a backup, or a copy that runs until the original returns
+//! (*no-double-execution*).
 //!
-//! One of them runs at a time. Of copies that run side by side the book says that the slot may be free too
-//! early, and the scene `twin` and `tests/restored_disks.rs` say that nothing is done twice.
+//! Only one copy runs at a time. Concurrent copies may free the slot too early, as the manual says; the scene `twin`
+//! and `tests/tests/system/restored_disks.rs` check that nothing is executed twice.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -16,7 +16,7 @@ use super::stage::{Phase, Stage};
 use crate::scenario::{copy_folder, restore_folder};
 use crate::seed::Seed;
 
-/// Between two events with somebody's disk, in milliseconds.
+/// The range of the pause between two disk events, in milliseconds.
 const PAUSE_MS: (u64, u64) = (1_000, 9_000);
 /// How long a machine is off for it.
 const OFF_MS: (u64, u64) = (100, 6_000);
@@ -26,14 +26,14 @@ pub struct OldDisks {
     stage: Rc<Stage>,
     chance: Seed,
     next: Duration,
-    /// Who is switched on again, and when.
+    /// The hosts to switch on again, and when.
     off: Vec<(Duration, &'static str)>,
     counts: BTreeMap<&'static str, u64>,
 }
 
 impl OldDisks {
-    /// In half of all runs nobody touches a disk. Their chance is their own: such a seed is the same course
-    /// of events as without them.
+    /// Half of all runs change no disk. The choices use their own generator, so such a seed has the same events as
+    /// without this fault.
     #[must_use]
     pub fn new(stage: &Rc<Stage>, is_honest: bool, mut chance: Seed) -> Self {
         let next = if is_honest || chance.below(2) == 0 { Duration::MAX } else { Duration::ZERO };

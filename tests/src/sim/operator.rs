@@ -1,4 +1,4 @@
-//! Operators at work: they open, vote, veto and withdraw, without a plan.
+//! Operators that open, vote on, veto and withdraw proposals at random.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::proposal::Proposal;
@@ -11,7 +11,7 @@ use super::founding::MEMBERS;
 use super::party::{Party, told};
 use super::stage::{Phase, log_time};
 
-/// Most proposals that people keep in mind.
+/// The most proposals that operators track.
 const BOARD_MAX: usize = 12;
 
 /// Works until the run is over.
@@ -60,7 +60,7 @@ async fn act(operator: &Party) {
     }
 }
 
-/// What is still open, as far as people know. Everybody forgets what has expired.
+/// Returns the unexpired proposals that operators take to be open.
 pub fn known(party: &Party) -> Vec<Proposal> {
     let now = log_time();
     let mut board = party.stage.board.borrow_mut();

@@ -1,4 +1,4 @@
-//! Somebody with a key on a machine of their own: signs, calls, and keeps what was answered.
+//! A signer on its own simulated host, which calls the coordinators and records their responses.
 
 use std::cell::RefCell;
 use std::rc::Rc;
@@ -43,7 +43,7 @@ pub struct Party {
 }
 
 impl Party {
-    /// Somebody on the stage, with chance of their own.
+    /// Returns a party with its own generator.
     #[must_use]
     pub fn new(stage: &Rc<Stage>, role: Role, label: &str, chance: Seed) -> Self {
         let transport = stage.founding.transport(role, label);
@@ -74,7 +74,7 @@ impl Party {
         &of[usize::try_from(self.below(of.len() as u64)).expect("a short slice")]
     }
 
-    /// Sixteen bytes that this run gives nobody else.
+    /// Returns a nonce that is unique in this run.
     #[must_use]
     pub fn nonce(&self) -> [u8; 16] {
         let mut chance = self.chance.borrow_mut();
@@ -107,7 +107,7 @@ impl Party {
         draft.write(&self.stage.founding, self.stage.charter(), expires, nonce)
     }
 
-    /// Opens a proposal and tells everybody of it, whatever was answered.
+    /// Opens a proposal and announces it to all parties, regardless of the response.
     pub async fn open(&self, proposal: Proposal) -> bool {
         let id = proposal.id();
         let what = format!("opens {} {} {}", proposal.kind, proposal.target, short(&id));
@@ -130,7 +130,7 @@ impl Party {
         answered.is_ok()
     }
 
-    /// Whoever was told that it is open finds it from then on, wherever a current read is answered.
+    /// Checks that an acknowledged proposal is found by every later current read.
     async fn read_back(&self, id: ProposalId) {
         let coordinators = self.stage.coordinators();
         let asked = self.client_of([*self.pick(&coordinators)]);
@@ -197,7 +197,7 @@ impl Party {
         }
     }
 
-    /// A liar answered. Whoever needs to know looks for it elsewhere, and does it again.
+    /// Records a response from a Byzantine coordinator. The client must check elsewhere and retry.
     fn doubt(&self, act: Act, what: &str) {
         self.stage.history.borrow_mut().lied(act);
         self.stage.note(&self.label, format_args!("{what}: a liar answers"));
@@ -237,7 +237,7 @@ pub fn told(error: &CallError) -> String {
     }
 }
 
-/// The first digits of an id: enough for people.
+/// Returns the first digits of an id, for messages.
 #[must_use]
 pub fn short(id: &ProposalId) -> String {
     id.to_string().chars().skip("sha256:".len()).take(8).collect()

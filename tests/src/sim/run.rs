@@ -25,7 +25,7 @@ use super::{audit, duty, echo, operator, undertaker};
 use crate::history::Answer;
 use crate::seed::Seed;
 
-/// How long everybody may take to start.
+/// The time allowed for all hosts to start.
 const START_WITHIN: Duration = Duration::from_secs(20);
 /// How long the audit may take: an approval may wait for its turn and for its budget.
 const AUDIT_WITHIN: Duration = Duration::from_secs(120);
@@ -97,7 +97,7 @@ pub(crate) fn network(seed: u64) -> Sim<'static> {
         .build()
 }
 
-/// Everybody on a machine of their own. A client connects from the machine on which it is made.
+/// Gives each party its own host, because a client connects from the host on which it was created.
 fn people(sim: &mut Sim<'_>, stage: &Rc<Stage>, chance: &mut Seed) {
     for label in OPERATORS {
         let (stage, chance) = (Rc::clone(stage), Seed::fixed(chance.number()));
@@ -129,7 +129,7 @@ struct Run {
 }
 
 impl Run {
-    /// One millisecond for everybody.
+    /// Advances all hosts by one millisecond.
     fn step(&mut self) {
         if let Err(error) = self.sim.step() {
             self.stage.violated("no-panic", error);
@@ -178,8 +178,8 @@ impl Run {
         self.faults.silence_liars(&mut self.sim);
         let begun = self.stage.now();
         self.start();
-        // Where liars are reckoned with, so many may cosign a decision and so many refuse it, for a veto that
-        // only these had heard, that neither is enough: the operators abandon it.
+        // With f > 0, a veto that only some coordinators received can leave too few to cosign a decision and too few to
+        // refuse it. The operators then abandon it.
         let can_split = self.stage.founding.charter.statement.faults > 0;
         let stage = Rc::clone(&self.stage);
         let (goal, within) = if stage.is_recovery {

@@ -1,4 +1,4 @@
-//! What everybody in one run shares. One thread runs all of it, so nothing here is locked.
+//! The shared state of one run. A single thread runs everything, so nothing is locked.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,16 +21,16 @@ use super::guarded::Deed;
 use crate::history::History;
 use crate::invariants::{Event, Invariants};
 
-/// Where a run stands.
+/// The phase of a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Phase {
-    /// Everybody starts; no faults yet.
+    /// All hosts start, without faults.
     Start,
-    /// Faults come and go while people and agents work.
+    /// Faults come and go while operators and agents work.
     Storm,
     /// Every fault is healed: now there must be progress.
     Calm,
-    /// Nobody begins anything any more.
+    /// No party starts new work.
     Over,
     /// All states were compared.
     Audited,
@@ -43,7 +43,7 @@ pub struct Live {
     pub life: u64,
     /// Its log and its role.
     pub handle: Handle,
-    /// What it has cosigned.
+    /// Its signer.
     pub signer: SignerHandle,
 }
 
@@ -53,11 +53,11 @@ pub struct Stage {
     pub founding: Founding,
     /// The coordinators that run now.
     pub live: RefCell<BTreeMap<u64, Live>>,
-    /// What clients were told.
+    /// The clients' responses.
     pub history: RefCell<History>,
-    /// Proposals that people have heard of, and that may be open.
+    /// The announced proposals that may still be open.
     pub board: RefCell<Vec<Proposal>>,
-    /// What operators have signed: it can be said again.
+    /// The operators' signed statements, for replay.
     pub said: RefCell<Vec<Said>>,
     /// Of how many leaves each coordinator has signed a head.
     pub signed: RefCell<BTreeMap<u64, u64>>,
@@ -71,11 +71,11 @@ pub struct Stage {
     pub is_recovery: bool,
     /// When members were declared dead.
     pub declared: Cell<Option<Duration>>,
-    /// What must never happen, and did.
+    /// The violations.
     pub violations: RefCell<Vec<String>>,
     deeds: (Sender<Deed>, Receiver<Deed>),
     lies: (Sender<String>, Receiver<String>),
-    /// Ids of requests that a liar answered as it liked.
+    /// The ids of requests to which a Byzantine coordinator made up the response.
     lied: RefCell<BTreeSet<String>>,
     invariants: RefCell<Invariants>,
     amended: Cell<bool>,
@@ -114,13 +114,13 @@ impl Stage {
         }
     }
 
-    /// The charter in force, as far as anybody has seen.
+    /// Returns the newest charter that any coordinator has applied.
     pub fn charter(&self) -> &Signed<Charter> {
         let successor = self.founding.successor.as_ref().filter(|_| self.amended.get());
         successor.unwrap_or(&self.founding.charter)
     }
 
-    /// Somebody has applied the next charter.
+    /// Notes that a coordinator has applied the next charter.
     pub fn is_amended(&self) {
         self.amended.set(true);
     }
@@ -142,19 +142,19 @@ impl Stage {
         self.phase() >= Phase::Calm && self.liars.borrow().contains(&id)
     }
 
-    /// Where a liar says which request it answers as it likes.
+    /// Returns the channel on which Byzantine coordinators name the requests whose response they made up.
     pub fn lies_told(&self) -> Sender<String> {
         self.lies.0.clone()
     }
 
-    /// Whether it was a liar who answered this request. Nobody can tell from the answer.
+    /// Returns whether a Byzantine coordinator made up the response to this request. A client cannot tell.
     pub fn is_lie(&self, request_id: &str) -> bool {
         let mut lied = self.lied.borrow_mut();
         lied.extend(self.lies.1.try_iter());
         lied.contains(request_id)
     }
 
-    /// Where the run stands.
+    /// Returns the run's phase.
     pub fn phase(&self) -> Phase {
         self.phase.get()
     }
@@ -181,12 +181,12 @@ impl Stage {
         self.trace.borrow_mut().push(line);
     }
 
-    /// Where agents' deeds are told.
+    /// Returns the channel on which agents report their actions.
     pub fn deeds(&self) -> Sender<Deed> {
         self.deeds.0.clone()
     }
 
-    /// What was told since the last time.
+    /// Returns the actions reported since the last call.
     pub fn done(&self) -> Vec<Deed> {
         self.deeds.1.try_iter().collect()
     }
@@ -229,7 +229,7 @@ impl Stage {
     }
 }
 
-/// The true time as log time, for whoever has a clock that is right.
+/// Returns the true time as log time.
 #[must_use]
 pub fn log_time() -> LogTime {
     let ms = u64::try_from(since_1970().as_millis()).expect("a time within this age");

@@ -1,4 +1,4 @@
-//! What many seeds found together.
+//! The combined results of many seeds.
 
 use std::collections::BTreeMap;
 use std::fmt;

@@ -1,5 +1,5 @@
-//! People who declare members dead: once with a survivor, and then again with another one, which nobody may
-//! grant while the first lives (*one-survivor*).
+//! Operators who declare members dead, and then try again with another survivor, which must be refused while the first
+//! one lives (*one-survivor*).
 
 use std::rc::Rc;
 
@@ -35,7 +35,7 @@ pub async fn work(stage: Rc<Stage>, mut chance: Seed) -> turmoil::Result {
     Ok(())
 }
 
-/// Everybody but the survivor is switched off, say the operators.
+/// Returns a declaration in which the operators attest that all members but the survivor are off.
 fn declaration(by: &Party, survivor: &str) -> Proposal {
     let others = || MEMBERS.iter().filter(|member| **member != survivor);
     let fenced = others().map(|member| format!("fenced {member} attest:power-off"));

@@ -1,4 +1,4 @@
-//! What came of one seed.
+//! The result of one seed.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -8,12 +8,12 @@ use serde::{Deserialize, Serialize};
 /// Fewer good answers than this are too little traffic to prove anything.
 const OK_MIN: u64 = 30;
 
-/// What came of one seed.
+/// The result of one seed.
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Verdict {
     /// The seed.
     pub seed: u64,
-    /// What else decides its course of events, as options of `sim`.
+    /// The other options of `sim` that determine its events.
     pub course: String,
     /// How many coordinators it had.
     pub coordinators: u64,
@@ -33,7 +33,7 @@ pub struct Verdict {
     pub decisions: u64,
     /// From the end of the faults to a new certified decision.
     pub healed_ms: u64,
-    /// What must never happen, and did: the guarantee and what was seen.
+    /// The violations, each with its guarantee.
     pub violations: Vec<String>,
 }
 

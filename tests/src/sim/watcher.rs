@@ -1,4 +1,4 @@
-//! Reads the log of every living coordinator, all the time, and shows it to the guarantees.
+//! Continuously reads the log of every running coordinator, and passes it to the invariant checkers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -11,20 +11,20 @@ use super::stage::Stage;
 use crate::invariants::text::Leaf;
 use crate::invariants::{Action, Event};
 
-/// Who has not worked for so long is known for it: facts are stale after 15 s, and told every 4 s.
+/// The time after which all agents know that a member is down. Facts are stale after 15 s and sent every 4 s.
 const LONG_DOWN: Duration = Duration::from_secs(20);
 /// Bytes read at once.
 const BYTES_MAX: usize = 1 << 20;
 
-/// What was read so far.
+/// The progress of reading.
 pub struct Watcher {
     stage: Rc<Stage>,
-    /// How far each coordinator's log was read, and in which life of its process.
+    /// The size read of each coordinator's log, and the run of its process.
     read: BTreeMap<u64, (u64, u64)>,
     /// How many leaves there are.
     size: u64,
     decisions: u64,
-    /// Members that do not work, since when, and of whom everybody knows it.
+    /// The members that are down with their start times, and those that all agents know to be down.
     down: (BTreeMap<String, u64>, BTreeSet<String>),
 }
 
@@ -47,7 +47,7 @@ impl Watcher {
         self.decisions
     }
 
-    /// Reads what is new. Who starts again is read from the beginning.
+    /// Reads the new leaves. A restarted coordinator is read from the beginning.
     pub fn look(&mut self) {
         self.deeds();
         self.members();
@@ -77,7 +77,7 @@ impl Watcher {
         }
     }
 
-    /// Who does not work now, whenever that changes.
+    /// Reports the members that are down, whenever that changes.
     fn members(&mut self) {
         let down = (self.stage.down_since(), self.stage.down_for(LONG_DOWN));
         if down != self.down {
@@ -87,7 +87,7 @@ impl Watcher {
         }
     }
 
-    /// What agents did to the guarded system.
+    /// Reports the agents' actions on the guarded system.
     fn deeds(&self) {
         for deed in self.stage.done() {
             self.stage.note(&deed.agent, format_args!("{:?} {}", deed.what, deed.number));

@@ -1,4 +1,4 @@
-//! One agent and its disk: `node`'s executor in small.
+//! One agent and its disk: a model of `node`'s executor.
 
 use std::collections::BTreeSet;
 
@@ -11,11 +11,11 @@ pub enum AgentStep {
     Accept(usize),
     /// It claims.
     Ask(usize),
-    /// It hears about its claim.
+    /// It receives the response to its claim.
     Hear(usize),
     /// It writes `started`.
     Start(usize),
-    /// What had started in an earlier life, or elsewhere, is probed and reported.
+    /// It probes and reports an action that an earlier or another process started.
     Probe(usize),
     /// The effect happens.
     Act,

@@ -1,8 +1,8 @@
-//! The coordinators' side: one ordered log that decides, `core`'s machine in small.
+//! The coordinators as one ordered log: a model of `core`'s state machine.
 
 use super::{Agents, Guard, Message, Remediation, Stage, System, THRESHOLD, VETOED};
 
-/// One entry of the log, or what the clock and people do to it.
+/// One entry of the log, or an effect of the clock or the operators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LogStep {
     /// A vote arrives, for the first time or again.
@@ -64,7 +64,7 @@ impl Remediation {
             LogStep::Close(id) => {
                 let is_late = state.proposals[id].stage > Stage::Open;
                 if is_late && !self.has(Guard::VetoAfterApproval) {
-                    // The veto is answered with "closed", and nobody tells the rest of the machine.
+                    // The veto is acknowledged, but the state machine does not act on it.
                     state.proposals[id].voters |= VETOED;
                     return Some(());
                 }

@@ -1,10 +1,9 @@
-//! Vote → approval → slot → token → claim → start → effect → report, and whatever may cut it short.
+//! The model of a remediation: vote, approval, slot, token, claim, start, effect and report.
 //!
-//! One guarded cluster, two proposals, three validators. The coordinators are one ordered log: that
-//! Raft orders and that k cosignatures certify is assumed here and tested elsewhere. Everything else is
-//! as hostile as can be: each message stays in the network for ever (lost, doubled, late and reordered
-//! are all among what can happen then), processes die between any two steps, disks are copied and come
-//! back, and time is no number but a choice: whatever has an end may end now or never.
+//! It has one cluster, two proposals and three validators. The coordinators are one ordered log; Raft's order and
+//! certification by k cosignatures are assumed here and tested elsewhere. Each message stays in the network forever,
+//! which covers loss, duplication, delay and reordering. Processes die between any two steps, disks are copied and
+//! restored, and any deadline may pass at any moment or never.
 
 mod agent;
 mod log;
@@ -31,11 +30,11 @@ pub enum Guard {
     Fence,
     /// Nothing starts without a confirmed claim.
     Claim,
-    /// Two processes with one journal are told apart.
+    /// Two processes with the same journal are distinguished.
     ClaimOfOneProcess,
-    /// What had started is probed, never repeated.
+    /// A started action is probed, never repeated.
     ProbeTheUnknown,
-    /// What another process did is told only by a witness from before its claim.
+    /// Another process's effect is reported only against a witness from before its claim.
     WitnessFromBefore,
 }
 
@@ -51,10 +50,10 @@ pub enum Agents {
     Cloned,
 }
 
-/// What is explored.
+/// The model's parameters.
 #[derive(Debug, Clone, Copy)]
 pub struct Remediation {
-    /// Who carries out what.
+    /// The executors.
     pub agents: Agents,
     /// How often a process may begin, over all disks.
     pub lives: u8,
@@ -101,7 +100,7 @@ enum Phase {
     Started,
     /// Another process may have done it; it is measured against this witness.
     Unknown(u8),
-    /// It may have happened, and nobody can ever tell here: reported as open, ended by operators.
+    /// The effect is unknown to this agent. It reports that, and operators end the decision.
     Lost,
     Done,
 }
@@ -115,7 +114,7 @@ struct Claiming {
     asked: u8,
 }
 
-/// What is durable beside a member.
+/// An agent's durable state.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 struct Journal {
     highest: u8,
@@ -123,7 +122,7 @@ struct Journal {
     phases: [Phase; PROPOSALS],
 }
 
-/// What a process has in memory.
+/// A process's state in memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Doing {
     Nothing,
@@ -160,17 +159,17 @@ pub struct System {
     disks: [Option<Disk>; 2],
     lives: u8,
     network: BTreeSet<Message>,
-    /// What really happened to the target.
+    /// The true effects on the target.
     effects: [u8; PROPOSALS],
     /// Between `started` and its end, as bits.
     under_way: u8,
     /// A journal accepted a token that was not above its highest.
     went_back: bool,
-    /// Somebody reported that nothing had happened, and it had.
+    /// An agent reported no effect although there was one.
     denied: bool,
 }
 
-/// One step of somebody, or of the world.
+/// One step of a party or of the environment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
     /// The coordinators' log grows.

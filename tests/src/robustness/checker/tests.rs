@@ -1,4 +1,4 @@
-//! Each rule finds the history that was planted for it, and nothing in a good one.
+//! Each rule finds the violation that was written for it, and none in a valid history.
 
 use quorate_attest::id::Digest;
 use quorate_attest::merkle::leaf_hash;
@@ -115,7 +115,7 @@ fn a_stale_read_is_found() {
     let mut told = told();
     told.push(at(71, 72, What::Read(leaves(3)), Answer::Ok));
     broken("reads-are-current", &told, &truth());
-    // It may miss what was told while it was under way.
+    // A read may miss a write that was acknowledged while it ran.
     told.last_mut().expect("the read").begun = Duration::from_millis(70);
     assert_eq!(check(&told, &truth()), Vec::new());
 }

@@ -1,4 +1,4 @@
-//! Machines whose process, power, disk or clock fails, and members that stop.
+//! Faults of a host's process, power, disk or clock, and members that stop.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -1,4 +1,4 @@
-//! What goes wrong, when, and until when: drawn from the seed, applied from outside.
+//! The faults and their timing, drawn from the seed and injected from outside.
 
 mod machine;
 mod network;
@@ -25,12 +25,12 @@ const MEMBER_DOWN_MS: (u64, u64) = (5_000, 45_000);
 /// How long a supervisor waits before it starts a dead process again.
 const RESTART_MS: (u64, u64) = (100, 4_000);
 
-/// What will be undone, and when.
+/// A scheduled end of a fault.
 #[derive(Debug, Clone)]
 enum Heal {
     /// A link works again, in both directions.
     Link(String, String),
-    /// What was held back on a link arrives.
+    /// Delivers the messages that were held on a link.
     Release(String, String),
     /// A link is quick again.
     Quick(String, String),
@@ -110,7 +110,7 @@ impl Faults {
         }
     }
 
-    /// Who lied is stopped for good: nobody promises progress under a liar who leads.
+    /// Stops the Byzantine coordinators for good, because progress is not promised under a Byzantine leader.
     pub fn silence_liars(&mut self, sim: &mut Sim<'_>) {
         for id in self.machines.keys().copied().filter(|id| self.stage.is_silenced(*id)) {
             self.stage.note("fault", format_args!("{} has lied, and is stopped", host(id)));

@@ -1,4 +1,4 @@
-//! Links that lose, hold back or delay what is sent.
+//! Links that drop, hold or delay messages.
 
 use turmoil::Sim;
 
@@ -6,7 +6,7 @@ use super::super::founding::{MEMBERS, OPERATORS, host};
 use super::{Faults, Heal, LASTS_MS};
 
 impl Faults {
-    /// The victim and perhaps others on one side, everybody else on the other, people included.
+    /// Splits all hosts, including the operators', with the victim and perhaps others on one side.
     pub(super) fn partition(&mut self, sim: &mut Sim<'_>) {
         let victim = self.victim();
         let mut side = vec![host(victim)];
@@ -24,7 +24,7 @@ impl Faults {
         }
     }
 
-    /// The victim is heard by nobody, or hears nobody.
+    /// Cuts the victim's outgoing or incoming messages.
     pub(super) fn one_way(&mut self, sim: &mut Sim<'_>) {
         let victim = self.victim();
         let is_mute = self.chance.below(2) == 0;

@@ -1,9 +1,9 @@
-//! Entries that a lying leader sends instead of its own: the same ones to everybody, so that the others stay
-//! one quorum. What it is asked from then on it answers from a state that nobody else has.
+//! The entries that a Byzantine leader sends instead of its own. All followers get the same ones, so they stay one
+//! quorum, and the leader then responds from a state that no other coordinator has.
 //!
-//! Entries of an earlier leader pass as they are: others have them already, and two of them would hold two
-//! commands at one place of their logs. Raft tells logs apart by places alone and could never mend that. (A liar
-//! who does just this is in `tests/lying_leader/forks.rs`: nothing is certified twice, and people have to look.)
+//! An earlier leader's entries pass unchanged. Some followers have them already, and Raft cannot repair two different
+//! commands at one log id. `tests/tests/system/lying_leader/forks.rs` covers that case: nothing is certified twice, and
+//! operators must intervene.
 
 use std::collections::BTreeMap;
 
@@ -14,10 +14,10 @@ use tokio::sync::watch;
 use super::lie::Lie;
 use crate::liar::wire::{self, Place};
 
-/// Far enough to matter, and less than the skew at which everybody refuses an entry.
+/// Enough to matter, and less than the skew at which followers refuse an entry.
 const DATED: Span = Span::from_millis(1_500);
 
-/// What became of an entry when it was first sent: it stays so, whoever asks for it again.
+/// The form in which an entry was first sent, and is sent again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Sent {
     AsItIs,
@@ -35,7 +35,7 @@ impl Entries {
         Self(watch::Sender::new(BTreeMap::new()))
     }
 
-    /// Whether the others have another log than the liar.
+    /// Returns whether the followers' log differs from the Byzantine leader's.
     pub(super) fn differ(&self) -> bool {
         self.0.borrow().values().any(|sent| *sent != Sent::AsItIs)
     }
@@ -82,7 +82,7 @@ mod tests {
     use super::*;
     use crate::liar::wire::{Append, Payload};
 
-    /// The times of two entries, of term 2 and of term 3, as a lying leader of term 3 sends them on.
+    /// Returns the times of two entries, of terms 2 and 3, as a Byzantine leader of term 3 sends them.
     fn sent(entries: &Entries, term: u64, lie: Option<Lie>) -> Vec<u64> {
         let time = LogTime::new(1_800_000_000_000).unwrap();
         let tick = || Payload::Command(Box::new(Command::internal(time, Body::Tick)));

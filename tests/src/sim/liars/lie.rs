@@ -1,4 +1,4 @@
-//! What a liar says instead of the truth, message by message.
+//! The ways in which a Byzantine coordinator alters each message.
 
 use std::sync::mpsc::Sender;
 
@@ -17,12 +17,12 @@ use tokio::sync::watch;
 use super::entries::Entries;
 use crate::liar::wire;
 
-/// What it does, until it changes its mind.
+/// Its current misbehaviour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Lie {
     /// Calls every write done, and drops it.
     CallsDone,
-    /// Leads, and puts no entry before anybody.
+    /// It leads, and replicates no entry.
     Withholds,
     /// Leads, and leaves out of the log what validators and agents have said.
     LeavesOut,
@@ -63,7 +63,7 @@ impl Lie {
     }
 }
 
-/// Speaks for a liar: it has its cosigning key.
+/// Alters a coordinator's messages, with its cosigning key.
 pub struct Tongue {
     lie: watch::Receiver<Option<Lie>>,
     signer: CosignSigner,
@@ -153,7 +153,7 @@ impl Tongue {
         }
     }
 
-    /// What it puts before a follower. A heartbeat always passes: it goes on leading.
+    /// Alters a message to a follower. Heartbeats always pass, so that it stays the leader.
     fn leads(&self, message: Vec<u8>) -> Option<Vec<u8>> {
         let mut append = Message::decode(&*message).ok()?;
         if wire::entries(&append.body).is_ok_and(|count| count == 0) {
@@ -180,7 +180,7 @@ impl Tongue {
         id.unwrap_or_default()
     }
 
-    /// That request is answered now: by a state that nobody else has, once it has sent other entries.
+    /// Notes the response to a request, which comes from a diverged state once it has sent altered entries.
     pub(super) fn answers_to(&self, id: &str) {
         if self.entries.differ() {
             self.told.send(id.to_owned()).expect("the stage outlives everybody on it");
@@ -199,7 +199,7 @@ impl Tongue {
         }
     }
 
-    /// The same head with another root, under a good signature of the liar's.
+    /// Returns the same head with another root and a valid cosignature of its own.
     fn fork(&self, note: &[u8]) -> Vec<u8> {
         let Ok(mut head) = CosignedHead::parse(note) else { return note.to_vec() };
         let time = head.lines.iter().find_map(|line| Cosignature::from_line(line).ok());
@@ -217,7 +217,7 @@ const VETO: &str = "/quorate.v1.Proposals/VetoProposal";
 const VOTE: &str = "/quorate.v1.Votes/SubmitVote";
 const OPEN: &str = "/quorate.v1.Proposals/OpenProposal";
 const CLAIM: &str = "/quorate.v1.Agents/Claim";
-/// What it may call done. A veto is told to every coordinator by whoever means it.
+/// The writes that it may acknowledge and drop. Vetoes are sent to every coordinator.
 const WRITES: [&str; 4] = [VOTE, OPEN, CLAIM, "/quorate.v1.Agents/Report"];
 
 /// A request's id as its caller writes it.

@@ -1,9 +1,9 @@
-//! Coordinators that lie: as many as the charter says it bears, the leader among them.
+//! Byzantine coordinators: up to f of them, including the leader.
 //!
-//! Each is a real coordinator whose every word passes a [`mouth`] that holds its keys. Now and then that
-//! mouth says something else ([`lie`]): it calls done what it drops, signs twice, shows another log. No product
-//! code can be switched on to behave like this. It is judged by what the others do and believe; once the
-//! faults are over it is stopped, because nobody promises progress under a liar who leads.
+//! Each is a real coordinator behind a proxy ([`mouth`]) that holds its keys. Now and then the proxy misbehaves
+//! ([`lie`]): it acknowledges what it drops, signs twice or shows another log. The product has no such mode. Only the
+//! other parties' behaviour is checked. After the faults it is stopped, because progress is not promised under a
+//! Byzantine leader.
 
 pub mod lie;
 pub mod mouth;
@@ -23,12 +23,12 @@ use super::founding::host;
 use super::stage::{Phase, Stage};
 use crate::seed::Seed;
 
-/// Of the runs whose charter bears a liar, one in so many has none.
+/// One in this many runs with f > 0 has no Byzantine coordinator.
 const HONEST_ONE_IN: u64 = 4;
 /// Between two changes of mind, in milliseconds.
 const PAUSE_MS: (u64, u64) = (300, 4_000);
 
-/// The liars of one run.
+/// The Byzantine coordinators of one run.
 pub struct Liars {
     stage: Rc<Stage>,
     lies: BTreeMap<u64, watch::Sender<Option<Lie>>>,
@@ -53,7 +53,7 @@ impl Liars {
         Self { stage, lies, chance, next, counts }
     }
 
-    /// What this coordinator's words pass, if it lies.
+    /// Returns this coordinator's proxy, if it is Byzantine.
     #[must_use]
     pub fn mouth(&self, id: u64) -> Option<Mouth> {
         let lie = self.lies.get(&id)?.subscribe();
@@ -68,7 +68,7 @@ impl Liars {
         &self.counts
     }
 
-    /// Time has passed: somebody changes their mind.
+    /// Changes a coordinator's misbehaviour when that is due.
     pub fn step(&mut self) {
         if self.stage.phase() != Phase::Storm || self.stage.now() < self.next {
             return;

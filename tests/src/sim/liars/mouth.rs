@@ -1,7 +1,7 @@
-//! What a lying coordinator has between itself and everybody else.
+//! The proxy between a Byzantine coordinator and all other parties.
 //!
-//! It ends each of the coordinator's TLS connections and begins it again: to the outside as the liar,
-//! whose key it has, to the coordinator behind as whoever is at the other end. Neither side can tell.
+//! It terminates each TLS connection and opens another: outwards with the coordinator's key, and inwards with the other
+//! party's. Neither side can detect it.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -30,7 +30,7 @@ pub struct Mouth(Arc<Inner>);
 
 struct Inner {
     id: u64,
-    /// Everybody's TLS identity, by its URI.
+    /// All TLS identities, by URI.
     everybody: BTreeMap<String, TlsMaterial>,
     tongue: Arc<Tongue>,
 }
@@ -42,7 +42,7 @@ impl fmt::Debug for Mouth {
 }
 
 impl Mouth {
-    /// The mouth of coordinator `id`, which can pose as everybody.
+    /// Returns the proxy of coordinator `id`, which can impersonate every party.
     #[must_use]
     pub fn new(id: u64, everybody: BTreeMap<String, TlsMaterial>, tongue: Tongue) -> Self {
         Self(Arc::new(Inner { id, everybody, tongue: Arc::new(tongue) }))
@@ -80,7 +80,7 @@ impl Mouth {
         Words { tongue: Arc::clone(&self.0.tongue), to }
     }
 
-    /// The liar has dialled somebody.
+    /// Relays an outgoing connection.
     async fn speak(&self, to: &str, far: DuplexStream, outside: Box<dyn Io>) -> io::Result<()> {
         let name = to.split(':').next().and_then(|host| host.strip_prefix('c'));
         let id = name.and_then(|id| id.parse().ok()).ok_or(io::ErrorKind::InvalidInput)?;
@@ -92,7 +92,7 @@ impl Mouth {
         relay(asking, answering, self.words(Some(id))).await.map_err(io::Error::other)
     }
 
-    /// Somebody has dialled the liar.
+    /// Relays an incoming connection.
     async fn hear(&self, outside: Box<dyn Io>, far: DuplexStream) -> io::Result<()> {
         let own = self.identity(self.0.id)?.server_config(ClientAuth::Required);
         let asking = TlsAcceptor::from(own.map_err(io::Error::other)?).accept(outside).await?;

@@ -1,4 +1,4 @@
-//! Passes calls on from one HTTP/2 connection to another, and has a tongue change what a liar says in them.
+//! Relays calls between two HTTP/2 connections, and alters the Byzantine coordinator's messages.
 
 use std::future::{pending, poll_fn};
 use std::pin::pin;
@@ -26,7 +26,7 @@ const PREFIX: usize = 5;
 #[derive(Clone)]
 pub(super) struct Words {
     pub(super) tongue: Arc<Tongue>,
-    /// The coordinator that the liar asks; `None`: somebody asks the liar.
+    /// The coordinator that is called, or `None` for an incoming connection.
     pub(super) to: Option<u64>,
 }
 
@@ -95,7 +95,7 @@ async fn pass(
             }
         })
         .await?;
-        // Whoever asked may have said everything long before the answer ends.
+        // The request may end long before the response.
         pending().await
     };
     let answering = async {
@@ -124,7 +124,7 @@ async fn pass(
     }
 }
 
-/// Answers a call that the coordinator behind never hears of.
+/// Responds to a call without passing it to the coordinator.
 async fn invent(
     path: &str,
     mut asked: RecvStream,
@@ -181,7 +181,7 @@ async fn pump(
     }
 }
 
-/// Takes the first message off, once it is whole. Nobody here compresses any.
+/// Removes the first message from the buffer once it is complete. No message is compressed.
 fn next_message(frames: &mut BytesMut) -> Option<Vec<u8>> {
     let length = frames.get(1..PREFIX)?.try_into().map(u32::from_be_bytes).expect("four bytes");
     let length = usize::try_from(length).expect("a small message");
