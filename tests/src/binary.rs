@@ -49,7 +49,16 @@ pub fn counted_target() -> PathBuf {
 /// Runs `quorate` to its end, without a terminal and without a context of this machine.
 #[must_use]
 pub fn run(arguments: &[&str], identity: Option<&Identity<'_>>) -> Output {
-    let mut command = Command::new(quorate());
+    run_program(&quorate(), arguments, identity)
+}
+
+/// Runs another build of `quorate`, like [`run`].
+///
+/// # Panics
+/// It cannot be started.
+#[must_use]
+pub fn run_program(program: &Path, arguments: &[&str], identity: Option<&Identity<'_>>) -> Output {
+    let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).env_remove("QUORATE_CONTEXT");
     command.env("QUORATE_CONFIG", "/dev/null");
     if let Some(identity) = identity {

@@ -88,6 +88,8 @@ pub struct Options {
     pub coordinators_on: Option<Arc<Namespaces>>,
     /// The program of coordinators and agents; the one under test if none is named.
     pub program: Option<PathBuf>,
+    /// The program that runs `init`; the one under test if none is named.
+    pub init_program: Option<PathBuf>,
 }
 
 impl Options {
@@ -111,6 +113,7 @@ impl Options {
             machines: None,
             coordinators_on: None,
             program: None,
+            init_program: None,
         }
     }
 
@@ -210,7 +213,9 @@ impl<'a> Builder<'a> {
         for playbook in &self.options.playbooks {
             arguments.extend(["--playbook", playbook.to_str().expect("an UTF-8 path")]);
         }
-        drop(binary::stdout_of(&arguments, None));
+        let program = self.options.init_program.clone().unwrap_or_else(binary::quorate);
+        let output = binary::run_program(&program, &arguments, None);
+        assert!(output.status.success(), "init: {}", String::from_utf8_lossy(&output.stderr));
     }
 
     /// Puts the changed charter wherever `init` has put its own.
