@@ -24,6 +24,7 @@ mod proposal;
 mod quorum;
 mod recover;
 mod recover_declaration;
+mod restore;
 mod status;
 mod tls;
 mod vote;
@@ -75,6 +76,8 @@ pub(crate) enum Command {
     /// Back up Quorate's own state, and verify a backup
     #[command(subcommand)]
     Backup(backup::Verb),
+    /// Restore Quorate's own state from a backup, after every coordinator's store was lost
+    Restore(restore::RestoreArgs),
     /// Show the running action; re-issue or abandon a stuck one
     #[command(subcommand)]
     Action(action::Verb),
@@ -134,6 +137,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Coordinator(verb) => coordinator::run(verb, &env),
         Command::Agent(verb) => agent::run(verb, &env),
         Command::Backup(verb) => backup::run(verb, &env),
+        Command::Restore(args) => restore::run(args, &env),
         Command::Gate(args) => gate::run(&args, &env),
         Command::Permit(verb) => permit::run(verb, &env),
         Command::Proposal(verb) => block_on(proposal::run(verb, &env)),

@@ -1,4 +1,6 @@
 //! Quorate's own disasters and maintenance, through the command line: lost quorums, backups, new
 //! members, certificates and charter changes.
 
+mod backup;
 mod recover;
+mod upgrade;

@@ -6,7 +6,6 @@ use std::path::Path;
 use quorate_attest::charter::Charter;
 use quorate_attest::export::Root;
 use quorate_attest::id::{CharterId, Digest, Origin};
-use quorate_attest::key::VerifierKey;
 use quorate_attest::leaf::Leaf;
 use quorate_attest::remediation;
 use quorate_coordinator::replay::Replay;
@@ -49,8 +48,6 @@ pub struct Summary {
 pub(super) struct Verified {
     pub(super) summary: Summary,
     pub(super) files: BTreeMap<Kind, Zeroizing<Vec<u8>>>,
-    /// The coordinators' keys in all of its charters.
-    pub(super) coordinators: Vec<VerifierKey>,
 }
 
 /// A record or piece of evidence that the log names. A report lists its record's digest beside that
@@ -63,7 +60,6 @@ pub(super) struct Checker {
     pub(super) leaves: u64,
     pub(super) named: BTreeSet<Named>,
     charters: Vec<CharterId>,
-    coordinators: Vec<VerifierKey>,
     held: BTreeSet<(Kind, Digest)>,
     files: BTreeMap<Kind, Zeroizing<Vec<u8>>>,
 }
@@ -76,7 +72,6 @@ impl Checker {
             leaves: 0,
             named: BTreeSet::new(),
             charters: Vec::new(),
-            coordinators: Vec::new(),
             held: BTreeSet::new(),
             files: BTreeMap::new(),
         }
@@ -99,13 +94,12 @@ impl Checker {
     }
 
     fn take_log(&mut self, bytes: &[u8]) -> Result<(), String> {
-        let Self { replay, leaves, named, charters, coordinators, .. } = self;
+        let Self { replay, leaves, named, charters, .. } = self;
         let pushed = replay.push(bytes, |index, leaf| {
             *leaves = index.get() + 1;
             let leaf: &Leaf = leaf;
             if let Leaf::Charter(signed) = leaf {
                 charters.push(signed.statement.id());
-                coordinators.extend(signed.statement.coordinator.iter().cloned());
             } else if let Leaf::Outcome(outcome) = leaf
                 && outcome.report.statement.names_record()
             {
@@ -124,14 +118,14 @@ impl Checker {
     pub(super) fn finish(
         mut self,
         path: &Path,
-        pinned: Option<&Charter>,
+        pinned: &[&Charter],
         checksum: Digest,
     ) -> Result<Verified, Failure> {
         let replayed = self.replay.finish(audit::latest()?).map_err(|error| {
             refused(path, format!("its log does not verify: {}", chain(&error)))
         })?;
         let history = &replayed.export.history;
-        if let Some(pinned) = pinned.filter(|pinned| !self.charters.contains(&pinned.id())) {
+        if let Some(pinned) = pinned.iter().find(|pinned| !self.charters.contains(&pinned.id())) {
             return Err(foreign(path, history.charter(), pinned));
         }
         let records = self.held.len() as u64;
@@ -149,7 +143,7 @@ impl Checker {
             return Err(refused(path, why));
         }
         let summary = Summary {
-            is_pinned: pinned.is_some(),
+            is_pinned: !pinned.is_empty(),
             origin: history.origin().clone(),
             epoch: history.charter().epoch.get(),
             size: history.size().get(),
@@ -161,7 +155,7 @@ impl Checker {
             has_private_key: self.files.contains_key(&Kind::TlsKey),
             checksum,
         };
-        Ok(Verified { summary, files: self.files, coordinators: self.coordinators })
+        Ok(Verified { summary, files: self.files })
     }
 }
 
@@ -174,8 +168,8 @@ fn foreign(path: &Path, last: &Charter, pinned: &Charter) -> Failure {
             last.epoch, last.origin
         );
         return refused(path, why).help(
-            "use a newer backup, or accept the loss of the later amendments and name an earlier \
-             charter with --charter",
+            "use a newer backup, or accept the loss of the later amendments and trust an earlier \
+             charter: with --charter, and for a restore also in the coordinator's charter file",
         );
     }
     let why = format!(
@@ -195,12 +189,12 @@ pub fn verify(
     pinned: Option<&Charter>,
     progress: OnProgress<'_>,
 ) -> Result<Summary, Failure> {
-    Ok(read(path, pinned, progress)?.summary)
+    Ok(read(path, pinned.as_slice(), progress)?.summary)
 }
 
 pub(super) fn read(
     path: &Path,
-    pinned: Option<&Charter>,
+    pinned: &[&Charter],
     progress: OnProgress<'_>,
 ) -> Result<Verified, Failure> {
     let mut reader = Reader::open(path)?;

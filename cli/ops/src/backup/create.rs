@@ -113,7 +113,7 @@ async fn write(
     }
     // Verified before the end line is written, so that a pipe never receives a complete bad backup.
     let Output { writer, checker, .. } = output;
-    let verified = checker.finish(path, request.pinned.as_ref(), writer.checksum())?;
+    let verified = checker.finish(path, request.pinned.as_ref().as_slice(), writer.checksum())?;
     writer.finish().map_err(|error| Failure::file(path, error))?;
     Ok(verified.summary)
 }

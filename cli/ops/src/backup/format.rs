@@ -213,7 +213,7 @@ pub(super) fn refused(path: &Path, why: impl std::fmt::Display) -> Failure {
         .help("use another copy or an earlier backup")
 }
 
-/// A private file that is written in pieces, and gets its name only once it is complete.
+/// A private file that is written in pieces, and removed unless it is committed.
 pub(super) struct Staged {
     pub(super) file: File,
     temporary: PathBuf,

@@ -7,9 +7,11 @@
 mod check;
 mod create;
 mod format;
+mod restore;
 
 pub use self::check::{Summary, verify};
 pub use self::create::{Request, create};
+pub use self::restore::{Restore, Restored, restore};
 
 /// A stage of a backup, a verification or a restore.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

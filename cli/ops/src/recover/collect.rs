@@ -197,7 +197,12 @@ fn find_agents(
             continue;
         }
         let found = load(&beside(&format!("agent-{}", line.member)).join("agent.toml")).ok();
-        agents.push(found.filter(|agent| agent.name == *name).ok_or_else(|| {
+        let found = found.filter(|agent| agent.name == *name);
+        // A host that is restored from a backup may have lost its agent too.
+        if request.source.is_some() && found.as_ref().is_none_or(|it| !it.data_dir.exists()) {
+            continue;
+        }
+        agents.push(found.ok_or_else(|| {
             refused(format!("{name} shares this host and must be suspended too, but was not found"))
                 .help("repeat this command with `--agent-config FILE`")
         })?);
