@@ -5,6 +5,7 @@
 //! * [`error_code`], [`exit_code`], [`grpc_code`]: the error table. [`problem`]: an error on the
 //!   wire.
 //! * [`convert`], [`page`]: conversions and paging. [`record`]: execution records.
+//! * [`inspection`]: the checks that a daemon makes of its host.
 //! * [`identity`], [`tls`], [`authority`], [`key_file`]: identities, certificates and keys.
 //! * [`file`](mod@file), [`resolve`], [`blocking`], [`shell`]: files, name lookups, blocking work
 //!   and shell quoting.
@@ -29,6 +30,7 @@ pub mod foreign;
 pub mod grpc_code;
 pub mod hosts;
 pub mod identity;
+pub mod inspection;
 pub mod key_file;
 pub mod page;
 pub mod pb;

@@ -4,13 +4,15 @@ use std::{path::PathBuf, time::Duration};
 
 use metrics::gauge;
 use quorate_proto::{
-    blocking, file, key_file,
+    blocking, file, inspection, key_file,
+    pb::v1::{HostCheck, Inspection},
     tls::{CertificateRefused, TlsMaterial},
 };
 use quorate_store::StoreFile;
 
 use super::{Coordinator, Running, StartError, files::Files, io_error};
 use crate::runtime::config::{Config, TlsFiles};
+use crate::tasks::inspections::Inspections;
 
 const REREAD_EVERY: Duration = Duration::from_secs(1);
 
@@ -58,6 +60,30 @@ impl Coordinator {
         }
         Ok(())
     }
+}
+
+/// Inspects a coordinator's host for `quorate doctor`. This call blocks.
+///
+/// `tls` is the running coordinator's material; without it, the files are read.
+pub fn inspect(config: &Config, tls: Option<&TlsMaterial>) -> Inspection {
+    let files = match Coordinator::check(config) {
+        Ok(()) => {
+            HostCheck::passed("files", "keys, permissions and the data directory are in order")
+        }
+        Err(error) => HostCheck::failed(
+            "files",
+            format!("the coordinator's next start would fail: {}", inspection::causes(&error)),
+            "correct it on that host, and confirm with `quorate coordinator run --check`",
+        ),
+    };
+    let TlsFiles { certificate, key, ca } = &config.tls;
+    let mut checks = vec![files, inspection::disk(&config.data_dir)];
+    checks.extend(inspection::certificates(tls, [certificate, key, ca]));
+    Inspection::of_this_host(checks)
+}
+
+pub(super) fn inspections(config: Config, tls: TlsMaterial) -> Inspections {
+    Inspections::new(move || inspect(&config, Some(&tls)))
 }
 
 impl Running {

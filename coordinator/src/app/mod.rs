@@ -25,7 +25,7 @@ use tokio::sync::{Notify, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 pub use self::{
-    check::CheckError,
+    check::{CheckError, inspect},
     files::StartError,
     running::{Addresses, Running},
 };
@@ -190,6 +190,7 @@ impl Serving<'_> {
                 config.data_dir.clone(),
                 stop.clone(),
             ),
+            inspections: check::inspections(config.clone(), files.tls.clone()),
             readiness: readiness.clone(),
             news: Arc::clone(&news),
             stop: clients.drain.clone(),

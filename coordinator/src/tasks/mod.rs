@@ -3,6 +3,7 @@
 pub(crate) mod alarms;
 pub(crate) mod handover;
 pub(crate) mod hosts;
+pub(crate) mod inspections;
 pub mod leader;
 pub mod presence;
 pub(crate) mod timers;

@@ -24,6 +24,7 @@ mod process;
 mod qfs;
 mod readmit;
 mod registry;
+pub(crate) mod rehearsal;
 mod restart;
 mod service;
 mod setban;

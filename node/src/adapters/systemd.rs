@@ -83,7 +83,12 @@ struct Unit {
 
 /// Returns the member's own unit, for the adapter of another `table`. [`build`] reports mistakes.
 pub(super) fn member_unit(table: &Table) -> Option<MemberUnit> {
-    let mut keys = table.sibling("systemd")?.clone().into_table().ok()?;
+    unit_in(table.sibling("systemd")?)
+}
+
+/// Returns the member's own unit from the table `[adapter.systemd]`.
+pub(super) fn unit_in(table: &config::Value) -> Option<MemberUnit> {
+    let mut keys = table.clone().into_table().ok()?;
     let mut text = |key: &str| keys.remove(key)?.into_string().ok();
     Some(MemberUnit { name: text("unit")?, address: text("address").unwrap_or_else(system_bus) })
 }

@@ -107,6 +107,21 @@ impl MemberUnit {
         Ok(Launch::new(command, environment, Some(directory)))
     }
 
+    /// Returns whether `ExecCondition=` or `ExecStartPre=` runs the gate and obeys its refusal.
+    pub(super) async fn has_gate_condition(&self) -> Result<bool, String> {
+        let read = async {
+            let bus = connect(&self.address).await?;
+            let path: OwnedObjectPath = call(&bus, "LoadUnit", &self.name.as_str()).await?;
+            let mut commands: Vec<Exec> = property(&bus, &path, SERVICE, "ExecCondition").await?;
+            commands.extend(property::<Vec<Exec>>(&bus, &path, SERVICE, "ExecStartPre").await?);
+            Ok(commands)
+        };
+        let is_gate = |(_, words, ignores_failure, ..): &Exec| {
+            !ignores_failure && words.iter().any(|word| word == "gate")
+        };
+        Ok(self.ask("read", read).await?.iter().any(is_gate))
+    }
+
     async fn ask<T>(
         &self,
         verb: &str,

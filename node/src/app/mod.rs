@@ -8,6 +8,7 @@
 
 mod checks;
 mod coordinators;
+mod inspect;
 mod offline;
 mod parts;
 mod reload;
@@ -244,6 +245,7 @@ impl Agent {
         let readings = running.probe(&config, &clock);
         let records = Records::new(&config.data_dir);
         let shared = Shared { signer, journal, adapters, quorum, view, clock, permits, records };
+        running.answer_inspections(&config, &shared, link.clone());
         running.work(shared.executor(&config, nonce), stopper, link);
         let monitor = {
             let fenced = running.fences(&config);

@@ -1,6 +1,6 @@
 //! The gRPC implementation of [`Quorum`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,6 +53,8 @@ pub struct Link {
     quick: Client,
     /// The progress that the next check-in carries.
     progress: Arc<watch::Sender<Option<pb::Progress>>>,
+    /// The coordinators that are waiting for an inspection of this host.
+    pub(crate) inspection_requests: Arc<watch::Sender<BTreeSet<u64>>>,
 }
 
 impl Link {
@@ -60,7 +62,7 @@ impl Link {
     #[must_use]
     pub fn new(client: Client) -> Self {
         let quick = client.clone().with_deadline(QUICK);
-        Self { client, quick, progress: Arc::default() }
+        Self { client, quick, progress: Arc::default(), inspection_requests: Arc::default() }
     }
 
     /// Keeps every call away from coordinators that the verified charter does not list. A removed
@@ -86,7 +88,19 @@ impl Link {
             let proposal = Proposal::parse(std::str::from_utf8(&task.proposal).ok()?).ok()?;
             Some((proposal, if task.dry_run { Purpose::DryRun } else { Purpose::Opened }))
         };
-        answer.unwrap_or_default().tasks.iter().filter_map(task).collect()
+        let answer = answer.unwrap_or_default();
+        self.inspection_requests.send_if_modified(|waiting| match answer.inspect {
+            true => waiting.insert(to),
+            false => waiting.remove(&to),
+        });
+        answer.tasks.iter().filter_map(task).collect()
+    }
+
+    /// Submits an inspection to one coordinator, which asks again if it does not arrive.
+    pub(crate) async fn submit_inspection(&self, to: u64, request: pb::SubmitInspectionRequest) {
+        if let Err(error) = self.quick.submit_inspection(Route::Only(to), request).await {
+            tracing::debug!(to, %error, "an inspection was not accepted");
+        }
     }
 
     /// Submits a signed preflight to one coordinator, or to the leader.

@@ -40,4 +40,8 @@ routed! {
         "Asks a proposal's executors for a dry run, and returns the results so far.";
     list_positions(ListPositionsRequest) -> ListPositionsResponse:
         "Lists the last known position of each member of a cluster.";
+    inspect(InspectRequest) -> InspectResponse:
+        "Returns the inspections of a coordinator's host and of its agents' hosts.";
+    submit_inspection(SubmitInspectionRequest) -> SubmitInspectionResponse:
+        "Submits the calling agent's inspection of its host.";
 }

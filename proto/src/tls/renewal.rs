@@ -126,6 +126,12 @@ impl TlsMaterial {
         })
     }
 
+    /// Returns the certificate chain that the next handshake presents.
+    pub(crate) fn chain_in_use(&self) -> Vec<rustls::pki_types::CertificateDer<'static>> {
+        let renewed = self.renewed.read().unwrap_or_else(PoisonError::into_inner);
+        renewed.as_ref().map_or(&self.chain, |newest| &newest.key.cert).clone()
+    }
+
     fn credentials(&self) -> Result<Credentials, TlsError> {
         let key = CertifiedKey::from_der(self.chain.clone(), self.key.clone_key(), &provider())?;
         let roots = || Arc::clone(&self.roots);

@@ -58,7 +58,7 @@ impl Executors for Context {
         }
         let dry_runs = self.presence.dry_runs_for(&agent);
         tasks.extend(dry_runs.iter().map(|proposal| task(proposal, true)));
-        Ok(Response::new(CheckInResponse { tasks }))
+        Ok(Response::new(CheckInResponse { tasks, inspect: self.inspections.awaits(&agent) }))
     }
 
     async fn submit_preflight(
@@ -105,6 +105,31 @@ impl Executors for Context {
         let mut runs: Vec<_> = proposal.executor.iter().map(run).collect();
         super::size_limit::fit_preflights(runs.iter_mut().filter_map(|run| run.preflight.as_mut()));
         Ok(Response::new(RunPreflightResponse { runs, coordinator_id: self.handle.own() }))
+    }
+
+    async fn inspect(
+        &self,
+        request: Request<pb::InspectRequest>,
+    ) -> Result<Response<pb::InspectResponse>, Status> {
+        let request = request.into_inner();
+        let max_age = request.max_age.and_then(|age| age.try_into().ok()).unwrap_or_default();
+        let agents = self.inspections.of_agents(max_age, &request.known_agents);
+        let coordinator = if request.agents_only { None } else { self.inspections.own().await };
+        Ok(Response::new(pb::InspectResponse {
+            time: Some(self.now().into()),
+            coordinator,
+            agents,
+        }))
+    }
+
+    async fn submit_inspection(
+        &self,
+        request: Request<pb::SubmitInspectionRequest>,
+    ) -> Result<Response<pb::SubmitInspectionResponse>, Status> {
+        let agent = caller(&request)?.key_name();
+        authority::check_caller(&self.handle, &agent, None).map_err(|refused| *refused)?;
+        self.inspections.record(agent, request.into_inner(), self.now());
+        Ok(Response::new(pb::SubmitInspectionResponse {}))
     }
 
     async fn list_positions(

@@ -101,6 +101,8 @@ pub struct Context {
     pub records: Records,
     /// The agents' check-ins, and dry runs.
     pub presence: Presence,
+    /// The inspections of this host and of the agents' hosts.
+    pub(crate) inspections: crate::tasks::inspections::Inspections,
     /// Whether this process serves.
     pub readiness: Readiness,
     /// Notified when a new observation is held.

@@ -125,6 +125,10 @@ pub(crate) fn check_in(Speaker { agent, open, .. }: &Speaker<'_>) -> Vec<u8> {
     pb::CheckInRequest { position, ..Default::default() }.encode_to_vec()
 }
 
+pub(crate) fn inspection(_: &Speaker<'_>) -> Vec<u8> {
+    pb::SubmitInspectionRequest::default().encode_to_vec()
+}
+
 pub(crate) fn preflight(Speaker { agent, open, .. }: &Speaker<'_>) -> Vec<u8> {
     let preflight = Preflight::of(open, agent.name.clone(), Purpose::DryRun, now());
     let preflight = agent.signer().signed(preflight).to_bytes();

@@ -91,8 +91,10 @@ const TABLE: &[(&str, Access)] = &[
     ("quorate.v1.Evidence/GetEvidence", Read),
     ("quorate.v1.Evidence/SubmitEvidence", Validators(messages::evidence)),
     ("quorate.v1.Executors/CheckIn", Agents(messages::check_in)),
+    ("quorate.v1.Executors/Inspect", Read),
     ("quorate.v1.Executors/ListPositions", Read),
     ("quorate.v1.Executors/RunPreflight", Operators),
+    ("quorate.v1.Executors/SubmitInspection", Agents(messages::inspection)),
     ("quorate.v1.Executors/SubmitPreflight", Agents(messages::preflight)),
     ("quorate.v1.Log/GetCertificate", Read),
     ("quorate.v1.Log/GetCheckpoint", Read),
@@ -178,6 +180,8 @@ impl Caller {
             (Peers, _) => Some("ROLE_NOT_ALLOWED"),
             (_, Listed::Removed) if method.ends_with("/ReissueAction") => Some("ROLE_NOT_ALLOWED"),
             (_, Listed::Removed) => Some("UNKNOWN_VALIDATOR"),
+            // It names no cluster.
+            _ if method.ends_with("/SubmitInspection") => None,
             _ if method.ends_with("/OpenProposal") => Some("ROLE_NOT_ALLOWED"),
             (_, Listed::OtherCluster) => Some("NOT_YOURS"),
         }

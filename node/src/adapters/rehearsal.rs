@@ -1,0 +1,233 @@
+//! Checks, while the cluster is healthy, that this agent could restart its member and make it the
+//! survivor of a declaration. Nothing in the guarded system changes.
+
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::AdapterName;
+use quorate_attest::remediation::Kind;
+use quorate_proto::pb::v1::{HostCheck, HostCheckResult, Inspection};
+
+use super::service::Service;
+use super::systemd::unit_in;
+use super::{Adapters, Site, carrier_of};
+use crate::action::{Action, Held, Precondition, Preflight, PrepareRefused, plan_of};
+use crate::host::Supervisor;
+use crate::host::launch::Launch;
+
+/// The deadline of each of the adapter's calls.
+const CALL: Duration = Duration::from_secs(5);
+/// The time that one preflight gets in all.
+const PREFLIGHT_MAX: Duration = Duration::from_secs(20);
+/// The preconditions that hold only once the cluster has lost its quorum.
+const ONLY_IN_AN_OUTAGE: [&str; 4] = ["silent", "no-leader", "no-quorum", "longest"];
+const MANAGERS: &str =
+    "configure [member_process] or [adapter.systemd] unit, and restart the agent";
+
+/// The inputs of a rehearsal.
+pub(crate) struct Rehearsal<'a> {
+    pub(crate) site: Site<'a>,
+    /// The table `[adapter.systemd]`.
+    pub(crate) systemd: Option<&'a config::Value>,
+    pub(crate) adapters: &'a Adapters,
+    pub(crate) charter: &'a Charter,
+    /// The adapter that the charter names for the cluster.
+    pub(crate) system: &'a AdapterName,
+}
+
+impl Rehearsal<'_> {
+    /// Adds the checks `gate`, `restart` and `declare-dead`.
+    pub(crate) async fn run(&self, inspection: &mut Inspection) {
+        inspection.declares = self.adapters.named_by(self.system, Kind::DeclareDead).is_ok();
+        inspection.checks.push(self.gate(inspection.declares).await);
+        inspection.checks.extend(self.restart().await);
+        if inspection.declares {
+            let (checks, estimate) = self.declaration().await;
+            inspection.checks.extend(checks);
+            inspection.declaration_estimate = estimate.map(Into::into);
+        } else if carrier_of(self.system.as_str(), Kind::DeclareDead).is_some() {
+            inspection.checks.push(HostCheck::failed(
+                "declare-dead",
+                "this agent executes no declaration, so its member cannot be the survivor",
+                format!("complete [adapter.{}], and restart the agent", self.system),
+            ));
+        }
+    }
+
+    fn service(&self) -> Option<Service> {
+        let Some(process) = self.site.process else {
+            return unit_in(self.systemd?).map(Service::Unit);
+        };
+        let member = format!("{}/{}", self.site.cluster, self.site.member);
+        Some(Service::Process(Box::new(Supervisor::new(process.clone(), &member))))
+    }
+
+    /// Checks that the member's start passes the gate. Only a declaration depends on that.
+    async fn gate(&self, declares: bool) -> HostCheck {
+        let Some(service) = self.service() else {
+            let fact = "this agent does not manage its member, so it cannot see the start command";
+            return HostCheck::unknown("gate", fact, MANAGERS);
+        };
+        let setting = service.command_setting();
+        let unreadable = |why| HostCheck::unknown("gate", why, format!("check {setting}"));
+        let command = match service.command().await {
+            Ok(command) => command,
+            Err(why) => return unreadable(why),
+        };
+        let has_condition = match (&service, command.behind_gate()) {
+            (_, Some(_)) => Ok(true),
+            (Service::Process(_), None) => Ok(false),
+            (Service::Unit(unit), None) => unit.has_gate_condition().await,
+        };
+        let fix = format!(
+            "put `quorate gate --config FILE --` in front of the member's command in {setting}"
+        );
+        match has_condition {
+            Err(why) => unreadable(why),
+            Ok(true) if declares && self.site.gate.directory.is_none() => HostCheck::warning(
+                "gate",
+                "the gate does not know the member's data directory, so the member cannot rejoin",
+                "set [gate] directory, and restart the agent",
+            ),
+            Ok(true) => HostCheck::passed("gate", "the member's start passes the gate"),
+            Ok(false) if is_script(&command) => {
+                let fact = format!("{setting} runs a script, which may or may not call the gate");
+                HostCheck::unknown("gate", fact, fix)
+            }
+            Ok(false) => {
+                let result =
+                    if declares { HostCheckResult::Failed } else { HostCheckResult::Warning };
+                let fact =
+                    "the member starts without the gate, even while it is held or declared dead";
+                HostCheck::new(result, "gate", fact, fix)
+            }
+        }
+    }
+
+    async fn restart(&self) -> Vec<HostCheck> {
+        if self.adapters.of(Kind::Restart).is_err() {
+            let fact = "this agent cannot restart or stop its member";
+            return vec![HostCheck::warning("restart", fact, MANAGERS)];
+        }
+        let target = format!("member:{}", self.site.member);
+        let measured = self.preflight(Kind::Restart, &target, &["planned yes".to_owned()]).await;
+        // A cluster without a quorum refuses a restart, but can still be recovered.
+        checks("restart", &measured, HostCheckResult::Warning)
+    }
+
+    /// Runs the preflight of a declaration that leaves only this member, by the best method.
+    async fn declaration(&self) -> (Vec<HostCheck>, Option<Duration>) {
+        let (cluster, own) = (self.site.cluster, self.site.member);
+        let others: Vec<_> = self
+            .charter
+            .members(cluster)
+            .map(|line| &line.member)
+            .filter(|it| *it != own)
+            .collect();
+        let mut common = vec![format!("survivor {own}")];
+        for member in &others {
+            common.extend([
+                format!("dead {member} attest:rehearsal"),
+                format!("identity {member} -"),
+            ]);
+        }
+        let seat = format!("member {}", others.first().copied().unwrap_or(own));
+        let methods: Vec<Vec<&str>> = match self.system.as_str() {
+            "etcd" => vec![vec!["method force-new-cluster"]],
+            "inferadb-ledger" => vec![
+                vec!["method exec"],
+                vec!["method reseat", &seat, "host rehearsal", "directory /rehearsal"],
+            ],
+            _ => vec![Vec::new()],
+        };
+        let mut last = (Vec::new(), None);
+        for method in methods {
+            let params: Vec<String> =
+                common.iter().cloned().chain(method.into_iter().map(str::to_owned)).collect();
+            let measured =
+                self.preflight(Kind::DeclareDead, &format!("cluster:{cluster}"), &params).await;
+            let found = checks("declare-dead", &measured, HostCheckResult::Failed);
+            last = (found, measured.ok().and_then(|preflight| preflight.estimate));
+            if last.0.iter().any(|check| check.result() == HostCheckResult::Passed) {
+                break;
+            }
+        }
+        last
+    }
+
+    async fn preflight(
+        &self,
+        kind: Kind,
+        target: &str,
+        params: &[String],
+    ) -> Result<Preflight, String> {
+        let params: Result<_, _> = params.iter().map(|param| param.parse()).collect();
+        let (Ok(target), Ok(params)) = (target.parse(), params) else {
+            return Err("a member's name does not fit into a proposal".to_owned());
+        };
+        let action = Action { kind, target, params };
+        let refused = |why: PrepareRefused| why.to_string();
+        let adapter = self.adapters.named_by(self.system, kind).map_err(refused)?;
+        let plan = plan_of(self.system, &action);
+        match tokio::time::timeout(PREFLIGHT_MAX, adapter.preflight(&action, &plan, CALL)).await {
+            Ok(measured) => measured.map_err(refused),
+            Err(_) => Err(format!("it did not finish within {} s", PREFLIGHT_MAX.as_secs())),
+        }
+    }
+}
+
+/// Converts a preflight to one check for each problem and warning, and one that passes if it has
+/// no problem.
+fn checks(
+    name: &str,
+    measured: &Result<Preflight, String>,
+    unmet: HostCheckResult,
+) -> Vec<HostCheck> {
+    const FIX: &str = "correct this on the member's host; restart the agent if its settings change";
+    let preflight = match measured {
+        Ok(preflight) => preflight,
+        Err(why) => {
+            return vec![HostCheck::unknown(
+                name,
+                format!("the preflight did not run: {why}"),
+                FIX,
+            )];
+        }
+    };
+    let problem = |condition: &Precondition| {
+        let stem = condition.name.split(':').next().unwrap_or_default();
+        let is_expected = ONLY_IN_AN_OUTAGE.contains(&stem) || stem.starts_with("silent-");
+        let result = match condition.held {
+            Held::No if !is_expected => unmet,
+            Held::Unknown if stem != "longest" => HostCheckResult::Unspecified,
+            Held::Yes | Held::No | Held::Unknown => return None,
+        };
+        Some(HostCheck::new(result, name, format!("{}: {}", condition.name, condition.fact), FIX))
+    };
+    let mut checks: Vec<HostCheck> = preflight.preconditions.iter().filter_map(problem).collect();
+    if let Some((free, needed)) = preflight.free_bytes.zip(preflight.needed_bytes)
+        && free < needed
+        && checks.is_empty()
+    {
+        let fact = format!("{free} bytes are free and {needed} are needed");
+        checks.push(HostCheck::new(unmet, name, fact, "free space or grow the volume"));
+    }
+    if checks.is_empty() {
+        checks.push(HostCheck::passed(name, "the adapter's preflight passes"));
+    }
+    let consider = "allow for this in the runbook, or remove its cause";
+    checks.extend(preflight.warnings.iter().map(|fact| HostCheck::warning(name, fact, consider)));
+    checks
+}
+
+/// Returns whether the command runs a shell or a `#!` file.
+fn is_script(command: &Launch) -> bool {
+    use std::io::Read as _;
+    let Some(program) = command.program().and_then(|program| command.find(program)) else {
+        return false;
+    };
+    let mut start = [0; 2];
+    let read = std::fs::File::open(&program).and_then(|mut file| file.read_exact(&mut start));
+    (read.is_ok() && start == *b"#!")
+        || ["sh", "bash", "dash"].iter().any(|it| program.ends_with(it))
+}

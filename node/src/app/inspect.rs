@@ -1,0 +1,149 @@
+//! The agent's inspection of its own host, for `quorate doctor`.
+
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_proto::inspection::{self, causes};
+use quorate_proto::pb::v1::{HostCheck, Inspection, SubmitInspectionRequest};
+use quorate_proto::tls::TlsMaterial;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::parts::shelf;
+use super::shared::Shared;
+use super::{Agent, Running};
+use crate::action::Permits;
+use crate::adapters::rehearsal::Rehearsal;
+use crate::adapters::{Adapters, Site};
+use crate::config::Config;
+use crate::log::link::Link;
+
+/// The shortest pause between two inspections. A slow one pauses as long as it ran.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The time in which the other coordinators repeat a request, so that one inspection serves all.
+const GATHER: Duration = Duration::from_millis(200);
+
+impl Agent {
+    /// Inspects an agent's host as the calling user: files, disk, certificates, playbooks, the gate
+    /// and the adapters' preflights. It changes nothing, so the agent may be running.
+    pub async fn inspect(config: &Config, charter: &Charter) -> Inspection {
+        match config.adapters(&Permits::default()) {
+            Ok(adapters) => Box::pin(inspect(config, charter, &adapters, None)).await,
+            Err(why) => Inspection::of_this_host(vec![unusable(&causes(&why))]),
+        }
+    }
+}
+
+impl Running {
+    /// Inspects this host whenever a coordinator asks for it.
+    pub(super) fn answer_inspections(&mut self, config: &Config, shared: &Shared, link: Link) {
+        let (config, tls, stop) = (config.clone(), self.reloader.tls.clone(), self.stop.clone());
+        let (adapters, view, clock) =
+            (shared.adapters.clone(), shared.view.clone(), shared.clock.clone());
+        let answer = async move {
+            let mut requests = link.inspection_requests.subscribe();
+            while requests.wait_for(|waiting| !waiting.is_empty()).await.is_ok() {
+                let began = Instant::now();
+                let charter = view.borrow().history().map(|history| history.charter().clone());
+                let inspection = match charter {
+                    Some(charter) => inspect(&config, &charter, &adapters, Some(&tls)).await,
+                    None => Inspection::of_this_host(vec![HostCheck::failed(
+                        "log",
+                        "the agent has not verified the log yet, so it neither votes nor acts",
+                        "read the agent's log, and check its clock and its pinned charter",
+                    )]),
+                };
+                let (inspection, took) = (Some(inspection.bounded()), began.elapsed());
+                tokio::time::sleep(GATHER).await;
+                let mut calls = JoinSet::new();
+                for to in link.inspection_requests.send_replace(Default::default()) {
+                    let (link, inspection, clock) =
+                        (link.clone(), inspection.clone(), clock.clone());
+                    calls.spawn(async move {
+                        let time = Some(clock.now().into());
+                        link.submit_inspection(to, SubmitInspectionRequest { inspection, time })
+                            .await;
+                    });
+                }
+                calls.join_all().await;
+                tokio::time::sleep(took.max(PAUSE_MIN)).await;
+            }
+        };
+        self.spawn("inspection", async move {
+            stop.run_until_cancelled(Box::pin(answer)).await;
+            Ok(())
+        });
+    }
+}
+
+async fn inspect(
+    config: &Config,
+    charter: &Charter,
+    adapters: &Adapters,
+    tls: Option<&TlsMaterial>,
+) -> Inspection {
+    let owned = (config.clone(), charter.clone(), adapters.clone(), tls.cloned());
+    let read = quorate_proto::blocking::run(move || {
+        let (config, charter, adapters, tls) = owned;
+        Inspection::of_this_host(files(&config, &charter, &adapters, tls.as_ref()))
+    });
+    let mut inspection = read.await.unwrap_or_else(|why| {
+        let check = HostCheck::unknown("files", why.to_string(), "read the agent's log");
+        Inspection::of_this_host(vec![check])
+    });
+    let Config { cluster, member, probe, file, gate, .. } = config;
+    let Some(system) = charter.cluster(cluster).map(|line| &line.adapter) else {
+        inspection.checks.push(unusable(&format!("the charter has no cluster {cluster}")));
+        return inspection;
+    };
+    let (process, verify, permits) =
+        (config.member_process.as_ref(), config.verify, &Permits::default());
+    let site = Site { cluster, member, file, probe, process, verify, gate, permits };
+    let systemd = config.adapter.get("systemd");
+    Rehearsal { site, systemd, adapters, charter, system }.run(&mut inspection).await;
+    inspection
+}
+
+/// Makes the checks that read files. This call blocks.
+fn files(
+    config: &Config,
+    charter: &Charter,
+    adapters: &Adapters,
+    tls: Option<&TlsMaterial>,
+) -> Vec<HostCheck> {
+    // The file may have been edited since the agent started.
+    let startable = Config::load(&config.file).map_err(|why| causes(&why)).and_then(|saved| {
+        Agent::check(&saved).map_err(|why| causes(&why))?;
+        Agent::check_host(&saved).map_err(|why| causes(&why))
+    });
+    let mut checks = vec![
+        match startable {
+            Ok(()) => HostCheck::passed("files", "keys, permissions and the journal are in order"),
+            Err(why) => unusable(&why),
+        },
+        inspection::disk(&config.data_dir),
+    ];
+    let files = &config.tls;
+    checks.extend(inspection::certificates(tls, [&files.certificate, &files.key, &files.ca]));
+    let system = charter.cluster(&config.cluster).map(|line| &line.adapter);
+    // An invalid playbook has already failed the check `files`.
+    if let Ok(registry) = shelf(config.playbooks.as_deref(), system, adapters) {
+        checks.push(match registry.missing(charter) {
+            None => HostCheck::passed("playbooks", "no pinned playbook is missing"),
+            Some(id) => HostCheck::warning(
+                "playbooks",
+                format!("the agent lacks the pinned playbook {id}, and abstains from its steps"),
+                "copy the pinned files into its `playbooks` directory, and send it SIGHUP",
+            ),
+        });
+    }
+    checks
+}
+
+fn unusable(why: &str) -> HostCheck {
+    HostCheck::failed(
+        "files",
+        format!("the agent's next start would fail: {why}"),
+        "correct it on that host, and confirm with `quorate agent run --check`",
+    )
+}

@@ -1,0 +1,183 @@
+//! The checks that every daemon makes of its own host for `quorate doctor`.
+
+use std::path::Path;
+use std::time::{Duration, SystemTime};
+
+use quorate_attest::id::Digest;
+use quorate_attest::preflight::printable;
+use quorate_attest::shell;
+
+use crate::file;
+use crate::pb::v1::{HostCheck, HostCheckResult, Inspection};
+use crate::tls::{self, CertificateInfo, TlsMaterial};
+
+/// The most checks of one inspection. Those that passed are dropped first.
+pub const CHECKS_MAX: usize = 32;
+/// The longest fact or fix, in bytes.
+const TEXT_BYTES_MAX: usize = 600;
+/// The longest name, in bytes.
+const NAME_BYTES_MAX: usize = 64;
+const DAY_SECONDS: u64 = 86_400;
+/// A certificate that expires sooner is a warning.
+const EXPIRY_WARNING: Duration = Duration::from_secs(30 * DAY_SECONDS);
+/// Less free space is a warning.
+const FREE_WARNING_MIB: u64 = 512;
+/// Less free space is a failure: a journal or a store may be unable to grow.
+const FREE_MIN_MIB: u64 = 32;
+
+impl HostCheck {
+    /// Returns a check that passed.
+    pub fn passed(name: &str, fact: impl Into<String>) -> Self {
+        Self::new(HostCheckResult::Passed, name, fact, "")
+    }
+
+    /// Returns a check that needs attention.
+    pub fn warning(name: &str, fact: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self::new(HostCheckResult::Warning, name, fact, fix)
+    }
+
+    /// Returns a check that failed.
+    pub fn failed(name: &str, fact: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self::new(HostCheckResult::Failed, name, fact, fix)
+    }
+
+    /// Returns a check that could not be made.
+    pub fn unknown(name: &str, fact: impl Into<String>, fix: impl Into<String>) -> Self {
+        Self::new(HostCheckResult::Unspecified, name, fact, fix)
+    }
+
+    /// Returns a check with any result.
+    pub fn new(
+        result: HostCheckResult,
+        name: &str,
+        fact: impl Into<String>,
+        fix: impl Into<String>,
+    ) -> Self {
+        Self { name: name.to_owned(), result: result.into(), fact: fact.into(), fix: fix.into() }
+    }
+}
+
+impl Inspection {
+    /// Returns an inspection of this machine with `checks`.
+    pub fn of_this_host(checks: Vec<HostCheck>) -> Self {
+        let boot = file::read("/proc/sys/kernel/random/boot_id", file::LINE_BYTES_MAX).ok();
+        let machine = boot.map(|id| Digest::of(&id).to_string()).unwrap_or_default();
+        Self { checks, machine, ..Self::default() }
+    }
+
+    /// Escapes the texts and cuts them, visibly, to the limits of the message.
+    #[must_use]
+    pub fn bounded(mut self) -> Self {
+        if self.checks.len() > CHECKS_MAX {
+            self.checks.sort_by_key(|check| check.result() == HostCheckResult::Passed);
+            let fact = format!("{} further checks did not fit", self.checks.len() + 1 - CHECKS_MAX);
+            self.checks.truncate(CHECKS_MAX - 1);
+            self.checks.push(HostCheck::unknown("inspection", fact, "fix the others first"));
+        }
+        let cut = |text: &mut String, max| {
+            if !text.is_empty() {
+                *text = printable(text, max);
+            }
+        };
+        for check in &mut self.checks {
+            cut(&mut check.name, NAME_BYTES_MAX);
+            cut(&mut check.fact, TEXT_BYTES_MAX);
+            cut(&mut check.fix, TEXT_BYTES_MAX);
+        }
+        cut(&mut self.machine, 2 * NAME_BYTES_MAX);
+        self
+    }
+}
+
+/// Formats an error with those of its causes that its message does not contain.
+pub fn causes(error: &dyn std::error::Error) -> String {
+    let causes = std::iter::successors(error.source(), |cause| cause.source());
+    causes.map(ToString::to_string).fold(error.to_string(), |text, cause| {
+        if text.contains(&cause) { text } else { format!("{text}: {cause}") }
+    })
+}
+
+/// Checks the free space on the volume of `directory`.
+pub fn disk(directory: &Path) -> HostCheck {
+    let shown = directory.display();
+    let free = match rustix::fs::statvfs(directory) {
+        Ok(volume) => volume.f_bavail.saturating_mul(volume.f_frsize) >> 20,
+        Err(why) => {
+            let fact = format!("cannot measure the free space of {shown}: {why}");
+            return HostCheck::unknown("disk", fact, "check that its volume is mounted");
+        }
+    };
+    let (fact, fix) = (format!("{free} MiB are free in {shown}"), "free space or grow the volume");
+    match free {
+        ..FREE_MIN_MIB => HostCheck::failed("disk", fact, fix),
+        FREE_MIN_MIB..FREE_WARNING_MIB => HostCheck::warning("disk", fact, fix),
+        _ => HostCheck::passed("disk", fact),
+    }
+}
+
+/// Checks the validity of a TLS certificate and of its authority.
+///
+/// `files` are the certificate, its key and the authorities. A running daemon passes `in_use`,
+/// because it presents the certificate that it has loaded, not the file.
+pub fn certificates(in_use: Option<&TlsMaterial>, files: [&Path; 3]) -> Vec<HostCheck> {
+    let [certificate, key, authorities] = files;
+    let folder = file::parent(certificate).to_string_lossy();
+    let renew = format!(
+        "run `{} --authority CA_DIR`; a running daemon then needs SIGHUP",
+        shell::command(["quorate", "tls", "renew", &folder])
+    );
+    let loaded =
+        in_use.cloned().map_or_else(|| TlsMaterial::load(certificate, key, authorities), Ok);
+    let chain: Vec<CertificateInfo> = match loaded {
+        Ok(material) => {
+            material.chain_in_use().iter().filter_map(|it| CertificateInfo::of(it).ok()).collect()
+        }
+        Err(why) => {
+            let fix = "correct the file or its permissions";
+            return vec![HostCheck::failed("certificate", causes(&why), fix)];
+        }
+    };
+    let mut checks =
+        vec![validity("certificate", chain.iter().min_by_key(|it| it.not_after), &renew)];
+    let trusted = tls::certificates(authorities).unwrap_or_default();
+    let issuer = trusted
+        .iter()
+        .filter_map(|it| CertificateInfo::of(it).ok())
+        .filter(|it| chain.iter().any(|own| own.issuer == it.subject))
+        .max_by_key(|it| it.not_after);
+    let rotate =
+        "replace the authority with `quorate tls create-authority` and `quorate tls trust`";
+    checks.push(validity("authority", issuer.as_ref(), rotate));
+    checks
+}
+
+fn validity(name: &str, certificate: Option<&CertificateInfo>, fix: &str) -> HostCheck {
+    let Some(certificate) = certificate else {
+        let fact = format!("the TLS {name} is not among the readable certificates");
+        return HostCheck::unknown(name, fact, "compare the files with `quorate tls show`");
+    };
+    let now = SystemTime::now();
+    let days = |span: Duration| match span.as_secs() / DAY_SECONDS {
+        0 => "less than a day".to_owned(),
+        1 => "1 day".to_owned(),
+        days => format!("{days} days"),
+    };
+    if certificate.not_before > now {
+        let fact = format!("the TLS {name} is not valid yet");
+        return HostCheck::failed(name, fact, "correct the clock of this host or of its issuer");
+    }
+    match certificate.not_after.duration_since(now) {
+        Err(past) => {
+            let fact = format!("the TLS {name} expired {} ago", days(past.duration()));
+            HostCheck::failed(name, fact, fix)
+        }
+        Ok(left) => {
+            let fact = format!("the TLS {name} expires in {}", days(left));
+            if left < EXPIRY_WARNING {
+                HostCheck::warning(name, fact, fix)
+            } else {
+                HostCheck::passed(name, fact)
+            }
+        }
+    }
+}
