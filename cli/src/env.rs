@@ -40,7 +40,8 @@ impl Env {
         Ok(guard)
     }
 
-    fn options(&self) -> Options {
+    /// Returns the connection options.
+    pub(crate) fn options(&self) -> Options {
         let given = self.global.connection.clone();
         let mut options = Options::new(given.timeout);
         options.endpoints = given.endpoints;

@@ -5,7 +5,7 @@
 //!
 //! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`], [`tls`],
 //! [`session`], [`signing`], [`amendment`], [`audit`], [`evidence`], [`checklist`], [`deployment`], [`proposal`],
-//! [`recovery`], [`recover`], [`upgrade`], [`backup`]. Start with [`Session::open`].
+//! [`recovery`], [`doctor`], [`recover`], [`upgrade`], [`backup`]. Start with [`Session::open`].
 
 pub mod amendment;
 pub mod audit;
@@ -13,6 +13,7 @@ pub mod backup;
 pub mod checklist;
 pub mod clock;
 pub mod deployment;
+pub mod doctor;
 pub mod evidence;
 pub mod failure;
 pub mod files;

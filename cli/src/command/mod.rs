@@ -9,6 +9,7 @@ mod charter;
 mod completions;
 mod coordinator;
 mod decision;
+mod doctor;
 mod evidence;
 mod gate;
 mod help;
@@ -110,6 +111,8 @@ pub(crate) enum Command {
     Playbook(playbook::Verb),
     /// Show the health of the coordinators and clusters, and the next recovery step
     Status(status::StatusArgs),
+    /// Check whether this deployment could recover right now, and name each fix
+    Doctor(doctor::DoctorArgs),
     /// Override one named rule for one proposal
     #[command(subcommand, name = "override")]
     Overrides(overrides::Verb),
@@ -153,6 +156,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Quorum(verb) => block_on(quorum::run(verb, &env)),
         Command::Recover(verb) => recover::run(verb, &env),
         Command::Budget(verb) => block_on(budget::run(verb, &env)),
+        Command::Doctor(args) => block_on(doctor::run(args, &env)),
         Command::Status(args) => block_on(status::run(args, &env)),
         Command::Overrides(verb) => block_on(overrides::run(verb, &env)),
     }

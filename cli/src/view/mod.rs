@@ -6,6 +6,7 @@ mod automation;
 mod bundle;
 mod charter;
 mod decision;
+pub(crate) mod doctor;
 mod incident;
 mod leaf;
 mod preflight;

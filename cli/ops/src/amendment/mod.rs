@@ -14,6 +14,7 @@ use quorate_attest::text::Statement;
 
 pub use review::{Change, Review};
 pub use risk::{Risk, RiskKind, risks};
+pub(crate) use risk::{operators_to_declare, pinned_playbooks};
 pub use settings::{Setting, set, settings};
 
 use crate::failure::{Failure, chain};

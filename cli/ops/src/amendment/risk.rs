@@ -55,10 +55,9 @@ pub fn risks(charter: &Charter, playbooks: &[Playbook]) -> BTreeSet<Risk> {
         risks.extend(declaration(charter, &line.name));
         risks.extend(restrictions(charter, &line.name));
     }
-    let shipped = if charter.playbook.is_empty() { Vec::new() } else { playbook::shipped() };
+    let playbooks = pinned_playbooks(charter, playbooks);
     for pinned in &charter.playbook {
-        let Some(playbook) = playbooks.iter().chain(&shipped).find(|it| it.pinned_by() == *pinned)
-        else {
+        let Some(playbook) = playbooks.iter().find(|it| it.pinned_by() == *pinned) else {
             let message =
                 format!("the time limits of playbook {} were not checked", pinned.playbook);
             risks.insert(risk(RiskKind::Unchecked, message, "pass its file with --playbook"));
@@ -69,6 +68,13 @@ pub fn risks(charter: &Charter, playbooks: &[Playbook]) -> BTreeSet<Risk> {
         }
     }
     risks
+}
+
+/// Returns those of the shipped playbooks and of `others` that `charter` pins.
+pub(crate) fn pinned_playbooks(charter: &Charter, others: &[Playbook]) -> Vec<Playbook> {
+    let shipped = if charter.playbook.is_empty() { Vec::new() } else { playbook::shipped() };
+    let all = others.iter().cloned().chain(shipped);
+    all.filter(|playbook| playbook.check_pinned(charter).is_ok()).collect()
 }
 
 fn fragile(charter: &Charter) -> impl Iterator<Item = Risk> {

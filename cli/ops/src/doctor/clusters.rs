@@ -1,0 +1,195 @@
+//! The checks of each guarded cluster: members, agents and their hosts, pauses, slot and budgets.
+
+use std::collections::BTreeSet;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::shell;
+use quorate_proto::pb::v1::{
+    AgentState, Budget, ClusterStatus, GetStatusResponse, MemberState, MemberStatus,
+};
+
+use super::report::{Findings, Outcome};
+use super::survey::{INSPECTION_MAX, Survey, members};
+use crate::names::last;
+use crate::recovery::advise;
+
+/// `inspected` holds the key names of the agents that were inspected from this host.
+pub(super) async fn check(
+    survey: &Survey,
+    charter: &Charter,
+    inspected: &BTreeSet<String>,
+    findings: &mut Findings,
+) {
+    let Some(status) = survey.status() else {
+        for line in &charter.cluster {
+            let message = "members, agents, pauses and budgets are unchecked";
+            findings.add(
+                Outcome::Unknown,
+                "members",
+                line.name.as_str(),
+                message,
+                "reach a coordinator",
+            );
+        }
+        return;
+    };
+    for cluster in &status.clusters {
+        health(survey, status, charter, cluster, findings).await;
+        obstacles(cluster, findings);
+        // A member that is out of its cluster cannot take part in a recovery.
+        for member in cluster.members.iter().filter(|it| is_in_service(it) && !it.agent.is_empty())
+        {
+            agent(survey, member, inspected.contains(&member.agent), findings);
+        }
+    }
+    budgets(survey, findings);
+}
+
+fn is_in_service(member: &MemberStatus) -> bool {
+    member.tombstoned_by.is_empty() && !member.removed
+}
+
+/// Returns the size of a cluster, its quorum, and the number of members that are up, if the state
+/// of enough of them is known.
+pub(super) fn count(charter: &Charter, cluster: &ClusterStatus) -> (usize, usize, Option<usize>) {
+    let serving = || cluster.members.iter().filter(|member| is_in_service(member));
+    let size = serving().count();
+    let kind = cluster.name.parse().ok().map(|name| charter.quorum_kind(&name));
+    let needed = kind.map_or(size, |kind| kind.of(size));
+    let up = serving().filter(|member| member.health() == MemberState::Up).count();
+    let unknown = serving().filter(|member| member.health() == MemberState::Unspecified).count();
+    (size, needed, (unknown == 0 || up >= needed).then_some(up))
+}
+
+async fn health(
+    survey: &Survey,
+    status: &GetStatusResponse,
+    charter: &Charter,
+    cluster: &ClusterStatus,
+    findings: &mut Findings,
+) {
+    let (size, needed, up) = count(charter, cluster);
+    let missing = cluster.members.iter().filter(|it| !it.removed && it.health() != MemberState::Up);
+    let missing: Vec<&str> = missing.map(|member| member.member.as_str()).collect();
+    let (result, consequence) = match up {
+        _ if missing.is_empty() => {
+            return findings.pass("members", &cluster.name, format!("all {size} members are up"));
+        }
+        None => (Outcome::Unknown, "it is unknown whether the cluster has a quorum"),
+        Some(up) if up < needed => (Outcome::Failed, "the cluster has lost its quorum"),
+        Some(_) => (Outcome::Warning, "the cluster still has its quorum"),
+    };
+    let advice = match &survey.session {
+        Some(session) => Box::pin(advise(session, status, cluster, None)).await.ok().flatten(),
+        None => None,
+    };
+    let fix = match advice.as_ref().and_then(|advice| advice.next.first()) {
+        Some(step) => format!("{} `{}`; `quorate status` has all steps", step.why, step.command),
+        None => "start these members and their agents; `quorate status` has the details".to_owned(),
+    };
+    let message = format!("not seen up: {}; {consequence}", missing.join(", "));
+    findings.add(result, "members", &cluster.name, message, fix);
+}
+
+fn obstacles(cluster: &ClusterStatus, findings: &mut Findings) {
+    let name = &cluster.name;
+    if cluster.paused {
+        let resume = shell::quorate("automation resume").option("--reason", "TEXT");
+        let fix = format!("run `{resume}` as the operator who paused; `quorate status` names them");
+        findings.add(Outcome::Failed, "pause", name, "operators have paused all new actions", fix);
+    } else {
+        findings.pass("pause", name, "it is not paused");
+    }
+    if cluster.action.is_some() {
+        let message = "an action holds the slot, so no other can start";
+        let fix = "wait for it; `quorate action current` shows its progress";
+        findings.add(Outcome::Warning, "slot", name, message, fix);
+    } else {
+        findings.pass("slot", name, "the slot is free");
+    }
+}
+
+fn agent(survey: &Survey, member: &MemberStatus, is_inspected: bool, findings: &mut Findings) {
+    let subject = format!("agent/{}", last(&member.agent));
+    let state_at =
+        |status| members(status).find(|it| it.agent == member.agent).map(|it| it.agent_state());
+    let at = |state| -> Vec<String> {
+        let seeing = survey.answered().filter(|(_, it)| state_at(&it.status) == Some(state));
+        seeing.map(|(id, _)| id.to_string()).collect()
+    };
+    let (live, silent) = (at(AgentState::Live), at(AgentState::Silent));
+    match (live.is_empty(), silent.is_empty()) {
+        (false, true) => findings.pass("agent", &subject, "it checks in"),
+        (false, false) => {
+            let message = format!("it does not reach coordinator {}", silent.join(", "));
+            let fix = "check its endpoints and the network between the hosts";
+            findings.add(Outcome::Warning, "agent", &subject, message, fix);
+        }
+        (true, false) => {
+            let message = format!(
+                "it is silent, so {} cannot be restarted or be the survivor",
+                member.member
+            );
+            let fix =
+                "start it with `quorate agent run`; if it runs, run `quorate doctor` on its host";
+            findings.add(Outcome::Failed, "agent", &subject, message, fix);
+        }
+        (true, true) => {
+            let message = "it has not checked in: it is not running, has just started, or is older";
+            findings.add(Outcome::Unknown, "agent", &subject, message, "start or upgrade it");
+        }
+    }
+    match survey.inspection(&member.agent) {
+        Some(inspection) => findings.host(&subject, &inspection.checks),
+        None if is_inspected => {}
+        None => {
+            let why = match live.is_empty() {
+                true => "it is not connected".to_owned(),
+                false => format!("no report came within {} s", INSPECTION_MAX.as_secs()),
+            };
+            let message = format!(
+                "its clock, certificate, disk, files, gate and preflights are unchecked: {why}"
+            );
+            let fix = "run `quorate doctor` on its host";
+            findings.add(Outcome::Unknown, "inspection", &subject, message, fix);
+        }
+    }
+}
+
+fn budgets(survey: &Survey, findings: &mut Findings) {
+    let Some(budgets) = &survey.budgets else {
+        let message = "the coordinators did not list the budgets";
+        return findings.add(Outcome::Unknown, "budget", "deployment", message, "run this again");
+    };
+    let blocking: Vec<_> = budgets.iter().filter_map(|it| Some((it, blocks(it)?))).collect();
+    if blocking.is_empty() {
+        findings.pass("budget", "deployment", "every budget has a unit left and no cooldown");
+    }
+    for (budget, (message, fix)) in blocking {
+        // The other budgets come back within minutes.
+        let is_irreversible = budget.key.ends_with("/irreversible");
+        let result = if is_irreversible { Outcome::Failed } else { Outcome::Warning };
+        findings.add(result, "budget", &budget.key, message, fix);
+    }
+}
+
+/// Returns why a budget would refuse a decision now, and the remedy.
+fn blocks(budget: &Budget) -> Option<(String, String)> {
+    const LIFT: &str =
+        "wait, or lift it for one proposal with `quorate override sign --rule budget`";
+    if budget.breaker_open {
+        let (cluster, target) = budget.key.split_once("/target/").unwrap_or(("NAME", "TARGET"));
+        let reset = shell::quorate("budget reset").argument(target).option("--cluster", cluster);
+        let message =
+            format!("{} attempts have failed, so no further one is made", budget.attempts);
+        return Some((
+            message,
+            format!("find the cause, then run `{}`", reset.option("--reason", "TEXT")),
+        ));
+    }
+    match (budget.next_allowed, budget.cooldown_until) {
+        (Some(next), _) => Some((format!("it is used up until {next}"), LIFT.to_owned())),
+        (None, Some(end)) => Some((format!("its cooldown lasts until {end}"), LIFT.to_owned())),
+        (None, None) => None,
+    }
+}

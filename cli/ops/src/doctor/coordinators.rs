@@ -1,0 +1,198 @@
+//! The checks of the coordinators: reachability, quorum, certification, alarms and their hosts.
+
+use std::collections::BTreeMap;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::log_time::Span;
+use quorate_proto::pb::v1::HostStatus;
+
+use super::report::{Findings, Outcome};
+use super::survey::{Answers, Survey, millis};
+use crate::clock::now_ms;
+
+const ALL: &str = "coordinators";
+/// A store that has used more of its quota is a warning.
+const STORE_PERCENT_MAX: u64 = 80;
+/// A coordinator that was last known to be current longer ago is out of touch with the leader.
+const AGE_MAX_SECONDS: i64 = 10;
+
+pub(super) fn check(survey: &Survey, charter: &Charter, findings: &mut Findings) {
+    if survey.session.is_none() {
+        return;
+    }
+    // The configuration may still name a coordinator that an amendment has removed.
+    for id in charter.node_ids() {
+        coordinator(survey, id, findings);
+        let answers = survey.answered().find(|(of, _)| *of == id);
+        if charter.shares_hosts() && answers.is_some_and(|(_, answers)| answers.host.is_none()) {
+            let (subject, message) =
+                (format!("coordinator/{id}"), "it did not say whether it waits");
+            findings.add(
+                Outcome::Unknown,
+                "hosts",
+                &subject,
+                message,
+                "run `quorate hosts status`",
+            );
+        }
+    }
+    quorum(survey, findings);
+    certification(survey, charter, findings);
+    alarms(survey, findings);
+}
+
+/// Checks the configured coordinators when no charter is known.
+pub(super) fn reachability(survey: &Survey, findings: &mut Findings) {
+    for id in survey.coordinators.keys() {
+        coordinator(survey, *id, findings);
+    }
+    if survey.session.is_some() {
+        quorum(survey, findings);
+    }
+}
+
+fn coordinator(survey: &Survey, id: u64, findings: &mut Findings) {
+    let subject = format!("coordinator/{id}");
+    match survey.coordinators.get(&id) {
+        Some(Ok(answers)) => reached(survey, &subject, answers, findings),
+        Some(Err(why)) => {
+            let message = format!("it does not answer, so it has not reported on its host: {why}");
+            let fix = format!(
+                "start it, or run `quorate doctor` on its host; replace a lost one with `quorate \
+                 join request` and `quorate join approve FILE --replace coordinator/{id}`"
+            );
+            findings.add(Outcome::Warning, "coordinator", &subject, message, fix);
+        }
+        None => {
+            let message = "the charter lists it, but its address is unknown here";
+            let fix = format!("add {id}=HOST:PORT to the endpoints");
+            findings.add(Outcome::Unknown, "coordinator", &subject, message, fix);
+        }
+    }
+}
+
+fn reached(survey: &Survey, subject: &str, answers: &Answers, findings: &mut Findings) {
+    let status = &answers.status;
+    let age = status.read.as_ref().and_then(|read| read.age).map_or(0, |age| age.seconds);
+    if survey.has_quorum && (age > AGE_MAX_SECONDS || status.origin.is_empty()) {
+        let message = "it answers clients, but does not keep up with the leader";
+        let fix = "check that the coordinators reach each other's peer ports, and read its log";
+        findings.add(Outcome::Warning, "coordinator", subject, message, fix);
+    } else {
+        findings.pass("coordinator", subject, format!("it answers; version {}", status.version));
+    }
+    match &answers.inspection {
+        Ok(inspection) => findings.host(subject, &inspection.checks),
+        Err(why) => {
+            let message = format!("its clock, certificate, disk and files are unchecked: {why}");
+            let fix = "upgrade it, or run `quorate doctor` on its host";
+            findings.add(Outcome::Unknown, "inspection", subject, message, fix);
+        }
+    }
+    let (used, quota) = (status.store_bytes, status.store_quota_bytes);
+    if quota > 0 && used.saturating_mul(100) / quota >= STORE_PERCENT_MAX {
+        let message = format!("the store uses {used} of its quota of {quota} bytes");
+        findings.add(Outcome::Warning, "disk", subject, message, alarm("store-quota").1);
+    }
+    let Some(host) = &answers.host else { return };
+    match host.status() {
+        HostStatus::NotShared => {}
+        HostStatus::Confirmed => findings.pass("hosts", subject, "every host has confirmed it"),
+        HostStatus::Unspecified
+        | HostStatus::Waiting
+        | HostStatus::Suspended
+        | HostStatus::Retired
+        | HostStatus::Unreadable => {
+            let message = format!("it cosigns nothing: {}", host.message);
+            let fix = "run `quorate hosts status` for the next step";
+            findings.add(Outcome::Failed, "hosts", subject, message, fix);
+        }
+    }
+}
+
+fn quorum(survey: &Survey, findings: &mut Findings) {
+    let (answered, asked) = (survey.answered().count(), survey.coordinators.len());
+    if survey.has_quorum {
+        return findings.pass("quorum", ALL, "the leader answers with a majority");
+    }
+    let message =
+        format!("{answered} of {asked} answer, and none has a quorum; nothing can be decided");
+    let fix = "start the missing coordinators and check the network; if a majority is lost for good, \
+               run `quorate recover collect` on a surviving host";
+    findings.add(Outcome::Failed, "quorum", ALL, message, fix);
+}
+
+/// Checks that the newest certified head is young enough for a gate or an executor.
+fn certification(survey: &Survey, charter: &Charter, findings: &mut Findings) {
+    let age = |(_, answers): (u64, &Answers)| {
+        let now = i64::try_from(now_ms()).ok()? + answers.clock.map_or(0, |clock| clock.ms);
+        let signed = millis(answers.status.head.as_ref()?.time?)?;
+        Some(Span::from_secs(u64::try_from(now - signed).unwrap_or(0) / 1_000))
+    };
+    let fix = format!(
+        "{} coordinators must cosign; fix their other findings, and read their logs",
+        charter.threshold
+    );
+    let (result, message) = match survey.answered().filter_map(age).min() {
+        _ if survey.status().is_none() => (Outcome::Unknown, "no coordinator answers".to_owned()),
+        None => (Outcome::Failed, "no head is certified, so no action or member starts".to_owned()),
+        Some(age) if age > charter.max_age => (
+            Outcome::Failed,
+            format!("the newest certified head is {} old, so no action starts", age.words()),
+        ),
+        Some(_) if cosigners(survey, charter) < charter.threshold as usize => {
+            (Outcome::Failed, "too few coordinators can cosign a new decision".to_owned())
+        }
+        Some(age) => (Outcome::Passed, format!("the newest certified head is {} old", age.words())),
+    };
+    findings.add(result, "certification", ALL, message, fix);
+}
+
+/// Counts the charter's coordinators that answer and have no reason not to cosign.
+pub(super) fn cosigners(survey: &Survey, charter: &Charter) -> usize {
+    let works = |(id, answers): &(u64, &Answers)| {
+        let is_free = |status| matches!(status, HostStatus::NotShared | HostStatus::Confirmed);
+        charter.node_ids().any(|listed| listed == *id)
+            && answers.host.as_ref().is_none_or(|host| is_free(host.status()))
+            && !answers.status.alarms.iter().any(|it| matches!(&*it.name, "divergence" | "fault"))
+    };
+    survey.answered().filter(works).count()
+}
+
+fn alarms(survey: &Survey, findings: &mut Findings) {
+    // An alarm about replicated state comes from every coordinator.
+    let mut raised: BTreeMap<(&str, &str), Vec<u64>> = BTreeMap::new();
+    for (id, answers) in survey.answered() {
+        for alarm in &answers.status.alarms {
+            raised.entry((&alarm.name, &alarm.message)).or_default().push(id);
+        }
+    }
+    if raised.is_empty() && survey.status().is_some() {
+        findings.pass("alarm", ALL, "no coordinator that answers raises an alarm");
+    }
+    for ((name, message), by) in raised {
+        let subject = match by[..] {
+            [id] => format!("coordinator/{id}"),
+            _ => ALL.to_owned(),
+        };
+        let (result, fix) = alarm(name);
+        findings.add(result, "alarm", &subject, format!("{name}: {message}"), fix);
+    }
+}
+
+/// Returns the weight of an alarm, and its remedy.
+fn alarm(name: &str) -> (Outcome, &'static str) {
+    match name {
+        "divergence" | "fault" => {
+            (Outcome::Failed, "read its log; replace it with `quorate join` if its data is damaged")
+        }
+        "store-quota" => (Outcome::Failed, "free space on its volume, or raise store.quota_bytes"),
+        "stuck" => (Outcome::Failed, "run `quorate action current`, then re-issue or abandon it"),
+        "cannot-vote" => (Outcome::Failed, "make the agent's data directory writable, with space"),
+        "clock" => (Outcome::Failed, "synchronise the clocks, and follow the message"),
+        "escalated" | "unverified" | "overdue" => {
+            (Outcome::Warning, "run `quorate incident list`, resolve the incident and close it")
+        }
+        _ => (Outcome::Warning, "follow the message; `quorate status` shows it too"),
+    }
+}

@@ -1,0 +1,183 @@
+//! Asks every coordinator, on its own, for what it knows.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::log_time::LogTime;
+use quorate_attest::signed::Signed;
+use quorate_proto::client::{CallError, Client, Route};
+use quorate_proto::pb::v1::{
+    AgentInspection, AgentState, Budget, Consistency, GetCharterRequest, GetStatusRequest,
+    GetStatusResponse, HostReport, InspectRequest, Inspection, ListBudgetsRequest, MemberStatus,
+    View,
+};
+use quorate_proto::wkt::Timestamp;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::clock::{ms_of, now_ms};
+use crate::session::Session;
+
+/// The interval between two requests for the agents' inspections.
+const POLL: Duration = Duration::from_millis(250);
+/// The longest wait for a live agent's inspection, whose preflights may take 20 s each.
+pub(super) const INSPECTION_MAX: Duration = Duration::from_secs(45);
+
+/// A coordinator's clock minus this host's, in milliseconds.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Offset {
+    pub(super) ms: i64,
+    /// Half of the round trip.
+    pub(super) error_ms: i64,
+}
+
+/// The answers of one coordinator.
+pub(super) struct Answers {
+    pub(super) status: GetStatusResponse,
+    /// Its inspection of its host, or the reason for having none.
+    pub(super) inspection: Result<Inspection, String>,
+    /// The agents' inspections by key name.
+    pub(super) agents: BTreeMap<String, AgentInspection>,
+    pub(super) clock: Option<Offset>,
+    pub(super) host: Option<HostReport>,
+}
+
+/// The answers of all coordinators.
+#[derive(Default)]
+pub(super) struct Survey {
+    /// `None` if no call could be made. Its reads are stale without a quorum.
+    pub(super) session: Option<Session>,
+    pub(super) has_quorum: bool,
+    /// The answers, or the reason for having none, by coordinator id.
+    pub(super) coordinators: BTreeMap<u64, Result<Answers, String>>,
+    /// The newest charter that a coordinator has.
+    pub(super) charter: Option<Charter>,
+    pub(super) budgets: Option<Vec<Budget>>,
+}
+
+impl Survey {
+    pub(super) async fn take(mut session: Session, timeout: Duration) -> Self {
+        let client = session.client.clone().with_deadline(timeout);
+        let consistency = Consistency::Linearizable.into();
+        let current = client.get_status(GetStatusRequest { consistency, with_hashes: false });
+        let mut survey = Self::default();
+        let (current, hosts, ()) =
+            tokio::join!(current, client.inspect_hosts(), survey.ask_new(&client));
+        // The first answers may have named coordinators that the configuration lacks.
+        survey.ask_new(&client).await;
+        for (id, report) in hosts {
+            if let Some(Ok(answers)) = survey.coordinators.get_mut(&id) {
+                answers.host = report.ok();
+            }
+        }
+        survey.has_quorum = current.is_ok();
+        if !survey.has_quorum {
+            session.consistency = Consistency::Stale.into();
+        }
+        if let Some(id) = survey.status().map(|status| status.coordinator_id) {
+            // Stale reads go to the most current coordinator; two passes reach it from any other.
+            let others = survey.coordinators.keys().filter(|other| **other != id);
+            let twice = others.clone().chain(others).filter(|_| !survey.has_quorum);
+            twice.for_each(|other| client.avoid(*other));
+            let consistency = session.consistency;
+            let request = GetCharterRequest { epoch: 0, consistency, view: View::Full.into() };
+            let note = client.get_charter(request).await.ok().and_then(|it| it.charter);
+            let signed = note.and_then(|it| Signed::<Charter>::parse(&it.note).ok());
+            survey.charter = signed.map(|signed| signed.statement);
+            let request = ListBudgetsRequest { cluster: String::new(), consistency };
+            survey.budgets = client.list_budgets(request).await.ok().map(|it| it.budgets);
+        }
+        Self { session: Some(session), ..survey }
+    }
+
+    /// Asks the coordinators that have not been asked yet, all at once.
+    async fn ask_new(&mut self, client: &Client) {
+        let mut calls = JoinSet::new();
+        for id in
+            client.endpoints().map(|it| it.id).filter(|id| !self.coordinators.contains_key(id))
+        {
+            let client = client.clone();
+            calls.spawn(async move { (id, Box::pin(ask(&client, id)).await) });
+        }
+        self.coordinators.extend(calls.join_all().await);
+    }
+
+    /// Returns the coordinators that answered.
+    pub(super) fn answered(&self) -> impl Iterator<Item = (u64, &Answers)> {
+        self.coordinators.iter().filter_map(|(id, answers)| Some((*id, answers.as_ref().ok()?)))
+    }
+
+    /// Returns the status of the most current coordinator.
+    pub(super) fn status(&self) -> Option<&GetStatusResponse> {
+        let all = self.answered().map(|(_, answers)| &answers.status);
+        all.max_by_key(|it| (it.epoch, it.log_size, it.leader_id == it.coordinator_id))
+    }
+
+    /// Returns an agent's inspection, from any coordinator.
+    pub(super) fn inspection(&self, agent: &str) -> Option<&Inspection> {
+        self.answered().find_map(|(_, answers)| answers.agents.get(agent)?.inspection.as_ref())
+    }
+}
+
+/// Returns the members of all clusters.
+pub(super) fn members(status: &GetStatusResponse) -> impl Iterator<Item = &MemberStatus> {
+    status.clusters.iter().flat_map(|cluster| &cluster.members)
+}
+
+/// Converts a time to milliseconds since 1970.
+pub(super) fn millis(time: Timestamp) -> Option<i64> {
+    i64::try_from(LogTime::try_from(time).ok()?.get()).ok()
+}
+
+async fn ask(client: &Client, id: u64) -> Result<Answers, String> {
+    let began = Instant::now();
+    let status = client.status_of(id, false).await.map_err(|error| cause(&error))?;
+    let live = members(&status).filter(|member| member.agent_state() == AgentState::Live);
+    let live: Vec<String> = live.map(|member| member.agent.clone()).collect();
+    let inspection = Err("it sent none".to_owned());
+    let mut answers =
+        Answers { status, inspection, agents: BTreeMap::new(), clock: None, host: None };
+    for round in 0.. {
+        let request = InspectRequest {
+            max_age: Some(began.elapsed().into()),
+            known_agents: answers.agents.keys().cloned().collect(),
+            agents_only: round > 0,
+        };
+        let (sent, sent_ms) = (Instant::now(), now_ms());
+        let response = match client.inspect(Route::Only(id), request).await {
+            Ok(response) => response,
+            Err(error) => {
+                answers.inspection = answers.inspection.map_err(|_| cause(&error));
+                break;
+            }
+        };
+        let error_ms = i64::try_from(ms_of(sent.elapsed()) / 2 + 1).unwrap_or(i64::MAX);
+        let middle = i64::try_from(sent_ms).unwrap_or(i64::MAX).saturating_add(error_ms);
+        let offset =
+            response.time.and_then(millis).map(|time| Offset { ms: time - middle, error_ms });
+        answers.clock = answers.clock.into_iter().chain(offset).min_by_key(|it| it.error_ms);
+        if let Some(own) = response.coordinator {
+            answers.inspection = Ok(own);
+        }
+        answers.agents.extend(response.agents.into_iter().map(|it| (it.agent.clone(), it)));
+        // The first round includes the coordinator's own inspection, so it measures the clock badly.
+        let is_complete = round > 0 && live.iter().all(|agent| answers.agents.contains_key(agent));
+        if is_complete || began.elapsed() >= INSPECTION_MAX {
+            break;
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(answers)
+}
+
+fn cause(error: &CallError) -> String {
+    if let CallError::Unreachable { attempts } | CallError::OutcomeUnknown { attempts, .. } = error
+    {
+        return attempts.to_string();
+    }
+    if matches!(error, CallError::NotServed { .. }) {
+        return "it runs an older release, or the address is not its client port".to_owned();
+    }
+    error.to_string()
+}

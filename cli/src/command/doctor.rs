@@ -1,0 +1,67 @@
+//! `quorate doctor`: the readiness check.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use quorate_ops::doctor::{self, Request, Verdict};
+use quorate_ops::files::{AGENT_CONFIG, COORDINATOR_CONFIG};
+
+use crate::env::Env;
+use crate::exit::{Done, Exit};
+use crate::view::doctor::DoctorPage;
+
+/// Arguments of `doctor`.
+#[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  quorate doctor
+  quorate doctor --strict --ignore gate:agent/n3 -o json
+
+It changes nothing and needs no quorum. Exit codes: 0 ready, perhaps with warnings; 1 a check could
+not be made; 3 a check failed; 4 the coordinators have no quorum.")]
+pub(crate) struct DoctorArgs {
+    /// Also check this host's coordinator [default: the installed one, without a client context]
+    #[arg(long, value_name = "FILE")]
+    coordinator_config: Option<PathBuf>,
+    /// Also check this host's agent [default: the installed one, without a client context]
+    #[arg(long, value_name = "FILE")]
+    agent_config: Option<PathBuf>,
+    /// A pinned playbook of your own, to check the charter against its time limits
+    #[arg(long = "playbook", value_name = "FILE")]
+    playbooks: Vec<PathBuf>,
+    /// Show this finding, but leave it out of the verdict and the exit code
+    #[arg(long, value_name = "CHECK[:SUBJECT]")]
+    ignore: Vec<String>,
+    /// Exit with 3 on a warning too
+    #[arg(long)]
+    strict: bool,
+    /// Also list the checks that passed; JSON always has them
+    #[arg(long)]
+    all: bool,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: DoctorArgs, env: &Env) -> Done {
+    let mut request = Request::new(env.options());
+    (request.coordinator_config, request.agent_config) =
+        (args.coordinator_config, args.agent_config);
+    (request.playbooks, request.ignore) = (args.playbooks, args.ignore);
+    // A context may be for another deployment than the one that is installed here.
+    let names_daemon = request.coordinator_config.is_some() || request.agent_config.is_some();
+    if !names_daemon && env.context()?.endpoints.is_empty() {
+        let installed =
+            |path: &str| Path::new(path).try_exists().unwrap_or(true).then(|| PathBuf::from(path));
+        request.coordinator_config = installed(COORDINATOR_CONFIG);
+        request.agent_config = installed(AGENT_CONFIG);
+    }
+    let report = Box::pin(doctor::examine(&request)).await?;
+    let exit = match report.verdict {
+        Verdict::NotReady if report.quorum == Some(false) => Exit::NoQuorum,
+        Verdict::NotReady => Exit::Negative,
+        Verdict::Unknown => Exit::Error,
+        Verdict::Degraded if args.strict => Exit::Negative,
+        Verdict::Degraded | Verdict::Ready => Exit::Ok,
+    };
+    env.printer.print(&DoctorPage { report, shows_passed: args.all })?;
+    Ok(exit)
+}
