@@ -5,7 +5,7 @@
 //!
 //! * `site`: the hosts and their processes; `etcd_access`: certificates, users, reads and writes.
 //! * `operator`: watches `status` and pastes its commands.
-//! * `scenario`: the loss, the faults and the way back; `writes`: the clients and their checker.
+//! * `scenario`: the loss, the faults and the rollback; `writes`: the clients and their checker.
 //! * `colocated`: the further steps when the coordinators are lost with the members.
 //! * `report`: the figures and their limits.
 //! * `unattended`: recoveries of other systems that need no operator, one figure each.

@@ -7,11 +7,12 @@
 //! * [`history`] records the clients' responses. [`log`], [`journals`], [`disks`] and [`effects`] read what really
 //!   happened.
 //! * [`invariants`] checks the thirteen guarantees, and [`evidence`] writes the results into the manual.
-//! * [`liar`] is a Byzantine Raft leader, and [`impostor`] a fake agent.
+//! * [`byzantine`] is a Byzantine Raft leader, and [`impostor`] a fake agent.
 //! * [`sim`] runs everything in one process from one [`seed`], and [`scenes`] are its short scripted variants. Both
 //!   must catch the [`mutants`] ([`hunt`]). [`robustness`] injects random faults into real processes.
 
 pub mod binary;
+pub mod byzantine;
 pub mod client;
 pub mod deployment;
 pub mod disks;
@@ -24,7 +25,6 @@ pub mod hunt;
 pub mod impostor;
 pub mod invariants;
 pub mod journals;
-pub mod liar;
 pub mod log;
 pub mod manual;
 pub mod mutants;

@@ -75,7 +75,7 @@ const LAYERS: &[(&str, &str)] = &[
         "tests/src",
         "namespaces ports wait binary effects evidence history impostor journals mutants settings \
          client etcd hunt invariants manual process deployment log seed wall_clock disks etcd_stage \
-         working_copy liar scenario robustness sim scenes bin",
+         working_copy byzantine scenario robustness sim scenes bin",
     ),
 ];
 
@@ -190,7 +190,7 @@ fn openraft_and_its_sisters_are_pinned_to_one_version() {
 
 /// A newer openraft may want a newer one: cargo would only say that the patch was not used.
 #[test]
-fn the_stand_in_for_openrafts_histogram_is_used() {
+fn the_replacement_of_openrafts_histogram_is_used() {
     let lock = std::fs::read_to_string(root().join("Cargo.lock")).expect("Cargo.lock is committed");
     let all = lock.split("[[package]]");
     let found: Vec<&str> = all.filter(|it| it.contains("name = \"base2histogram\"")).collect();

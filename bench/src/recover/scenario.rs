@@ -1,4 +1,4 @@
-//! One run: a healthy deployment, the loss of two members, the declaration and the way back.
+//! One run: a healthy deployment, the loss of two members, the declaration and the rollback.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;

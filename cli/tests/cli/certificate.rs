@@ -1,4 +1,4 @@
-//! Certificates, checked without a network: the good one is told from every other file.
+//! Offline verification accepts the good certificate and refuses every other file.
 
 use std::fs;
 

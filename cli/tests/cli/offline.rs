@@ -1,4 +1,4 @@
-//! Commands that ask nobody: keys, charters, votes, verification. Exit codes and reasons are exact.
+//! Offline commands: keys, charters, votes and verification, with exact exit codes and reasons.
 
 mod start;
 

@@ -1,4 +1,4 @@
-//! Whoever was away too long, and whoever is new: both get a snapshot, catch up and cosign.
+//! A coordinator that was away too long and a new one both get a snapshot, catch up and cosign.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -206,7 +206,7 @@ async fn whoever_restarts_asks_as_many_as_the_newest_charter_wants_and_not_the_f
     let pair = start(&deployment, [1, 2]);
     tokio::pin!(pair);
     let alone = tokio::time::timeout(Duration::from_secs(3), &mut pair).await;
-    assert!(alone.is_err(), "one answer is n - k + 1 of three without liars, not of four with one");
+    assert!(alone.is_err(), "one answer is n - k + 1 of three with f = 0, not of four with f = 1");
     let (pair, third) = tokio::join!(pair, start(&deployment, [3]));
     stop_all(pair.into_iter().chain(third).collect()).await;
 }

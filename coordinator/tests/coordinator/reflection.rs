@@ -1,4 +1,4 @@
-//! What a generic client finds: health, and every service by reflection, old and new.
+//! The health service, and reflection of every service in both protocol versions.
 
 use std::collections::BTreeSet;
 

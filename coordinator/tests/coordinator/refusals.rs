@@ -1,4 +1,4 @@
-//! What a caller must never get through: each with its documented status and reason, over real TLS.
+//! Requests that must be refused, each with its documented status and reason, over real TLS.
 
 use quorate_attest::{proposal::Proposal, remediation::Kind, text::Statement as _, vote::Verdict};
 use quorate_proto::{

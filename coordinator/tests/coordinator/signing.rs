@@ -1,4 +1,4 @@
-//! What must never be signed: against a veto, on a disk that was rolled back, with a wrong clock.
+//! A coordinator never cosigns against a veto, on a rolled-back disk or with a wrong clock.
 
 use std::{collections::BTreeMap, path::Path, sync::atomic::Ordering, time::Duration};
 

@@ -1,5 +1,4 @@
-//! What real coordinators say of views: a forced view change as the command line proposes it, and how
-//! long an agent's word is only held.
+//! A forced view change as the command line proposes it, and how long an observation is held without replication.
 
 use crate::support::{CLUSTER, Deployment, steps::facts_known, until};
 use quorate_attest::{remediation::Kind, text::Statement as _, vote::Verdict};

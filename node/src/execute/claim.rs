@@ -165,7 +165,7 @@ mod tests {
 
     /// It shows the claim of one process to one follower, and that of another to the other two.
     #[test]
-    fn no_lying_leader_makes_a_claim_fresh_for_two_processes() {
+    fn no_byzantine_leader_makes_a_claim_fresh_for_two_processes() {
         let fresh: Said = Ok(Claimed::Fresh);
         let first = [fresh.clone(), fresh.clone(), silent(), silent()];
         assert_eq!(of_four(first), None, "the liar and one follower");
@@ -176,7 +176,7 @@ mod tests {
 
     /// One process's witness says nothing about what the other one did.
     #[test]
-    fn no_lying_leader_passes_one_process_off_as_another() {
+    fn no_byzantine_leader_passes_one_process_off_as_another() {
         assert_eq!(of_four([held(1), held(1), held(2), held(2)]), None);
         assert_eq!(of_four([held(1), held(2), held(2), held(2)]), Some(held(2)));
     }

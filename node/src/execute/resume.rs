@@ -151,7 +151,7 @@ impl Executor {
     /// | the same | `Started`, `Unknown` | it is probed |
     /// | the same | `Done` | it is answered from the journal |
     /// | rollback, action | `Done`, nothing was started | it is declined: there is nothing to undo |
-    /// | rollback, action | `Done`, else | the rollback is carried out |
+    /// | rollback, action | `Done`, else | the rollback is executed |
     /// | any other | | nothing here can tell: unknown for good |
     ///
     /// * *no-double-execution*: one arm has an effect. It is reached while no entry of a rollback went

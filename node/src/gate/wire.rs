@@ -3,7 +3,7 @@
 //! ```text
 //! gate   {"ask":"start","cluster":"demo","member":"n1"}
 //! agent  {"answer":"ordinary"}                                 what it knows is in gate.state
-//!        {"answer":"reserved","token":"1.5"}                   a declaration is being carried out
+//!        {"answer":"reserved","token":"1.5"}                   a declaration is being executed
 //!        {"answer":"alone","token":"1.5","certificate":"…"}    one permission is offered
 //!        {"answer":"failed","why":"…"}
 //!        {"answer":"held","hold":"…"}                          a person keeps the member stopped

@@ -1,5 +1,5 @@
-//! The whole agent, as it is started from its files, over mutual TLS, with a real member process.
-//! The three coordinators are STAND-INS that answer from one memory; their log is judged and cosigned.
+//! The whole agent, started from its files, over mutual TLS and with a real member process. The three coordinators are
+//! fakes that share one validated, cosigned log.
 
 use std::fs;
 use std::path::Path;

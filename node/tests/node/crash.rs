@@ -43,7 +43,7 @@ const POINTS: [(&str, Play, usize); 10] = [
     ("after a coordinator has the record, before it is marked as sent", Play::Works, 1),
 ];
 
-/// STAND-IN for the coordinators whose memory is a directory, so that it outlives the agent.
+/// A fake of the coordinators whose memory is a directory, so that it outlives the agent.
 #[derive(Debug, Clone)]
 struct OnDisk {
     directory: PathBuf,

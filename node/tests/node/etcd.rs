@@ -1,4 +1,4 @@
-//! The etcd adapter against a stand-in: a gRPC server that says yes, hangs or has lost its keys, as real
+//! The etcd adapter against a fake: a gRPC server that says yes, hangs or has lost its keys, as real
 //! systems do. What real etcd does is tested where it is installed.
 
 use std::collections::BTreeMap;
@@ -30,7 +30,7 @@ type Answered<T> = Result<Response<T>, Status>;
 
 const SOON: Duration = Duration::from_secs(3);
 
-/// What a stand-in believes of its cluster.
+/// What a fake believes of its cluster.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Believes {
     /// Three members, which it leads.
@@ -42,7 +42,7 @@ enum Believes {
     Alone,
 }
 
-/// A stand-in of etcd: whatever is asked of it succeeds.
+/// A fake of etcd: whatever is asked of it succeeds.
 #[derive(Clone, Default)]
 struct StandIn {
     believes: Believes,
@@ -141,7 +141,7 @@ impl Maintenance for StandIn {
     }
 }
 
-/// Serves a stand-in on a free port.
+/// Serves a fake on a free port.
 async fn serve(stand_in: StandIn) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
     let address = listener.local_addr().expect("an address");
@@ -159,7 +159,7 @@ async fn serve_on(listener: TcpListener, stand_in: StandIn) {
         .expect("it serves");
 }
 
-/// Serves a stand-in that has lost its quorum, or that leads alone.
+/// Serves a fake that has lost its quorum, or that leads alone.
 pub(crate) async fn serve_survivor(listener: TcpListener, is_alone: bool) {
     let believes = if is_alone { Believes::Alone } else { Believes::NoLeader };
     serve_on(listener, StandIn { believes, ..StandIn::default() }).await;
@@ -372,7 +372,7 @@ async fn who_leads_alone_without_the_permission_was_not_started_by_the_declarati
     assert_eq!(done.answer, Answer::RefusedPrecondition, "{done:?}");
     assert_eq!(survivor.starts(), 1, "it was not even stopped");
     let verdict = survivor.adapter.verify(&prepared, Duration::ZERO).await;
-    // Nobody else answers: it comes as far as the write, which the stand-in forgets.
+    // Nobody else answers: it comes as far as the write, which the fake forgets.
     assert!(verdict.difference.contains("what was written"), "{verdict:?}");
     for (other, effect) in
         [(Believes::Leads, Effect::Harmful), (Believes::NoLeader, Effect::Inconclusive)]
@@ -487,7 +487,7 @@ async fn a_running_member_is_restarted_only_if_it_can_find_a_quorum() {
     assert_eq!(verdict.effect, Effect::Ineffective, "it has no quorum: {verdict:?}");
 }
 
-/// It would call a re-admission effective on whichever host: that is the gate's to carry out, which looks.
+/// It would call a re-admission effective on whichever host: that is the gate's to execute, which looks.
 #[tokio::test]
 async fn a_readmission_is_not_etcds_own() {
     let adapter = adapter(nowhere().await);

@@ -57,7 +57,7 @@ esac"#
     assert_eq!(harmful.effect, Effect::Harmful, "{harmful:?}");
 }
 
-/// After a way back everything is as it was: that is the effect then.
+/// After a rollback everything is as it was: that is the effect then.
 #[tokio::test]
 async fn a_way_back_is_effective_once_the_witness_holds_again() {
     let directory = tempfile::tempdir().expect("directory");
@@ -65,7 +65,7 @@ async fn a_way_back_is_effective_once_the_witness_holds_again() {
     let mut back = Prepared { witness: quiesce().witness, ..isolate };
     back.preconditions = quiesce().preconditions;
     let proposal = order(SOON).proposal;
-    // A declaration's way back has its own kind, every other one's another.
+    // A declaration's rollback has its own kind, every other one's another.
     let ways = [Kind::UnisolateMember, Kind::DeclareDead];
     let measured = [("0", Effect::Effective), ("1", Effect::Ineffective)];
     for (kind, (lines, wanted)) in ways.iter().flat_map(|kind| measured.map(|one| (*kind, one))) {

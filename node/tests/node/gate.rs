@@ -303,7 +303,7 @@ async fn an_agent_that_hangs_or_talks_nonsense_is_no_agent() {
             let mut stream = heard(&listener);
             let _written = stream.write_all(answer);
             if answer.is_empty() {
-                // A STAND-IN that hangs with the connection open, until the gate has gone.
+                // A fake that hangs with the connection open, until the gate has gone.
                 let _ended = std::io::copy(&mut stream, &mut std::io::sink());
             }
         });

@@ -1,4 +1,4 @@
-//! A declaration as it is carried out: executor, journal, adapter, gatekeeper and gate together, on
+//! A declaration as it is executed: executor, journal, adapter, gatekeeper and gate together, on
 //! the survivor's machine, on a copy of its disk, and under an agent that is not the survivor's.
 
 use std::fs;
@@ -30,7 +30,7 @@ struct Survives {
     permits: Permits,
     booth: Arc<Booth>,
     starts: Arc<std::sync::atomic::AtomicUsize>,
-    /// Somebody starts it alone without asking any gate, as soon as it is to be carried out.
+    /// Somebody starts it alone without asking any gate, as soon as it is to be executed.
     by_hand: bool,
 }
 

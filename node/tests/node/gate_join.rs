@@ -48,7 +48,7 @@ impl Readmitted {
         Self { base, data, booth, config, proposal, token }
     }
 
-    /// Has the agent's adapter carry out `action`, and returns its answer with the cause.
+    /// Has the agent's adapter execute `action`, and returns its answer with the cause.
     async fn execute(&self, action: &Action) -> Result<(Answer, String), PrepareRefused> {
         let adapters = self.config.adapters(&Permits::default()).expect("adapters");
         let adapter = adapters.of(Kind::Readmit)?;

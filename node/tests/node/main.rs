@@ -1,9 +1,10 @@
-//! The agent and its gate against small stand-ins, real processes and real files.
+//! The agent and its gate against small fakes, real processes and real files.
 
 mod adapters;
 mod agent;
 mod amend;
 mod ban_list;
+mod byzantine;
 mod common;
 mod config;
 mod crash;
@@ -26,7 +27,6 @@ mod http;
 mod journal;
 mod judge;
 mod ladder;
-mod liar;
 mod named;
 mod offline;
 mod playbook;

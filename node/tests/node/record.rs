@@ -1,5 +1,5 @@
-//! What an agent keeps of what it did: written before the report is signed, named by it, handed to
-//! every coordinator until each has it; and what follows where it cannot be written.
+//! An agent's record is written before the report that names it, and sent until every coordinator has it. Also covers a
+//! record that cannot be written.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

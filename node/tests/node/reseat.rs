@@ -1,5 +1,5 @@
-//! A `reseat` has two executors, and the log says who is first: nobody sits down beside a survivor of
-//! which the log does not have that it was copied and is whole (*single-effect*).
+//! A `reseat` has two executors. The seat waits until the log shows that the survivor was copied and is complete
+//! (*single-effect*).
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! What has begun: abandoned, continued, rolled back, or lifted by its own undo. Nothing is repeated.
+//! Started actions are abandoned, continued, rolled back or undone, and never repeated.
 
 use std::fs;
 use std::sync::Arc;
@@ -242,7 +242,7 @@ async fn an_undo_is_dropped_once_another_agent_has_changed_its_target() {
     assert_eq!(undone(&play).await, 0, "for good");
 }
 
-/// A ban of peer x for a minute by n1, then an unban that `executor` is ordered to carry out.
+/// A ban of peer x for a minute by n1, then an unban that `executor` is ordered to execute.
 async fn banned_then_unbanned_by(executor: &str) -> (Stageplay, LeafIndex) {
     let mut play = Stageplay::of(Play::Works, Kind::BanPeer, "peer:x", &["n1"], &["ttl-ms 60000"]);
     assert_eq!(outcome(play.carry_out().await), (Answer::Applied, Effect::Effective));

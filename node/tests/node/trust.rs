@@ -1,4 +1,4 @@
-//! Trust: what coordinators send is material; only what holds is believed.
+//! An agent accepts from coordinators only what it has verified.
 
 use crate::common::forks::{pause, world};
 use crate::common::world::{World, note_signer};

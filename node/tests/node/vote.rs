@@ -1,4 +1,4 @@
-//! Votes of the real watchman: from its own evidence only.
+//! The real monitor votes only on its own evidence.
 
 mod offences;
 
@@ -56,7 +56,7 @@ struct Watch {
     told: watch::Receiver<Option<Told>>,
 }
 
-/// The real watchman of agent n1 over the stand-in.
+/// The real monitor of agent n1 over the fake.
 fn watchman(world: &World, automation: Automation) -> Watch {
     watchman_with(world, automation, None)
 }

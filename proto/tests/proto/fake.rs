@@ -1,4 +1,4 @@
-//! Coordinators that answer as they are told: real tonic servers on loopback.
+//! Fake coordinators with scripted responses, as real tonic servers on loopback.
 
 use std::collections::VecDeque;
 use std::pin::Pin;

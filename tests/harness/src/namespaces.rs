@@ -115,7 +115,7 @@ impl Namespaces {
         ip(&["-n", &self.switch(), "link", "set", &format!("port{at}"), state])
     }
 
-    /// Loses everything on its way from one end to the other, until [`Self::mend`].
+    /// Loses everything on its way from one end to the other, until [`Self::heal`].
     pub fn lose(&self, from: End, to: End) -> Result<(), String> {
         let port = |end| match end {
             End::Machine(at) => format!("port{at}"),
@@ -128,7 +128,7 @@ impl Namespaces {
         self.nft(&rule).map(drop)
     }
 
-    /// How many frames were lost since the last [`Self::mend`].
+    /// How many frames were lost since the last [`Self::heal`].
     #[must_use]
     pub fn lost(&self) -> u64 {
         let listed = self.nft("list table bridge lost").expect("the table of losses");
@@ -137,7 +137,7 @@ impl Namespaces {
     }
 
     /// Everything arrives again.
-    pub fn mend(&self) {
+    pub fn heal(&self) {
         drop(self.nft("delete table bridge lost").expect("the table of losses"));
     }
 

@@ -117,7 +117,7 @@ pub enum Action {
 }
 
 /// Returns the dead members and the survivor after these leaves.
-fn standing(log: &[Leaf]) -> (Set, Option<usize>) {
+fn status(log: &[Leaf]) -> (Set, Option<usize>) {
     log.iter().fold((0, None), |(dead, survivor), leaf| match *leaf {
         Leaf::Declared { survivor, dead: more } => (dead | more, Some(survivor)),
         // With the roster whole again the survivor is a member like the others.
@@ -132,7 +132,7 @@ impl Declaration {
     }
 
     fn declare(&self, state: &mut System, survivor: usize, dead: Set) -> Option<()> {
-        let (gone, former) = standing(&state.log);
+        let (gone, former) = status(&state.log);
         // Survivor, dead and dead before cover the roster; the former survivor is one of the dead.
         let spared = former.filter(|_| !self.has(Guard::FormerSurvivorIsDead)).map_or(0, only);
         let is_whole = dead | gone | only(survivor) | spared == only(MEMBERS) - 1;
@@ -164,7 +164,7 @@ impl Declaration {
             None if self.has(Guard::FailClosed) => return None,
             None => 0,
         };
-        let is_dead = standing(&state.log[..known]).0 & only(member) != 0;
+        let is_dead = status(&state.log[..known]).0 & only(member) != 0;
         let is_held = state.held & only(member) != 0 && self.has(Guard::Hold);
         if state.runs[member] != Runs::Not || is_held || (is_dead && self.has(Guard::Tombstone)) {
             return None;
@@ -175,7 +175,7 @@ impl Declaration {
         };
         let counting: Vec<Leaf> =
             state.log.iter().copied().enumerate().filter(counts).map(|(_, leaf)| leaf).collect();
-        let dead = standing(&counting).0;
+        let dead = status(&counting).0;
         state.rose |= dead & only(member) != 0;
         state.runs[member] = Runs::AsMember;
         Some(())
@@ -183,7 +183,7 @@ impl Declaration {
 
     /// The survivor's own gate: fresh head, in force, never taken before.
     fn open(&self, state: &mut System, member: usize) -> Option<()> {
-        let is_survivor = standing(&state.log).1 == Some(member) && state.is_busy;
+        let is_survivor = status(&state.log).1 == Some(member) && state.is_busy;
         let is_fresh = state.known[member] == Some(state.log.len());
         let is_in_force = state.in_force == state.log.len();
         let is_free = state.permission == Permission::Offered && state.runs[member] == Runs::Not;
@@ -199,7 +199,7 @@ impl Declaration {
     }
 
     fn readmit(state: &mut System, member: usize) -> Option<()> {
-        if state.is_busy || standing(&state.log).0 & only(member) == 0 {
+        if state.is_busy || status(&state.log).0 & only(member) == 0 {
             return None;
         }
         state.log.push(Leaf::Readmitted(member));
@@ -258,7 +258,7 @@ impl Model for Declaration {
 
     fn next_state(&self, last: &System, action: Action) -> Option<System> {
         let mut state = last.clone();
-        let (dead, survivor) = standing(&state.log);
+        let (dead, survivor) = status(&state.log);
         match action {
             Action::Declare(survivor, dead) => self.declare(&mut state, survivor, dead)?,
             Action::Ripen => self.ripen(&mut state)?,

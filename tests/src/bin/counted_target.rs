@@ -4,7 +4,7 @@
 //! line `<proposal> <token> <pid>` to FILE and syncs it; `verify` finds the effect only if FILE has
 //! grown. While a file `FILE.unready` is there, its precondition does not hold; while a file `FILE.hold`
 //! is there, `execute` does not return after its effect. It keeps no memory of proposals on purpose: an
-//! action that is carried out twice counts twice.
+//! action that is executed twice counts twice.
 
 use std::fs::OpenOptions;
 use std::io::{Read as _, Write as _};

@@ -72,8 +72,8 @@ pub const ROWS: &[Row] = &[
         guarantee: "authority",
         faults: "a Byzantine leader, forged, moved, repeated and foreign votes, one cosignature too few",
         tests: &[
-            "tests/tests/system/lying_leader/forged.rs::a_forged_vote_is_applied_by_all_and_cosigned_by_none",
-            "tests/tests/system/lying_leader/forged.rs::a_decision_with_one_vote_too_few_is_the_liars_alone",
+            "tests/tests/system/byzantine_leader/forged.rs::a_forged_vote_is_applied_by_all_and_cosigned_by_none",
+            "tests/tests/system/byzantine_leader/forged.rs::a_decision_with_one_vote_too_few_gets_no_honest_cosignature",
             "tests/tests/system/offline.rs::votes_made_up_under_genuine_cosignatures_are_refused_by_shell_and_program",
         ],
         measures: &["fuzz"],
@@ -82,7 +82,7 @@ pub const ROWS: &[Row] = &[
         guarantee: "token-monotone",
         faults: "tokens repeated, equal, lower; a restored agent disk; a Byzantine leader",
         tests: &[
-            "tests/tests/system/lying_leader/forks.rs::a_number_is_never_used_twice",
+            "tests/tests/system/byzantine_leader/forks.rs::a_number_is_never_used_twice",
             "tests/tests/system/restored_disks.rs::a_claim_below_the_recorded_sequence_or_of_another_journal_is_refused",
         ],
         measures: &["power-loss-journal"],
@@ -110,7 +110,7 @@ pub const ROWS: &[Row] = &[
         guarantee: "log-append-only",
         faults: "a leader that shows two histories, a restored coordinator, any changed byte of an export",
         tests: &[
-            "tests/tests/system/lying_leader/forks.rs::of_two_decisions_for_two_followers_at_most_one_is_certified",
+            "tests/tests/system/byzantine_leader/forks.rs::of_two_decisions_for_two_followers_at_most_one_is_certified",
             "tests/tests/system/restored_disks.rs::a_coordinator_whose_disk_was_restored_ends_before_it_signs_or_votes",
         ],
         measures: &["changed-bytes", "leader-kill-3", "leader-kill-4"],
@@ -119,8 +119,8 @@ pub const ROWS: &[Row] = &[
         guarantee: "budget",
         faults: "clocks that jump by an hour, leaders killed in mid-window, snapshots, crash loops",
         tests: &[
-            "tests/tests/system/restart_budget/clocks.rs::clocks_that_jump_by_an_hour_open_no_budget_and_ask_nobody_twice",
-            "tests/tests/system/restart_budget/mod.rs::a_crash_loop_is_started_three_times_and_people_are_asked_once",
+            "tests/tests/system/restart_budget/clocks.rs::clocks_that_jump_by_an_hour_open_no_budget_and_escalate_once",
+            "tests/tests/system/restart_budget/mod.rs::a_crash_loop_is_started_three_times_and_escalated_once",
         ],
         measures: &[],
     },
@@ -147,7 +147,7 @@ pub const ROWS: &[Row] = &[
         guarantee: "floor",
         faults: "isolations and restarts towards quorum, harm not yet observed, a partition taken for a death, overrides for something else",
         tests: &[
-            "tests/tests/system/etcd_dead_cluster/negative.rs::who_is_only_unreachable_is_not_declared_dead_and_nobody_where_gates_fail_open",
+            "tests/tests/system/etcd_dead_cluster/negative.rs::a_declaration_needs_evidence_and_gates_that_fail_closed",
             "coordinator/core/tests/golden.rs::every_script_answers_as_it_says",
         ],
         measures: &[],
@@ -156,7 +156,7 @@ pub const ROWS: &[Row] = &[
         guarantee: "replay-equal",
         faults: "snapshots between any two leaves, a ledger that does not match its leaves, older files",
         tests: &[
-            "tests/tests/system/lying_leader/snapshot.rs::whoever_got_a_ledger_that_its_leaves_do_not_make_cosigns_no_more",
+            "tests/tests/system/byzantine_leader/snapshot.rs::a_ledger_that_contradicts_its_leaves_stops_cosigning",
             "coordinator/store/tests/store/snapshot.rs::after_a_restart_snapshot_and_log_give_the_same_state",
         ],
         measures: &["fuzz"],
@@ -174,7 +174,7 @@ pub const ROWS: &[Row] = &[
         guarantee: "veto-final",
         faults: "a veto at the last moment, withheld by a Byzantine leader, votes that come after the end",
         tests: &[
-            "tests/tests/system/lying_leader/withheld.rs::whoever_holds_a_veto_does_not_cosign",
+            "tests/tests/system/byzantine_leader/withheld.rs::a_coordinator_that_holds_a_veto_does_not_cosign",
             "tests/tests/system/redis_sentinel.rs::what_sentinel_has_healed_is_superseded_with_no_effect",
         ],
         measures: &["model-two-agents"],

@@ -27,7 +27,7 @@ use crate::history::{Act, Answer};
 /// How long one call may take: shorter than a fault, so that some answers are never known.
 const CALL_WITHIN: Duration = Duration::from_secs(3);
 /// How long a client waits for what becomes of one proposal.
-const PATIENCE: Duration = Duration::from_secs(4);
+const FOLLOW_TIMEOUT: Duration = Duration::from_secs(4);
 /// Between two looks.
 const PAUSE: Duration = Duration::from_millis(40);
 /// Between two reads of the whole log.
@@ -35,7 +35,7 @@ const READ_EVERY: Duration = Duration::from_millis(150);
 
 /// The state that all clients share.
 #[derive(Debug)]
-pub struct Desk {
+pub struct Context {
     /// The operators.
     pub operators: Vec<Party>,
     /// The charter.
@@ -60,24 +60,24 @@ impl Clients {
     /// Starts the clients: two that get proposals executed, one for each operator that withdraws its own, one reader,
     /// one watcher, and one for each coordinator's heads.
     #[must_use]
-    pub fn start(mut desk: Desk) -> Self {
-        for operator in &mut desk.operators {
+    pub fn start(mut context: Context) -> Self {
+        for operator in &mut context.operators {
             operator.client = operator.client.clone().with_deadline(CALL_WITHIN);
         }
-        let (desk, stop) = (Arc::new(desk), CancellationToken::new());
+        let (context, stop) = (Arc::new(context), CancellationToken::new());
         let (mut working, good) = (JoinSet::new(), Arc::default());
-        let record = Record::new(desk.start, Arc::clone(&good));
+        let record = Record::new(context.start, Arc::clone(&good));
         for own in 0..2 {
-            working.spawn(proposes(Arc::clone(&desk), own, record.clone(), stop.clone()));
+            working.spawn(proposes(Arc::clone(&context), own, record.clone(), stop.clone()));
         }
-        for own in 0..desk.operators.len() {
-            working.spawn(withdraws(Arc::clone(&desk), own, record.clone(), stop.clone()));
+        for own in 0..context.operators.len() {
+            working.spawn(withdraws(Arc::clone(&context), own, record.clone(), stop.clone()));
         }
-        working.spawn(reads(Arc::clone(&desk), record.clone(), stop.clone()));
-        for id in desk.charter.node_ids() {
-            working.spawn(looks(Arc::clone(&desk), id, record.clone(), stop.clone()));
+        working.spawn(reads(Arc::clone(&context), record.clone(), stop.clone()));
+        for id in context.charter.node_ids() {
+            working.spawn(looks(Arc::clone(&context), id, record.clone(), stop.clone()));
         }
-        working.spawn(watches(desk, record, stop.clone()));
+        working.spawn(watches(context, record, stop.clone()));
         Self { stop, working, good }
     }
 
@@ -95,7 +95,7 @@ impl Clients {
     }
 }
 
-impl Desk {
+impl Context {
     /// Every third is for operators alone; on the others the observers vote by themselves.
     fn draft(&self, own: usize, nth: usize) -> Proposal {
         let kind = if nth.is_multiple_of(3) { Kind::Halt } else { Kind::SetLimits };
@@ -128,7 +128,7 @@ impl Desk {
     /// Looks until the proposal is decided and its outcome known, for as long as a client would.
     async fn follow(&self, own: usize, proposal: &Proposal, record: &mut Record) {
         let (party, id) = (&self.operators[own], proposal.id());
-        let end = Instant::now() + PATIENCE;
+        let end = Instant::now() + FOLLOW_TIMEOUT;
         let mut decided = None;
         while Instant::now() < end {
             let begun = record.now();
@@ -164,7 +164,7 @@ fn is_over(state: DecisionState) -> bool {
 }
 
 async fn proposes(
-    desk: Arc<Desk>,
+    context: Arc<Context>,
     own: usize,
     mut record: Record,
     stop: CancellationToken,
@@ -173,29 +173,31 @@ async fn proposes(
         if stop.is_cancelled() {
             break;
         }
-        let proposal = desk.draft(own, nth);
+        let proposal = context.draft(own, nth);
         // Retry after an unknown result; the same text is the same proposal.
-        if desk.open(own, &proposal, &mut record).await != Answer::Ok
-            && desk.open(own, &proposal, &mut record).await != Answer::Ok
+        if context.open(own, &proposal, &mut record).await != Answer::Ok
+            && context.open(own, &proposal, &mut record).await != Answer::Ok
         {
             tokio::time::sleep(PAUSE).await;
             continue;
         }
         if proposal.kind == Kind::Halt {
-            let votes =
-                desk.operators.iter().map(|voter| desk.vote(voter, &proposal, record.empty()));
+            let votes = context
+                .operators
+                .iter()
+                .map(|voter| context.vote(voter, &proposal, record.empty()));
             for voted in join_all(votes).await {
                 record.operations.extend(voted.operations);
             }
         }
-        desk.follow(own, &proposal, &mut record).await;
+        context.follow(own, &proposal, &mut record).await;
     }
     record
 }
 
 /// Opens and withdraws in quick succession: many entries for the log.
 async fn withdraws(
-    desk: Arc<Desk>,
+    context: Arc<Context>,
     own: usize,
     mut record: Record,
     stop: CancellationToken,
@@ -204,8 +206,8 @@ async fn withdraws(
         if stop.is_cancelled() {
             break;
         }
-        let proposal = desk.draft(own, 3 * nth);
-        if desk.open(own, &proposal, &mut record).await == Answer::Fail {
+        let proposal = context.draft(own, 3 * nth);
+        if context.open(own, &proposal, &mut record).await == Answer::Fail {
             tokio::time::sleep(PAUSE).await;
             continue;
         }
@@ -215,7 +217,7 @@ async fn withdraws(
             proposal: proposal.id(),
             reason: "it was a mistake".parse().expect("a sentence"),
         };
-        let party = &desk.operators[own];
+        let party = &context.operators[own];
         let note = party.signer().signed(veto).to_bytes();
         let begun = record.now();
         let answered =
@@ -228,10 +230,10 @@ async fn withdraws(
     record
 }
 
-async fn reads(desk: Arc<Desk>, mut record: Record, stop: CancellationToken) -> Record {
+async fn reads(context: Arc<Context>, mut record: Record, stop: CancellationToken) -> Record {
     while !stop.is_cancelled() {
         let begun = record.now();
-        if let Some(leaves) = whole_log(&desk.operators[0]).await {
+        if let Some(leaves) = whole_log(&context.operators[0]).await {
             record.saw(begun, What::Read(leaves));
         }
         tokio::time::sleep(READ_EVERY).await;
@@ -258,11 +260,11 @@ fn hash(bytes: &[u8]) -> Hash {
     Hash::from_bytes(bytes.try_into().expect("a hash has 32 bytes"))
 }
 
-async fn watches(desk: Arc<Desk>, mut record: Record, stop: CancellationToken) -> Record {
+async fn watches(context: Arc<Context>, mut record: Record, stop: CancellationToken) -> Record {
     let begun = record.now();
     let mut leaves = Vec::new();
     let request = WatchLogRequest { from_index: 0, view: View::Basic.into() };
-    let mut watch = desk.operators[1].client.watch(request);
+    let mut watch = context.operators[1].client.watch(request);
     loop {
         let event = tokio::select! {
             () = stop.cancelled() => break,
@@ -278,11 +280,16 @@ async fn watches(desk: Arc<Desk>, mut record: Record, stop: CancellationToken) -
 }
 
 /// Polls a single coordinator, so that differing heads are both seen.
-async fn looks(desk: Arc<Desk>, id: u64, mut record: Record, stop: CancellationToken) -> Record {
+async fn looks(
+    context: Arc<Context>,
+    id: u64,
+    mut record: Record,
+    stop: CancellationToken,
+) -> Record {
     let begun = record.now();
     let mut heads = BTreeSet::new();
     while !stop.is_cancelled() {
-        let status = desk.operators[0].client.status_of(id, false).await;
+        let status = context.operators[0].client.status_of(id, false).await;
         heads.extend(status.ok().and_then(|status| status.head).map(|head| head.note));
         tokio::time::sleep(READ_EVERY).await;
     }

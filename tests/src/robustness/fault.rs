@@ -70,7 +70,7 @@ pub fn probe() -> Result<(), String> {
     }
     wall_clock::library()?;
     stage.machines.lose(End::Here, End::Machine(0))?;
-    stage.machines.mend();
+    stage.machines.heal();
     Ok(())
 }
 
@@ -169,7 +169,7 @@ async fn lose(stage: &Stage, leader: bool, way: Way) -> u64 {
     cut(stage, alone, way, &[End::Here]);
     tokio::time::sleep(LASTS * 3 / 2).await;
     let lost = stage.machines.lost();
-    stage.machines.mend();
+    stage.machines.heal();
     lost
 }
 
@@ -187,7 +187,7 @@ async fn depose(stage: &Stage) -> bool {
     });
     let _replaced = replaced.await;
     drop(writing);
-    stage.machines.mend();
+    stage.machines.heal();
     let truncated = wait::until_or(REACHED_WITHIN, async || {
         stage.orders.reached().contains(&Failpoint::LogTruncated).then_some(())
     });

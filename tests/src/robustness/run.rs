@@ -98,7 +98,7 @@ pub async fn run(plan: Plan) -> Result<Verdict, String> {
         tools.push(Tool::of(*fault, &mut stage)?);
     }
     stage.deployment.start().await;
-    let clients = Clients::start(stage.desk());
+    let clients = Clients::start(stage.context());
     wait::until_true("the first decision is carried out", WITHIN, || {
         !effects::all(&stage.deployment.root).is_empty()
     })

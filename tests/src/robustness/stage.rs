@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use toml::Value;
 
-use super::clients::Desk;
+use super::clients::Context;
 use super::orders::Orders;
 use super::plan::Victim;
 use crate::deployment::{Adapter, Coordinator, Deployment, Options};
@@ -73,9 +73,9 @@ impl Stage {
 
     /// Returns the state that its clients share.
     #[must_use]
-    pub fn desk(&self) -> Desk {
+    pub fn context(&self) -> Context {
         let deployment = &self.deployment;
-        Desk {
+        Context {
             // Spread the operators over the coordinators, so that some always write to the leader directly.
             operators: (0..)
                 .zip(&deployment.operators)

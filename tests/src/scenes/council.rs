@@ -22,8 +22,8 @@ use super::court::Court;
 use crate::invariants::text::Leaf as Text;
 use crate::invariants::{Action, Event, State};
 use crate::seed::Seed;
+use crate::sim::environment::EPOCH;
 use crate::sim::founding::{Founding, OPERATORS};
-use crate::sim::ground::EPOCH;
 use crate::sim::guarded::{Deed, What};
 
 /// A leaf that enough coordinators stand behind.
@@ -75,7 +75,7 @@ impl Council {
 
     /// The same with four coordinators, one of which may lie.
     #[must_use]
-    pub fn with_a_liar(chance: Seed) -> Self {
+    pub fn with_one_byzantine(chance: Seed) -> Self {
         Self::begin(Founding::new(4, 1, None), chance, |_| {})
     }
 

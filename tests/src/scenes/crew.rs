@@ -21,8 +21,8 @@ use quorate_node::undo::{Retries, run_due};
 use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
+use super::api::FakeApi;
 use super::council::Council;
-use super::desk::Desk;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
 use crate::sim::founding::{MEMBERS, cluster};
@@ -36,7 +36,7 @@ const FOR_GOOD: Duration = Duration::from_secs(60);
 /// The state that outlives the agent's process.
 pub struct Crew {
     /// The coordinators.
-    pub desk: Desk,
+    pub api: FakeApi,
     /// Its data directory.
     pub folder: PathBuf,
     /// Its view while it is partitioned, or `None` for the whole log.
@@ -55,12 +55,12 @@ impl Crew {
         let owner = Owner::new(name, cluster());
         let instance = JournalInstance::from_bytes([1; 16]);
         drop(Journal::create(&journal(&folder), &owner, instance).expect("a journal"));
-        Self { desk: Desk::new(council), folder, known: None, guarded, owner }
+        Self { api: FakeApi::new(council), folder, known: None, guarded, owner }
     }
 
     /// Has all voters approve an action of this agent, and returns the decided proposal.
     pub fn order(&self, kind: Kind) -> Proposal {
-        let mut council = self.desk.council.blocking_lock();
+        let mut council = self.api.council.blocking_lock();
         let executors: &[&str] = &[LABEL];
         let draft = Draft { by: "ana", kind, target: "member:n1", executors, params: &[] };
         let proposal = council.draft(&draft, Span::from_secs(60));
@@ -103,7 +103,7 @@ impl Crew {
         let (name, journal) = (executor.name.clone(), executor.journal.clone());
         let reporter =
             Reporter::new(name, journal, Arc::clone(&executor.quorum), executor.view.clone());
-        let certificate = self.desk.council.lock().await.certificate();
+        let certificate = self.api.council.lock().await.certificate();
         loop {
             let settled = executor.carry_out(&certificate).await.expect("a journal that works");
             if !matches!(settled, Settled::Waits(_)) {
@@ -115,7 +115,7 @@ impl Crew {
     }
 
     async fn executor(&self) -> Executor {
-        let mut council = self.desk.council.lock().await;
+        let mut council = self.api.council.lock().await;
         let nonce = Nonce::from_bytes(council.nonce());
         let journal = Journal::open(&journal(&self.folder), &self.owner).expect("its journal");
         let (now, seconds) = (council.now, Duration::from_secs);
@@ -127,7 +127,7 @@ impl Crew {
             nonce,
             journal: JournalHandle::task(journal),
             adapters: Adapters::none().with(Arc::new(self.guarded.clone())),
-            quorum: Arc::new(self.desk.clone()),
+            quorum: Arc::new(self.api.clone()),
             view: watch::channel(view).1,
             clock: Clock::new(move || now),
             deadlines: Deadlines { measure: seconds(2), execute: seconds(5), verify: seconds(3) },
@@ -139,8 +139,8 @@ impl Crew {
     /// Returns the violations.
     #[must_use]
     pub fn adjourn(self) -> Vec<String> {
-        let Self { desk, .. } = self;
-        let council = Arc::into_inner(desk.council).expect("every life is over");
+        let Self { api, .. } = self;
+        let council = Arc::into_inner(api.council).expect("every life is over");
         council.into_inner().adjourn()
     }
 }

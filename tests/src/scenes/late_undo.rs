@@ -16,12 +16,12 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     let mut crew = Crew::enrol(Council::found(chance, |_| {}));
     let (target, params): (_, &[&str]) = ("peer:7", &["ttl-ms 5000"]);
     let ban = Draft { by: "ana", kind: Kind::BanPeer, target, executors: &["n1"], params };
-    decide(&mut crew.desk.council.blocking_lock(), &ban);
+    decide(&mut crew.api.council.blocking_lock(), &ban);
     drop(crew.live(None));
-    crew.known = Some(crew.desk.council.blocking_lock().trust().view());
+    crew.known = Some(crew.api.council.blocking_lock().trust().view());
     let target = "member:n2";
     let other = Draft { by: "ana", kind: Kind::CleanDisk, target, executors: &["n2"], params: &[] };
-    if others_go_on(&mut crew.desk.council.blocking_lock(), &other) {
+    if others_go_on(&mut crew.api.council.blocking_lock(), &other) {
         crew.undo_what_is_due();
     }
     crew.adjourn()

@@ -9,7 +9,7 @@ use crate::seed::Seed;
 /// Plays the scene.
 pub(super) fn play(chance: Seed) -> Vec<String> {
     let crew = Crew::enrol(Council::found(chance, |_| {}));
-    crew.desk.council.blocking_lock().cosigning.retain(|id| *id == 1);
+    crew.api.council.blocking_lock().cosigning.retain(|id| *id == 1);
     crew.order(Kind::CleanDisk);
     drop(crew.live(None));
     crew.adjourn()

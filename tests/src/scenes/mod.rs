@@ -5,16 +5,16 @@
 //! seed, and is checked by the same [`invariants`](crate::invariants). In reading order:
 //!
 //! * [`court`]: the invariant checkers. [`council`], [`people`]: state machines without a network, and their
-//!   signers. [`desk`], [`crew`]: a real agent connected to such machines. [`assembly`]: real coordinators
+//!   signers. [`api`], [`crew`]: a real agent connected to such machines. [`assembly`]: real coordinators
 //!   on a simulated network.
 //! * One file for each scene of [`ALL`], or for a few related ones.
 
+pub mod api;
 pub mod assembly;
 mod candidates;
 pub mod council;
 pub mod court;
 pub mod crew;
-pub mod desk;
 pub mod people;
 
 mod blind_spot;

@@ -12,10 +12,10 @@ use quorate_proto::pb::v1 as pb;
 use quorate_store::codec::VERSION;
 
 use super::assembly::Assembly;
-use crate::liar::wire::{self, Append};
+use crate::byzantine::wire::{self, Append};
 use crate::seed::Seed;
+use crate::sim::environment::dial;
 use crate::sim::founding::{Founding, PORTS, host};
-use crate::sim::ground::dial;
 use crate::sim::party::Party;
 use crate::sim::stage::{Phase, Stage, log_time};
 

@@ -15,17 +15,17 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
 
 /// The same, and the first coordinator that is asked reports the claim as free.
 pub(super) fn lied_to(chance: Seed) -> Vec<String> {
-    let mut crew = Crew::enrol(Council::with_a_liar(chance));
-    crew.desk.liar = Some(1);
+    let mut crew = Crew::enrol(Council::with_one_byzantine(chance));
+    crew.api.faulty = Some(1);
     replaced(crew)
 }
 
 fn replaced(mut crew: Crew) -> Vec<String> {
     let copy = crew.folder.with_extension("copy");
-    crew.desk.copy = Some((crew.folder.clone(), copy.clone()));
+    crew.api.copy = Some((crew.folder.clone(), copy.clone()));
     crew.order(Kind::CleanDisk);
     drop(crew.live(None));
-    crew.desk.copy = None;
+    crew.api.copy = None;
     restore_folder(&copy, &crew.folder);
     drop(crew.live(None));
     crew.adjourn()

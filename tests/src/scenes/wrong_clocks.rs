@@ -26,9 +26,9 @@ use super::assembly::Assembly;
 use crate::seed::Seed;
 use crate::sim::agent::AgentMachine;
 use crate::sim::audit::found;
+use crate::sim::environment::EPOCH;
 use crate::sim::founding::{Founding, MEMBERS, OPERATORS, host};
 use crate::sim::gates::configure;
-use crate::sim::ground::EPOCH;
 use crate::sim::party::Party;
 use crate::sim::stage::{Phase, Stage, log_time};
 

@@ -12,9 +12,9 @@ use quorate_store::{Disk, Store};
 use tokio::sync::watch;
 use turmoil::Sim;
 
+use super::byzantine::mouth::Mouth;
+use super::environment::environment;
 use super::founding::host;
-use super::ground::ground;
-use super::liars::mouth::Mouth;
 use super::stage::{Live, Stage};
 use crate::invariants::Event;
 
@@ -63,13 +63,13 @@ async fn run(machine: Machine, stage: Rc<Stage>) -> turmoil::Result {
         return Ok(());
     }
     let (shift_ms, step_ms) = (Arc::clone(&machine.shift_ms), Arc::clone(&machine.step_ms));
-    let ground = ground(&machine.disk, machine.fsync.subscribe(), shift_ms, step_ms);
-    let ground = match &machine.mouth {
-        Some(mouth) => mouth.before(ground),
-        None => ground,
+    let environment = environment(&machine.disk, machine.fsync.subscribe(), shift_ms, step_ms);
+    let environment = match &machine.mouth {
+        Some(mouth) => mouth.before(environment),
+        None => environment,
     };
     let config = stage.founding.config(id);
-    let running = match Coordinator::start_on(config, ground).await {
+    let running = match Coordinator::start_on(config, environment).await {
         Ok(running) => running,
         Err(refused) if machine.mouth.is_some() => {
             stage.note(&name, format_args!("has lied, and does not start: {refused}"));
@@ -115,7 +115,7 @@ async fn tell_heads(stage: Rc<Stage>, id: u64, signer: SignerHandle) {
         if before != Some(size) {
             stage.note(&host(id), format_args!("signs {size} {}", &root[..8]));
         }
-        if !stage.liars.borrow().contains(&id) {
+        if !stage.faulty.borrow().contains(&id) {
             stage.see(&Event::Signed { coordinator: id, size, root });
         }
     }

@@ -14,8 +14,8 @@ use quorate_node::journal::Pinned;
 use quorate_node::trust::View;
 use tokio::sync::watch;
 
+use super::environment::EPOCH;
 use super::founding::{Founding, MEMBERS, cluster};
-use super::ground::EPOCH;
 use super::stage::{Phase, Stage};
 use crate::invariants::Event;
 use crate::seed::Seed;

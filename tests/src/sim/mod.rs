@@ -3,10 +3,10 @@
 //! One seed determines every event. openraft, the store, the services, the signer, mutual TLS and the client are the
 //! product's.
 //!
-//! * Set-up: [`founding`] (keys and charter), [`ground`] (runtime environment) and [`stage`] (shared state).
+//! * Set-up: [`founding`] (keys and charter), [`environment`] (runtime environment) and [`stage`] (shared state).
 //! * Hosts: [`coordinator`], [`agent`], the [`guarded`] system and its [`gates`].
 //! * Clients: [`party`], [`operator`], [`draft`], [`undertaker`] (declarations) and [`duty`] (stuck decisions).
-//! * Faults: [`faults`], [`liars`] (Byzantine coordinators), [`echo`] (replays), [`old_disks`] and [`recovery`] (lost
+//! * Faults: [`faults`], [`byzantine`] (Byzantine coordinators), [`echo`] (replays), [`old_disks`] and [`recovery`] (lost
 //!   hosts).
 //! * Checks: [`watcher`] during a run, and [`audit`] at its end.
 //! * [`run`] takes one seed and [`course`] to its [`verdict`], and [`summary`] collects many.
@@ -16,17 +16,17 @@
 
 pub mod agent;
 pub mod audit;
+pub mod byzantine;
 pub mod coordinator;
 pub mod course;
 pub mod draft;
 pub mod duty;
 pub mod echo;
+pub mod environment;
 pub mod faults;
 pub mod founding;
 pub mod gates;
-pub mod ground;
 pub mod guarded;
-pub mod liars;
 pub mod old_disks;
 pub mod operator;
 pub mod party;

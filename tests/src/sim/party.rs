@@ -18,8 +18,8 @@ use quorate_proto::pb::v1 as pb;
 
 use super::draft::Draft;
 use super::echo::Said;
+use super::environment::dial;
 use super::founding::{PORTS, host};
-use super::ground::dial;
 use super::stage::{Stage, log_time};
 use crate::client::reason;
 use crate::history::Act;
@@ -200,7 +200,7 @@ impl Party {
     /// Records a response from a Byzantine coordinator. The client must check elsewhere and retry.
     fn doubt(&self, act: Act, what: &str) {
         self.stage.history.borrow_mut().lied(act);
-        self.stage.note(&self.label, format_args!("{what}: a liar answers"));
+        self.stage.note(&self.label, format_args!("{what}: a Byzantine response"));
     }
 
     /// Keeps what was answered, for the oracle and for the trace.

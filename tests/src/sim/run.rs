@@ -8,13 +8,13 @@ use quorate_proto::identity::Role;
 use turmoil::Sim;
 
 use super::agent::AgentMachine;
+use super::byzantine::Faulty;
 use super::coordinator::Machine;
 use super::course::Course;
+use super::environment::EPOCH;
 use super::faults::Faults;
 use super::founding::{Founding, MEMBERS, OPERATORS};
 use super::gates::Gates;
-use super::ground::EPOCH;
-use super::liars::Liars;
 use super::old_disks::OldDisks;
 use super::party::Party;
 use super::recovery::{self, Losses};
@@ -56,8 +56,8 @@ pub fn run(seed: u64, course: Course) -> (Verdict, String) {
         .map(|id| Machine::new(&stage, id, Duration::from_millis(chance.below(12))))
         .collect();
     let bears = if course.is_honest { 0 } else { u64::from(faults) };
-    let liars = Liars::new(&stage, coordinators, bears, Seed::fixed(!seed));
-    machines.iter_mut().for_each(|machine| machine.mouth = liars.mouth(machine.id));
+    let faulty = Faulty::new(&stage, coordinators, bears, Seed::fixed(!seed));
+    machines.iter_mut().for_each(|machine| machine.mouth = faulty.mouth(machine.id));
     machines.iter().for_each(|machine| machine.plug_in(&mut sim, &stage));
     let agent = |label| AgentMachine::new(&stage, label, Seed::fixed(chance.number()));
     let agents: Vec<AgentMachine> = MEMBERS.into_iter().map(agent).collect();
@@ -73,7 +73,7 @@ pub fn run(seed: u64, course: Course) -> (Verdict, String) {
     let gates = Gates::new(&stage, Seed::fixed(seed.rotate_left(16)));
     let healed = Duration::ZERO;
     let mut run =
-        Run { sim, stage, faults, liars, old_disks, gates, watcher, healed, losses: None };
+        Run { sim, stage, faults, faulty, old_disks, gates, watcher, healed, losses: None };
     run.start();
     run.losses =
         course.is_recovery.then(|| Losses::new(run.stage.now(), course.storm, &mut chance));
@@ -119,7 +119,7 @@ struct Run {
     sim: Sim<'static>,
     stage: Rc<Stage>,
     faults: Faults,
-    liars: Liars,
+    faulty: Faulty,
     old_disks: OldDisks,
     gates: Gates,
     watcher: Watcher,
@@ -137,7 +137,7 @@ impl Run {
         self.stage.set_now(self.sim.elapsed());
         self.watcher.look();
         self.faults.step(&mut self.sim);
-        self.liars.step();
+        self.faulty.step();
         self.old_disks.step(&mut self.sim);
         self.gates.step();
         if let Some(losses) = &mut self.losses {
@@ -175,7 +175,7 @@ impl Run {
     fn calm(&mut self, chance: Seed) {
         self.stage.enter(Phase::Calm);
         self.faults.heal_all(&mut self.sim);
-        self.faults.silence_liars(&mut self.sim);
+        self.faults.stop_byzantine(&mut self.sim);
         let begun = self.stage.now();
         self.start();
         // With f > 0, a veto that only some coordinators received can leave too few to cosign a decision and too few to
@@ -202,7 +202,7 @@ impl Run {
         let history = self.stage.history.borrow();
         let count = |answer| history.count(answer) as u64;
         let mut faults = self.faults.counts();
-        faults.extend(self.liars.counts());
+        faults.extend(self.faulty.counts());
         faults.extend(self.old_disks.counts());
         faults.insert("declaration-of-death", u64::from(self.stage.declared.get().is_some()));
         Verdict {

@@ -15,8 +15,8 @@ use quorate_coordinator::raft::membership::roster;
 use quorate_coordinator::signer::SignerHandle;
 
 use super::echo::Said;
+use super::environment::{EPOCH, since_1970};
 use super::founding::Founding;
-use super::ground::{EPOCH, since_1970};
 use super::guarded::Deed;
 use crate::history::History;
 use crate::invariants::{Event, Invariants};
@@ -62,7 +62,7 @@ pub struct Stage {
     /// Of how many leaves each coordinator has signed a head.
     pub signed: RefCell<BTreeMap<u64, u64>>,
     /// The coordinators that lie.
-    pub liars: RefCell<BTreeSet<u64>>,
+    pub faulty: RefCell<BTreeSet<u64>>,
     /// Members of the guarded cluster that do not work, and since when.
     pub down: RefCell<BTreeMap<String, Duration>>,
     /// Hosts that are lost with member and agent, until operators replace them.
@@ -96,7 +96,7 @@ impl Stage {
             board: RefCell::default(),
             said: RefCell::default(),
             signed: RefCell::default(),
-            liars: RefCell::default(),
+            faulty: RefCell::default(),
             down: RefCell::default(),
             lost: RefCell::default(),
             is_recovery: false,
@@ -133,13 +133,13 @@ impl Stage {
 
     /// The coordinators of that charter whose word counts.
     pub fn coordinators(&self) -> Vec<u64> {
-        let liars = self.liars.borrow();
-        roster(&self.charter().statement).into_keys().filter(|id| !liars.contains(id)).collect()
+        let faulty = self.faulty.borrow();
+        roster(&self.charter().statement).into_keys().filter(|id| !faulty.contains(id)).collect()
     }
 
     /// Whether this coordinator has lied, and runs no more.
     pub fn is_silenced(&self, id: u64) -> bool {
-        self.phase() >= Phase::Calm && self.liars.borrow().contains(&id)
+        self.phase() >= Phase::Calm && self.faulty.borrow().contains(&id)
     }
 
     /// Returns the channel on which Byzantine coordinators name the requests whose response they made up.

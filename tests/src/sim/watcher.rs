@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
+use super::environment::EPOCH;
 use super::founding::host;
-use super::ground::EPOCH;
 use super::guarded::What;
 use super::stage::Stage;
 use crate::invariants::text::Leaf;
@@ -53,8 +53,8 @@ impl Watcher {
         self.members();
         let live: Vec<_> = {
             let live = self.stage.live.borrow();
-            let liars = self.stage.liars.borrow();
-            let honest = live.iter().filter(|(id, _)| !liars.contains(id));
+            let faulty = self.stage.faulty.borrow();
+            let honest = live.iter().filter(|(id, _)| !faulty.contains(id));
             honest.map(|(id, live)| (*id, live.life, live.handle.leaves().clone())).collect()
         };
         for (id, life, leaves) in live {

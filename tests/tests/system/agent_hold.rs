@@ -1,5 +1,5 @@
-//! A person holds a member: its own agent keeps it stopped and signs so, through every crash of the
-//! agent, until it is released (*dead-stays-dead*). Real coordinators, agents, members and gates.
+//! An operator holds a member. Its agent keeps it stopped and signs that, through every crash, until it is released
+//! (*dead-stays-dead*). Coordinators, agents, members and gates are real.
 
 use std::process::Output;
 use std::time::Duration;
@@ -116,7 +116,7 @@ async fn a_held_member_stands_still_until_it_is_released() {
     wait::until(what, WITHIN, async || (!held.runs()).then_some(())).await;
     assert_eq!(held.hold().await["digest"], first["digest"], "the same hold, through a kill -9");
 
-    // The stop stands in the coordinators' state, and nobody else's does.
+    // The coordinators have this member's stop, and no other.
     let declare = |n2: &str, n3: &str| {
         let (n2, n3) = (format!("n2={n2}"), format!("n3={n3}"));
         let words = ["proposal", "create", "declare-dead", "--survivor", "n1", "--fenced", &n2];

@@ -1,5 +1,5 @@
-//! What `deploy/` ships can be started: here its form is checked with the programs that would read it, as far
-//! as this machine has them; `.ci/compose` starts the compose file for real.
+//! Checks the files in `deploy/` with the programs that would read them, where those are installed. `.ci/compose`
+//! starts the compose file for real.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

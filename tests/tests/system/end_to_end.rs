@@ -1,5 +1,5 @@
-//! The demo's story in miniature, with real processes: a member dies and is restarted once, a validator
-//! says two things, a person votes on a machine without a network, an executor is lost for a while.
+//! With real processes: a member dies and is restarted once, a validator equivocates, an operator votes offline, and an
+//! executor is lost for a while.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ async fn a_dead_member_is_restarted_exactly_once() {
     assert_eq!(deployment.members["n3"].starts(), 1);
     deployment.members.get_mut("n3").expect("n3").kill();
 
-    // Nobody asks for anything: suspicion, proposal, votes, decision and restart are the agents'.
+    // No operator acts: the agents suspect, propose, vote and restart.
     let first = deployment.operator("o1");
     let decision =
         first.ends(&deployment.cluster, 1, DecisionState::Effective, Duration::from_secs(60));
@@ -58,7 +58,7 @@ async fn a_dead_member_is_restarted_exactly_once() {
     let certificate = verified.unwrap_or_else(|refused| panic!("the certificate: {refused}"));
     assert_eq!(certificate.token.to_string(), decision.token);
 
-    // The story is over: everybody is well, and nothing else was decided or started.
+    // Finally all members are up, and nothing else was decided or started.
     all_up(&deployment).await;
     deployment.certified(decision.leaf_index + 2).await;
     let log = WholeLog::read(&first).await;
@@ -80,7 +80,7 @@ async fn a_member_that_nobody_could_restart_for_long_is_restarted_as_soon_as_som
     drop(deployment.stdout("o1", &["automation", "pause", "--reason", "the test", "--for", "10m"]));
     let killed = now();
     deployment.members.get_mut("n3").expect("n3").kill();
-    // What the agents said of it when it died is stale by then, and nothing new can be said.
+    // By then the agents' observations of its death are stale, and there can be no new ones.
     let twice_the_freshness = Span::from_millis(6_000);
     wait::until_true("nobody's first word is fresh any more", WITHIN, || {
         now().since(killed) > twice_the_freshness
@@ -99,14 +99,14 @@ async fn two_verdicts_of_one_validator_become_evidence_and_neither_counts() {
     let mut deployment = Options { adapter: Adapter::Counted, ..Options::of(4) }.build();
     deployment.start().await;
     let executors = [deployment.agents["n1"].name.clone()];
-    let (first, liar) = (deployment.operator("o1"), deployment.operator("o2"));
+    let (first, faulty) = (deployment.operator("o1"), deployment.operator("o2"));
     let charter = &deployment.charter.statement;
     let draft = Draft { kind: Kind::Halt, target: "service:x", executors: &executors };
     let proposal = first.draft(charter, &deployment.cluster, &draft);
     first.open_proposal(&proposal).await.expect("it opens");
-    let tally = liar.vote(&proposal, Verdict::Approve).await.expect("its first word").tally;
+    let tally = faulty.vote(&proposal, Verdict::Approve).await.expect("its first word").tally;
     assert_eq!(tally.unwrap_or_default().have, 1);
-    let second = liar.vote(&proposal, Verdict::Reject).await.expect_err("its second word");
+    let second = faulty.vote(&proposal, Verdict::Reject).await.expect_err("its second word");
     assert_eq!(reason(&second), Some(ErrorCode::Equivocation), "{second}");
 
     deployment.certified(2).await;
@@ -121,7 +121,7 @@ async fn two_verdicts_of_one_validator_become_evidence_and_neither_counts() {
         })
         .collect();
     let [evidence] = evidence.as_slice() else { panic!("evidence: {evidence:?}") };
-    assert_eq!(*evidence.key.name(), liar.name);
+    assert_eq!(*evidence.key.name(), faulty.name);
     // Its approval does not count any more: two others are not three.
     for id in ["o1", "o3"] {
         let answered = deployment.operator(id).vote(&proposal, Verdict::Approve).await;
@@ -201,7 +201,7 @@ async fn a_lost_executor_that_comes_back_goes_on_under_the_next_token() {
     let name = format!("{}/{number}", deployment.cluster);
     let reissue = ["action", "reissue", &name, "--confirm"];
 
-    // Somebody could still start it: too early, and the answer says when.
+    // It could still start, so a re-issue is too early, and the response says until when.
     let early = deployment.quorate("o1", &reissue);
     let words = String::from_utf8_lossy(&early.stderr).into_owned();
     assert_eq!(code_of(early.status), 7, "{words}");
@@ -225,7 +225,7 @@ async fn a_lost_executor_that_comes_back_goes_on_under_the_next_token() {
     let new = first.ends(&deployment.cluster, number + 1, effective, WITHIN).await;
     assert_eq!((new.continues, &new.proposal_id), (number, &proposal.id().to_string()));
     assert_eq!(new.executions[0].answer, "already-applied", "{new:?}");
-    // Whoever waits for the first number is told the outcome of the last.
+    // Waiting for the first number returns the outcome of the last.
     let waited = deployment.stdout("o1", &["decision", "show", &name, "--wait=60s", "-o", "json"]);
     let waited: serde_json::Value = serde_json::from_slice(&waited).expect("JSON");
     assert_eq!(waited["decision"]["token"], new.token.as_str(), "{waited}");

@@ -185,7 +185,7 @@ async fn members_and_leadership_change_only_where_a_quorum_stays_and_it_is_seen_
     let verdict = stage.adapter.verify(&prepared, WITHIN).await;
     assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
 
-    // What is no member is not removed, whatever anybody would answer to it.
+    // A non-member is not removed, whatever etcd would respond.
     let nobody = stage.prepare(&action(Kind::RemoveMember, "member:n9", &[])).await;
     assert_eq!(nobody.unmet().map(|unmet| unmet.name.as_str()), Some("is-member"));
     stage.members[1].kill();
@@ -261,11 +261,11 @@ async fn a_second_survivor_is_found_by_asking_it_and_never_by_the_cluster_id() {
     assert_eq!(prepared.unmet(), None, "{prepared:?}");
     assert!(!prepared.witness.text().contains("cluster"), "{}", prepared.witness.text());
 
-    // Somebody else, at the same moment, forces another one.
+    // Another member is forced at the same moment.
     let voters: Vec<&Seat> = stage.seats.iter().take(3).collect();
     let forced = |at: usize, peer: u16| {
         let mut command = stage.seats[at].command(&voters, "new");
-        // Where the others look for it nobody listens: the two cannot see each other.
+        // It does not listen at its advertised address, so the two cannot reach each other.
         let listen = command.iter().position(|word| word == "--listen-peer-urls").expect("it");
         command[listen + 1] = format!("http://127.0.0.1:{peer}");
         command.push("--force-new-cluster".to_owned());

@@ -1,5 +1,5 @@
-//! What a program of the operators finds by itself is remedied without anybody: the agents open, vote,
-//! decide and act as the pinned playbook says, once each, and nothing before there is trouble.
+//! An `exec` adapter's finding is remedied without operators. The agents open, vote and act once each, as the pinned
+//! playbook says, and not before there is a finding.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -48,7 +48,7 @@ to = ["on-call"]
 file = "evidence/<cluster>/<number>-<kind>.json"
 "#;
 
-/// A limiter beside a member: it sees the flood that everybody sees, and its own limit.
+/// A member's rate limiter. It sees the shared flood and its own limit.
 const LIMITER: &str = r#"#!/bin/sh
 call=$(cat)
 limit=none

@@ -1,4 +1,4 @@
-//! An idle quorum costs nothing: no Raft entry, hardly any processor time.
+//! An idle quorum makes no Raft entry and uses almost no CPU time.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -8,9 +8,8 @@ use quorate_tests::{binary, process, wait};
 
 /// How long it is watched.
 const IDLE: Duration = Duration::from_secs(30);
-/// Most of one core, in percent. What an idle coordinator really uses is a measurement (it is printed
-/// here, and bench/README.md has the figures: under one percent). A test on somebody's machine only
-/// catches a loop that never rests.
+/// Returns the limit in percent of one core. It only catches busy loops; the performance page has the real figure,
+/// under one percent.
 fn share_max() -> f64 {
     if binary::is_optimised() { 3.0 } else { 12.0 }
 }

@@ -1,9 +1,8 @@
-//! kill -9 of the leader in the middle of voting, again and again, then of everybody at once.
+//! Kills the leader repeatedly during voting, then all coordinators at once.
 //!
-//! Seven operators vote on `halt` proposals, five approvals decide; real agents carry each decision
-//! out on a target that counts. Clients keep a history with ok, fail and unknown. Afterwards nothing
-//! acknowledged is missing (*acknowledged-never-lost*), tokens rise (*token-monotone*), each decision
-//! was carried out once (*no-double-execution*), and all heads lie on one log (*log-append-only*).
+//! Seven operators vote on `halt` proposals, five approvals decide, and real agents execute each decision on a counting
+//! target. Afterwards nothing acknowledged is missing (*acknowledged-never-lost*), tokens rise (*token-monotone*), each
+//! decision was executed once (*no-double-execution*), and all heads belong to one log (*log-append-only*).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
@@ -30,7 +29,7 @@ const WITHIN: Duration = Duration::from_secs(40);
 /// Votes that are acknowledged before the leader may die.
 const VOTES_BEFORE: usize = 2;
 
-/// What a round does while votes come in.
+/// The fault of a round, injected while votes arrive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Fault {
     None,
@@ -303,7 +302,7 @@ impl Run {
     }
 }
 
-/// What the answers to one operator's vote were, and when the last one came. Whoever gets none votes again.
+/// Votes until there is a response. Returns the responses and the time of the last one.
 async fn votes(
     operator: Party,
     proposal: Proposal,
@@ -341,7 +340,7 @@ async fn leaders_die_and_nothing_is_lost(coordinators: u16, kills: usize, name: 
         run.round(Fault::KillLeader).await;
     }
     run.check().await;
-    // Everybody at once: in the middle of voting, and at rest.
+    // Kill all coordinators at once, both during voting and while idle.
     for _ in 0..kills.div_ceil(10) {
         run.round(Fault::KillAll).await;
     }

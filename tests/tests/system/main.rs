@@ -3,6 +3,7 @@
 mod agent_hold;
 mod bad_input;
 mod bans;
+mod byzantine_leader;
 mod deploy;
 mod end_to_end;
 mod etcd_adapter;
@@ -14,7 +15,6 @@ mod gate;
 mod idle;
 mod large;
 mod leader_kill;
-mod lying_leader;
 mod neo;
 mod offline;
 mod overrides;

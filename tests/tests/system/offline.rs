@@ -1,4 +1,4 @@
-//! What anyone can check without a server: a whole log, and one certificate with `openssl` alone.
+//! Offline verification of a whole log, and of one certificate with `openssl` alone.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -201,7 +201,7 @@ async fn a_shell_accepts_a_real_certificate_and_refuses_a_changed_one() {
     }
 }
 
-/// What a lying quorum could hand out: genuine cosignatures of all coordinators under any leaves.
+/// Returns what a Byzantine quorum could produce: genuine cosignatures of all coordinators on any leaves.
 fn cosigned_by_all(exported: &Exported, hashes: &MemoryHashes, size: u64) -> CosignedHead {
     let size = TreeSize::new(size).expect("a size");
     let root = root_at(hashes, size).expect("its root");
@@ -212,7 +212,7 @@ fn cosigned_by_all(exported: &Exported, hashes: &MemoryHashes, size: u64) -> Cos
     CosignedHead { checkpoint, lines }
 }
 
-/// The certificate of a leaf of anybody's making behind the charter.
+/// Returns the certificate of an arbitrary leaf after the charter.
 fn certified_by_all(exported: &Exported, leaf: &str) -> Vec<u8> {
     let charter = std::fs::read(exported.charter()).expect("the charter");
     let mut hashes = MemoryHashes::new();

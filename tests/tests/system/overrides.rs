@@ -48,7 +48,7 @@ async fn the_suggested_override_supersedes_a_proposal_that_has_votes() {
     let signed = good(&deployment, "o2", &suggested);
     let new = after(&signed, "is superseded by ").split(',').next().expect("an id").to_owned();
 
-    // Naming the old proposal is a vote on the new one only for whoever signed the override.
+    // Only the override's signer can vote on the new proposal by naming the old one.
     let (is_good, printed) = typed(&deployment, "o1", &format!("vote approve {old}"));
     assert!(!is_good && printed.contains(&format!("quorate proposal show {new}")), "{printed}");
     good(&deployment, "o2", &format!("vote approve {old}"));

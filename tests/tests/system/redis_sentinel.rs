@@ -1,7 +1,6 @@
-//! A system that heals itself was faster: a real Redis with three Sentinels promotes its replica while a
-//! `failover` of ours still waits for votes. Our proposal ends as superseded, without any effect, and the
-//! late votes change nothing (*veto-final*, *budget*). The control has the Sentinels stopped: then the
-//! same votes have the failover carried out, once.
+//! A real Redis with three Sentinels promotes its replica while a `failover` still waits for votes. The proposal ends
+//! as superseded without effect, and late votes change nothing (*veto-final*, *budget*). In the control the Sentinels
+//! are stopped, and the same votes get the failover executed once.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -100,7 +99,7 @@ impl Redis {
         named.lines().nth(1)?.parse().ok()
     }
 
-    /// A program that says whether the *service* works: whoever the Sentinels name takes a write.
+    /// Writes a probe of the *service*: the primary that the Sentinels name must take a write.
     fn check(&self, root: &Path) -> PathBuf {
         let path = root.join("check-redis");
         let text = format!(
@@ -113,14 +112,14 @@ impl Redis {
     }
 }
 
-/// What a Redis answers; nothing if it does not.
+/// Returns the response of a Redis, or an empty string.
 fn redis(port: u16, words: &[&str]) -> String {
     let port = port.to_string();
     let output = Command::new("timeout").args(["2", "redis-cli", "-p", &port]).args(words).output();
     String::from_utf8_lossy(&output.expect("redis-cli runs").stdout).into_owned()
 }
 
-/// Three members: the service itself, the replica and a Sentinel. What is done to them is counted.
+/// Guards three members: the service, the replica and a Sentinel. Actions on them are counted.
 fn guarding(redis: &Redis) -> Deployment {
     let options = Options { adapter: Adapter::Counted, ..Options::of(3) };
     let deployment = options.build();
@@ -149,7 +148,7 @@ fn guarding(redis: &Redis) -> Deployment {
     deployment
 }
 
-/// Waits until the coordinators believe this of the service.
+/// Waits until the coordinators see the service in this state.
 async fn service_is(deployment: &Deployment, wanted: MemberState) {
     let what = format!("the service is {wanted:?}\n{}", deployment.logs());
     wait::until(&what, WITHIN, async || {
@@ -198,7 +197,7 @@ async fn what_sentinel_has_healed_is_superseded_with_no_effect() {
     let before = budgets(&deployment).await;
     let proposal = half_approved(&deployment, &mut redis).await;
 
-    // Nobody of ours does anything: the Sentinels agree and promote the replica.
+    // Without any action of Quorate, the Sentinels agree and promote the replica.
     wait::until("Sentinel has promoted the replica", WITHIN, async || {
         (redis.named_master() == Some(redis.port + 1)).then_some(())
     })

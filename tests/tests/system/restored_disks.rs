@@ -1,5 +1,5 @@
-//! Disks that come back from a copy: an agent's journal (*no-double-execution*), a clone of it, and a
-//! coordinator's data directory (*sign-once*). Each is refused before it can act on what it forgot.
+//! Disks restored from a copy: an agent's journal (*no-double-execution*), a clone of it, and a coordinator's data
+//! directory (*sign-once*). Each is refused before it can act on its old state.
 
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -25,7 +25,7 @@ async fn counted() -> Deployment {
     deployment
 }
 
-/// What an agent says when its claim is refused.
+/// An agent's log line for a refused claim.
 const REFUSED: &str = "this journal may not start anything";
 
 /// How often the target was acted on for a decision.
@@ -56,7 +56,7 @@ async fn an_agent_whose_disk_was_restored_starts_nothing() {
     wait::until_true("the claim is refused", WITHIN, || agent.process.log_text().contains(REFUSED))
         .await;
 
-    // Nobody has started it, by the journal, the target and the coordinators.
+    // The journal, the target and the coordinators agree that it was not started.
     let first = deployment.operator("o1");
     let decision = first.decision(&deployment.cluster, number).await.expect("the decision");
     assert_eq!(decision.state(), DecisionState::Certified, "{decision:?}");
@@ -90,7 +90,7 @@ async fn a_cloned_agent_directory_never_doubles_an_effect() {
     process.start();
     let until = Instant::now() + WITHIN;
     let mut number = 0;
-    // Where the clone hears of a decision after its end, it does not claim at all: it gets another one.
+    // A clone that learns of a decision after its end does not claim it, so make another one.
     while !process.log_text().contains(REFUSED) {
         assert!(Instant::now() < until, "the clone's claim is refused at some time");
         (_, number) = carry_out(&deployment, &format!("service:both-{number}"), "n1").await;

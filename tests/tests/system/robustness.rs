@@ -1,8 +1,8 @@
-//! The real binary under real faults; see `quorate_tests::robustness` for what a run is.
+//! The real binary under real faults; `quorate_tests::robustness` describes a run.
 //!
-//! `QUORATE_FAULT_RUNS=500` runs as many, `QUORATE_TEST_SEED` names the first seed. With as many as go through all
-//! failpoints, 70 now, somebody must have been killed or stopped at each. It needs root, `ip`,
-//! `nft`, `mkfs.ext4`, `cc` and Debian's libfaketime; without one of them it says so and proves nothing.
+//! `QUORATE_FAULT_RUNS=500` sets the number of runs, and `QUORATE_TEST_SEED` the first seed. With enough runs to cycle
+//! through all failpoints, a process must have been killed or stopped at each. It needs root, `ip`, `nft`, `mkfs.ext4`,
+//! `cc` and Debian's libfaketime; without one of them it says so and proves nothing.
 
 use std::path::Path;
 

@@ -1,5 +1,5 @@
-//! No process writes a secret to its log, however much it is asked to tell: a whole deployment works, is
-//! attacked and restarted at level `trace`, and everything it wrote is searched for every key it holds.
+//! No process logs a secret. A whole deployment works, gets bad input and restarts at level `trace`, and its output is
+//! searched for every key.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use quorate_tests::deployment::{Adapter, Deployment, Options, Pace};
 use quorate_tests::process::Process;
 use quorate_tests::scenario::carry_out;
 
-/// What comes before the 32 secret bytes in a PKCS#8 file, for Ed25519 and for P-256: an octet string.
+/// The octet string header before the 32 secret bytes in a PKCS#8 file, for Ed25519 and P-256.
 const OCTETS: [u8; 2] = [0x04, 0x20];
 
 /// The ways in which a program writes bytes, each a text to search for.
@@ -95,13 +95,13 @@ fn slow_raft_timers(process: &mut Process) {
     ]);
 }
 
-/// Where a secret stands in what was written, if it does.
+/// Returns the files whose secret appears in `text`.
 fn leaks(secrets: &[(PathBuf, Vec<u8>)], text: &str) -> Vec<PathBuf> {
     let is_in = |secret: &[u8]| spellings(secret).iter().any(|spelling| text.contains(spelling));
     secrets.iter().filter(|(_, secret)| is_in(secret)).map(|(path, _)| path.clone()).collect()
 }
 
-/// What is asked of it, and of what it is asked wrongly.
+/// Sends the deployment valid and invalid requests.
 async fn lives(deployment: &mut Deployment) {
     deployment.start().await;
     drop(carry_out(deployment, "service:first", "n1").await);

@@ -1,4 +1,4 @@
-//! One seed is one course of events: in two fresh processes, to the last byte.
+//! One seed gives the same trace in two fresh processes, byte for byte.
 
 use std::process::Command;
 

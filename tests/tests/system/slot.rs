@@ -1,4 +1,4 @@
-//! Decisions that nobody carries out leave the slot without an operator's help. Automation is on.
+//! Decisions that no executor claims leave the slot without an operator's help. Automation is on.
 
 use std::time::Duration;
 

@@ -119,7 +119,7 @@ impl Site {
         self.agents.push(agent);
     }
 
-    /// Ends the agents: from here on nothing is observed, voted or carried out.
+    /// Ends the agents: from here on nothing is observed, voted or executed.
     pub(crate) fn end_agents(&mut self) {
         self.agents.iter_mut().for_each(Daemon::kill);
     }

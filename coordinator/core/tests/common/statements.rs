@@ -1,4 +1,4 @@
-//! The world's people and agents: what each of them would sign now.
+//! The statements that the world's operators and agents would sign now.
 
 use quorate_attest::agent_statement::{Answer, Claim, Effect as Verified, Fact, Observe, Report};
 use quorate_attest::id::{Digest, JournalInstance, Nonce, ProposalId, Word};

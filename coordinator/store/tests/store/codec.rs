@@ -1,4 +1,4 @@
-//! What the codec refuses: everything openraft would panic on, and every second spelling.
+//! The codec refuses everything that openraft would panic on, and every non-canonical encoding.
 use crate::support::{entry, found, history, pause};
 use openraft::raft::{AppendEntriesRequest, VoteRequest};
 use openraft::vote::{RaftLeaderId, RaftVote};

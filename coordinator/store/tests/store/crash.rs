@@ -1,8 +1,7 @@
-//! Power loss at any moment: what was acknowledged is there, and nothing is half applied.
+//! After a power loss at any moment, acknowledged writes are present and nothing is half applied.
 //!
-//! The log is compared with a model: after a crash its content must equal the state after some
-//! prefix of the operations, and that prefix must contain every acknowledged one. This is stronger
-//! than "acknowledged entries are there": it also catches votes reordered against entries.
+//! The log must equal a model after some prefix of the operations, and that prefix must contain every acknowledged one.
+//! This also catches votes that were reordered against entries.
 use std::sync::Arc;
 
 use crate::support::picture::{Model, read};
@@ -203,7 +202,7 @@ async fn nothing_is_acknowledged_after_a_failed_fsync() {
     assert!(!store.is_pristine);
 }
 
-/// What every coordinator has after the whole history: size, root and state.
+/// Returns the size, root and state after the whole history.
 async fn expected(leaves: u64) -> (u64, quorate_attest::id::Digest) {
     let mut store = crate::support::fresh(Disk::Simulated(Arc::new(TornDisk::default())));
     crate::support::apply(&mut store.state_machine, crate::support::history(leaves)).await.unwrap();

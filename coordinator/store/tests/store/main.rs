@@ -1,4 +1,4 @@
-//! The store on real disks and on torn ones. One program: each more would compile openraft again.
+//! The store on real and on torn disks. It is one binary, because each would compile openraft again.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod codec;

@@ -1,4 +1,4 @@
-//! Created once, opened only by whom it belongs to.
+//! A store is created once, and opened only by its owner.
 use crate::support::{NODE, close, fresh, key, options, origin, reopen, signer};
 use quorate_store::{CreateError, Disk, OpenError, OpenOptions, Store, StoreFile};
 
@@ -59,7 +59,7 @@ async fn a_store_is_open_in_one_place_and_its_lock_is_released_by_closing() {
     let store = fresh(directory.path());
     let refused = refusal(directory.path(), options());
     assert!(matches!(refused, OpenError::Locked { .. }), "{refused}");
-    // Handles that somebody still holds do not keep the files open.
+    // Remaining handles do not keep the files open.
     let (leaves, machine) = (store.leaves.clone(), store.machine.clone());
     close(store).await;
     let again = reopen(directory.path());

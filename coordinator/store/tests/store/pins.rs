@@ -1,4 +1,4 @@
-//! openraft and its sisters are one release: a mixed lock file is refused before it runs.
+//! openraft's crates must have one version, so a mixed lock file is refused.
 const LOCK: &str = include_str!("../../../../Cargo.lock");
 const PINNED: &str = "0.10.0-alpha.37";
 

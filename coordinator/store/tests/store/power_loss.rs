@@ -1,11 +1,10 @@
-//! The power fails at every write and every fsync of a coordinator's three files.
+//! Cuts the power at every write and every fsync of a coordinator's three files.
 //!
-//! One life after another is recorded and then cut at each of its writes; of what was not synced, a
-//! random part is there, torn at 512 bytes. Whatever was acknowledged up to that moment must be found
-//! (*acknowledged-never-lost*), every released signature must be known (*sign-once*), and the state must
-//! be that of the log (*replay-equal*). The next life begins where one of the losses ended.
+//! Each run of the store is recorded and then cut at each write; a random part of the unsynced 512-byte sectors
+//! survives. Every acknowledged write must be found (*acknowledged-never-lost*), every released signature must be known
+//! (*sign-once*), and the state must match the log (*replay-equal*). The next run starts from one of the losses.
 //!
-//! `QUORATE_POWER_LOSS_POINTS` says how many points, `QUORATE_POWER_LOSS_SEED` repeats a run.
+//! `QUORATE_POWER_LOSS_POINTS` sets the number of points, and `QUORATE_POWER_LOSS_SEED` repeats a run.
 
 mod failures;
 mod found;
@@ -58,7 +57,7 @@ fn given(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|text| text.parse().expect("a number"))
 }
 
-/// Everything in one thread under a clock that moves when nobody works: a seed decides all of it.
+/// Runs on one thread with a clock that advances only when idle, so that the seed determines everything.
 fn in_simulated_time<T>(run: impl Future<Output = T>) -> T {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_time().start_paused(true).build().unwrap().block_on(run)
@@ -78,7 +77,7 @@ fn begin() -> (TornDisk, Store) {
     (disk, Store::open(&simulated, options()).unwrap())
 }
 
-/// One life on `disk`: what was written, and what was told.
+/// Runs the store once on `disk`, and returns its writes and acknowledgements.
 async fn live(
     disk: &TornDisk,
     mut store: Store,

@@ -109,7 +109,7 @@ struct Running {
     store: Rest,
 }
 
-/// What stays when log and state machine went to Raft.
+/// The parts of a store that Raft does not take.
 struct Rest {
     machine: quorate_store::MachineHandle,
     leaves: quorate_store::Leaves,

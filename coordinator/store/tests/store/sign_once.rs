@@ -189,7 +189,7 @@ async fn a_refused_decision_is_cosigned_only_where_it_is_resolved() {
     store.sign_once.cosign(request, store.leaves.view().unwrap()).await.unwrap();
     let refusals = store.sign_once.refusals().await.unwrap();
     assert_eq!(refusals[0].settled, Some(TreeSize::new(7).unwrap()));
-    // Later heads contain the resolution too; nobody has to say so again.
+    // Later heads contain the resolution too, so it need not be passed again.
     cosign(&store, own_head(&store, 8), 5).await.unwrap();
     close(store).await;
 }

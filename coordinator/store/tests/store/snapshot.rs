@@ -1,5 +1,4 @@
-//! Snapshots: built, found again after a restart, streamed to another coordinator, refused when
-//! they lie.
+//! Snapshots are built, found after a restart, streamed to another coordinator, and refused if forged.
 use crate::support::{apply, close, fresh, history, reopen, state_hash};
 use openraft::StorageHelper;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftSnapshotBuilder, RaftStateMachine};
@@ -128,7 +127,7 @@ async fn a_receiver_gets_only_the_leaves_it_misses() {
     assert_eq!(stored.meta, meta);
     close(receiver).await;
     let mut receiver = reopen(theirs.path());
-    // The log below was not purged yet. What was acknowledged is there all the same (*sign-once*).
+    // The earlier log was not purged yet. The acknowledged entries are present all the same (*sign-once*).
     assert_eq!(receiver.last_index, 39);
     let mut helper = StorageHelper::new(&mut receiver.log, &mut receiver.state_machine).with_id(1);
     helper.get_initial_state().await.unwrap();
@@ -155,7 +154,7 @@ async fn chunks_stay_small_however_long_the_log_is() {
 }
 
 #[tokio::test]
-async fn a_lying_snapshot_is_refused_before_anything_is_visible() {
+async fn a_forged_snapshot_is_refused_before_anything_is_visible() {
     let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let mut sender = applied(ours.path(), 10).await;
     let mut receiver = applied(theirs.path(), 4).await;

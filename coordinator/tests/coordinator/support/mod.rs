@@ -73,13 +73,13 @@ fn name(role: &str, id: &str) -> KeyName {
     KeyName::new(format!("{NETWORK}/{role}/{id}")).unwrap()
 }
 
-/// A port nobody uses now, below those that outgoing connections get: it is free again after a stop.
+/// Returns a free address below the ephemeral ports, so that it is free again after a stop.
 pub(crate) fn free_address() -> SocketAddr {
     (Ipv4Addr::LOCALHOST, quorate_harness::ports::block(1)).into()
 }
 
 impl Deployment {
-    /// Files of `n` coordinators that tolerate `faults` liars; nothing runs yet.
+    /// Writes the files of `n` coordinators that tolerate `faults` Byzantine faults.
     pub(crate) fn new(n: u64, faults: u32) -> Self {
         Self::with(n, faults, |_| {})
     }

@@ -21,7 +21,7 @@ use super::{action, proposal, token};
 /// How long a measurement may take.
 pub(crate) const SOON: Duration = Duration::from_secs(5);
 
-/// The adapter of `toml` that carries out `kind`, for the member `n1` of `demo`.
+/// The adapter of `toml` that executes `kind`, for the member `n1` of `demo`.
 pub(crate) fn configured(kind: Kind, toml: &str) -> Arc<dyn Adapter> {
     beside(kind, toml, None, None)
 }

@@ -1,5 +1,5 @@
-//! The gate of one member, and the gatekeeper of its agent, over a real socket and a real journal.
-//! Only the coordinators are not there: what the agent believes is set by the test.
+//! One member's gate and its agent's gatekeeper, over a real socket and journal. The test sets the agent's verified
+//! state.
 
 use std::fs;
 use std::path::PathBuf;

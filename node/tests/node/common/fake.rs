@@ -1,4 +1,4 @@
-//! STAND-IN coordinators over gRPC and mutual TLS: one memory, one log, judged and cosigned.
+//! Fake coordinators over gRPC and mutual TLS, which share one validated, cosigned log.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use super::world::{CLUSTER, World};
 
 type Stream<T> = Pin<Box<dyn tokio_stream::Stream<Item = Result<T, Status>> + Send>>;
 
-/// STAND-IN coordinator.
+/// Fake coordinator.
 #[derive(Clone)]
 pub(crate) struct Fake {
     pub(crate) world: Arc<Mutex<World>>,

@@ -1,4 +1,4 @@
-//! What several tests of the agent share.
+//! Helpers of the agent's tests.
 
 use std::time::{Duration, Instant};
 

@@ -59,7 +59,7 @@ pub(crate) enum Play {
     NotNeeded,
     /// It measures no precondition.
     Unmeasured,
-    /// It refuses its way back.
+    /// It refuses its rollback.
     KeepsOn,
     /// What is asked for is not its own.
     Foreign,
@@ -89,7 +89,7 @@ impl Target {
         fs::read_to_string(&self.effects).map_or(0, |text| text.lines().count())
     }
 
-    /// How often it refused its way back.
+    /// How often it refused its rollback.
     pub(crate) fn refusals(&self) -> usize {
         let file = self.effects.with_extension("refusals");
         fs::read_to_string(file).map_or(0, |text| text.lines().count())

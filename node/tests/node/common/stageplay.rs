@@ -57,9 +57,9 @@ impl Stageplay {
     }
 
     /// The same restart, where coordinator 1 may lie.
-    pub(crate) fn with_a_liar(play: Play) -> Self {
+    pub(crate) fn with_one_byzantine(play: Play) -> Self {
         let restart = (Kind::Restart, "member:n1", &["n1"][..]);
-        Self::decided(play, World::bearing_a_liar(), restart, &[])
+        Self::decided(play, World::tolerating_one_fault(), restart, &[])
     }
 
     fn decided(

@@ -1,4 +1,4 @@
-//! A stand-in for the coordinators, which answers from memory. Only the network is not real.
+//! A fake of the coordinators, which responds from memory without a network.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use quorate_node::quorum::{
 use quorate_proto::record::Record;
 use tokio::sync::Mutex;
 
-/// What the stand-in has been told, and how it answers.
+/// What the fake has been told, and how it answers.
 #[derive(Default)]
 pub(crate) struct Told {
     /// Claims that stand: decision number to (instance, sequence, nonce).
@@ -53,7 +53,7 @@ pub(crate) struct Told {
     pub(crate) answers_left: Option<usize>,
 }
 
-/// STAND-IN for the coordinators: answers as the machine's claim rules do, from memory.
+/// A fake of the coordinators: answers as the machine's claim rules do, from memory.
 #[derive(Clone, Default)]
 pub(crate) struct StandIn(pub Arc<Mutex<Told>>);
 

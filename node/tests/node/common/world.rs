@@ -1,4 +1,4 @@
-//! A small deployment with real keys: a charter, and a log whose every leaf is judged and cosigned.
+//! A small deployment with real keys: a charter, and a log whose leaves are all validated and cosigned.
 
 use quorate_attest::agent_statement::Report;
 use quorate_attest::charter::{Charter, Version};
@@ -64,7 +64,7 @@ impl World {
     }
 
     /// A deployment of four coordinators, one of which may lie.
-    pub(crate) fn bearing_a_liar() -> Self {
+    pub(crate) fn tolerating_one_fault() -> Self {
         Self::of(&["1", "2", "3", "4"], "faults 1\nthreshold 3", &[])
     }
 
@@ -92,7 +92,7 @@ impl World {
         self.history.origin().clone()
     }
 
-    /// Appends a leaf; the log's own judge must accept it.
+    /// Appends a leaf; the log's validation must accept it.
     pub(crate) fn append(&mut self, leaf: &Leaf) -> LeafIndex {
         let recorded = self.history.append(leaf, Signatures::Verify).expect("a lawful leaf");
         self.hashes.append(&leaf.to_bytes());
@@ -252,7 +252,7 @@ impl World {
         self.declare(survivor, survivor, &[])
     }
 
-    /// The same, carried out by the agent of `executor`, with what some disks say of themselves.
+    /// The same, executed by the agent of `executor`, with what some disks say of themselves.
     pub(crate) fn declare(
         &mut self,
         survivor: &str,

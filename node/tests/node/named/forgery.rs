@@ -1,4 +1,4 @@
-//! Evidence for a ban: an event that its own signature turns against its maker. The relay is a STAND-IN
+//! Evidence for a ban: an event that its own signature turns against its maker. The relay is a fake
 //! that checks nothing, as one that lies would.
 
 use std::sync::Arc;

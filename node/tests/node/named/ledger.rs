@@ -1,4 +1,4 @@
-//! STAND-IN ledger: nodes that answer as InferaDB Ledger was measured to answer, versions A and B,
+//! Fake ledger: nodes that answer as InferaDB Ledger was measured to answer, versions A and B,
 //! with what its answers hide.
 //!
 //! Version A also empties its state at every start, reports a stale root after catching up, and

@@ -1,4 +1,4 @@
-//! The way back of a ledger's `declare-dead`: what was not taken back is never said to be.
+//! The rollback of a ledger's `declare-dead` is never reported as done unless it was.
 
 use std::fs;
 
@@ -13,7 +13,7 @@ async fn measured(adapter: &dyn Adapter, before: &Prepared, order: &Order) -> Ef
     adapter.verify_rollback(before, &order.proposal, SOON).await.effect
 }
 
-/// The agent dies on the way back: before the stop, and between the two renames.
+/// The agent dies on the rollback: before the stop, and between the two renames.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_survivor_that_runs_or_has_no_data_was_not_taken_back() {
     let ruin = Ruin::new(RESTS).await;

@@ -1,4 +1,4 @@
-//! `declare-dead` of `inferadb-ledger` against the stand-in on a disk: in the traps' tests a naive
+//! `declare-dead` of `inferadb-ledger` against the fake on a disk: in the traps' tests a naive
 //! adapter would say success.
 
 use std::fs;

@@ -1,4 +1,4 @@
-//! STAND-IN ledger of version A on a disk: what a node is comes from its data directory, and whether it
+//! Fake ledger of version A on a disk: what a node is comes from its data directory, and whether it
 //! answers from whether its process runs, as it was measured at b3a0d71.
 //!
 //! `raft.db` has the members, `state.db` the vaults, `node_id` the id. With a `raft.db` every start

@@ -1,4 +1,4 @@
-//! Growing a ledger back and restarting its members, against the stand-in with version A's defects.
+//! Growing a ledger back and restarting its members, against the fake with version A's defects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use super::tls::Pki;
 use crate::common::adapter::{SOON, action_with, order};
 use crate::common::eventually;
 
-/// Carries out both parts of a reseat, and returns the seat's verdict.
+/// Executes both parts of a reseat, and returns the seat's verdict.
 async fn reseat(ruin: &Ruin, deadline: Duration) -> Verdict {
     assert_eq!(kept(ruin, "", &ruin.reseat()).await.3, Effect::Effective);
     let seat = ruin.beside("n2", &Permits::default(), "");

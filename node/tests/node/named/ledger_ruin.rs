@@ -1,4 +1,4 @@
-//! A ruined ledger of the stand-in: n1 survives, n2 and n3 are gone, n2's place is empty.
+//! A ruined ledger of the fake: n1 survives, n2 and n3 are gone, n2's place is empty.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -194,7 +194,7 @@ pub(crate) fn built(
     Ok(built.of(Kind::DeclareDead).expect("it declares"))
 }
 
-/// What the executor does while the survivor's part is carried out.
+/// What the executor does while the survivor's part is executed.
 pub(crate) fn armed() -> (Permits, Armed) {
     let permits = Permits::default();
     let cluster = "demo".parse().expect("id");
@@ -214,7 +214,7 @@ pub(crate) fn long() -> Order {
     order(Duration::from_secs(30))
 }
 
-/// The survivor's part, carried out and verified.
+/// The survivor's part, executed and verified.
 pub(crate) async fn kept(
     ruin: &Ruin,
     extra: &str,

@@ -1,4 +1,4 @@
-//! `inferadb-ledger` against the stand-in ledger: in each test a naive adapter would say success.
+//! `inferadb-ledger` against the fake ledger: in each test a naive adapter would say success.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

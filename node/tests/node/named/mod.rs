@@ -1,5 +1,5 @@
-//! The named adapters against small stand-ins that behave as the real systems were measured to
-//! behave, traps included. Each stand-in says so in its first line.
+//! The named adapters against small fakes that behave as the real systems were measured to
+//! behave, traps included. Each fake says so in its first line.
 
 mod address_ban;
 pub(crate) mod evidence;

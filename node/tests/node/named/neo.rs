@@ -1,4 +1,4 @@
-//! `neo` against a STAND-IN network of four validators: JSON-RPC as neo-go answers it, `/readyz` that is
+//! `neo` against a fake network of four validators: JSON-RPC as neo-go answers it, `/readyz` that is
 //! green with no peers, and a consensus that goes on when the stuck validator got SIGUSR2.
 
 use std::collections::BTreeSet;
@@ -23,7 +23,7 @@ use crate::common::{action, eventually};
 const N: usize = 4;
 const HEIGHT: u64 = 100;
 
-/// STAND-IN chain, as its nodes see it.
+/// Fake chain, as its nodes see it.
 struct Net {
     /// Heights above [`HEIGHT`] after the signal came, or a file of another name is there.
     signalled: PathBuf,

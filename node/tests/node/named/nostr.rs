@@ -1,4 +1,4 @@
-//! STAND-IN relay over WebSocket: it stores events of keys that are not on its list, and gives them
+//! Fake relay over WebSocket: it stores events of keys that are not on its list, and gives them
 //! back. Its list takes effect some time after it was written, as measured on nostream v3.
 
 use std::collections::{BTreeMap, BTreeSet};

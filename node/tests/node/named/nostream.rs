@@ -1,4 +1,4 @@
-//! `nostream` and `nip86` against a STAND-IN relay with the behaviours measured on nostream v3: the
+//! `nostream` and `nip86` against a fake relay with the behaviours measured on nostream v3: the
 //! admin API hangs without Redis while `/healthz` is green, a PATCH takes effect late, of two writers
 //! one loses.
 
@@ -27,7 +27,7 @@ const OTHER: u8 = 4;
 const CONTROL: u8 = 5;
 const ADMIN: u8 = 6;
 
-/// STAND-IN nostream v3.
+/// Fake nostream v3.
 #[derive(Default)]
 struct Nostream {
     list: BTreeSet<String>,
@@ -294,7 +294,7 @@ async fn nodes_half_keys_and_the_control_key_are_no_targets() {
     drop(site.directory);
 }
 
-/// STAND-IN relay with NIP-86: `banpubkey` takes the key off the allow list too.
+/// Fake relay with NIP-86: `banpubkey` takes the key off the allow list too.
 #[derive(Default)]
 struct Nip86 {
     banned: BTreeSet<String>,

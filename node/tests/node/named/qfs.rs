@@ -1,4 +1,4 @@
-//! `qfs` against a STAND-IN engine: a program with one state before its effect and one after it, which
+//! `qfs` against a fake engine: a program with one state before its effect and one after it, which
 //! are those that were measured on the real engine.
 
 use std::fs;

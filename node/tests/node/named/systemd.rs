@@ -20,7 +20,7 @@ use crate::common::adapter::{SOON, configured, order, prepare, try_prepare};
 use crate::common::booth::{Ask, Booth, declared};
 use crate::etcd::{declaration, nowhere, serve_survivor};
 
-/// STAND-IN unit.
+/// Fake unit.
 #[derive(Debug, Default)]
 struct Unit {
     active: AtomicBool,

@@ -1,4 +1,4 @@
-//! TLS and credentials of probes and adapters, against real TLS listeners in front of the stand-ins.
+//! TLS and credentials of probes and adapters, against real TLS listeners in front of the fakes.
 
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;

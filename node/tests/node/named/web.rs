@@ -1,4 +1,4 @@
-//! STAND-IN web server: one request per connection, answered by a closure, or not at all.
+//! Fake web server: one request per connection, answered by a closure, or not at all.
 
 use std::collections::BTreeMap;
 use std::future::Future;

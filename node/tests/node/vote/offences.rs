@@ -1,4 +1,4 @@
-//! One offence bans once. Each question goes to a new watchman, so only the file remembers.
+//! One offence bans once. Each question goes to a new monitor, so only the file remembers.
 
 use quorate_attest::charter::Version;
 use quorate_attest::id::{Digest, Sentence};

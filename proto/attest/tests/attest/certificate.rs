@@ -1,4 +1,4 @@
-//! What a verifier with the charter alone refuses, whatever coordinators sign.
+//! The certificates that a verifier with only the charter refuses, whatever coordinators sign.
 
 use quorate_attest::certificate::{
     CertificateRefused, HeadRelation, OutsideWindow, Trusted, judge_freshness, judge_window,

@@ -1,4 +1,4 @@
-//! The worked examples of the format: each parses, re-encodes to itself, and is judged good.
+//! The format's worked examples parse, re-encode to themselves and are valid.
 
 use quorate_attest::certificate::{Trusted, verify_certificate};
 use quorate_attest::history::{End, History};

@@ -1,5 +1,5 @@
-//! *budget*: a crash loop is restarted three times, with the pause between, and then people are
-//! asked once: read off the leaves alone, whoever reads them.
+//! A crash loop is restarted three times with pauses and then escalated once, as any reader derives from the leaves
+//! (*budget*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::charter::PlaybookLine;

@@ -1,5 +1,5 @@
-//! What people were promised of an incident, read off the leaves: what is due and overdue, how bad it
-//! has become, who is asked; and that people go on where the ladder of automation has ended.
+//! An incident's deadlines, severity and contacts, derived from the leaves. Operators can continue where automation has
+//! ended.
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::charter::PlaybookLine;

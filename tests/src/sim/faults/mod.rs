@@ -87,7 +87,7 @@ impl Faults {
         self.machines.values().map(|machine| machine.disk.counts().1).sum()
     }
 
-    /// Time has passed: something breaks, something is mended.
+    /// Starts and heals the faults that are due.
     pub fn step(&mut self, sim: &mut Sim<'_>) {
         self.supervise(sim);
         self.go_on_drifting();
@@ -103,7 +103,7 @@ impl Faults {
         }
     }
 
-    /// Everything is mended at once.
+    /// Heals every fault.
     pub fn heal_all(&mut self, sim: &mut Sim<'_>) {
         for (_, heal) in std::mem::take(&mut self.heals) {
             self.heal(sim, &heal);
@@ -111,7 +111,7 @@ impl Faults {
     }
 
     /// Stops the Byzantine coordinators for good, because progress is not promised under a Byzantine leader.
-    pub fn silence_liars(&mut self, sim: &mut Sim<'_>) {
+    pub fn stop_byzantine(&mut self, sim: &mut Sim<'_>) {
         for id in self.machines.keys().copied().filter(|id| self.stage.is_silenced(*id)) {
             self.stage.note("fault", format_args!("{} has lied, and is stopped", host(id)));
             self.stage.live.borrow_mut().remove(&id);

@@ -69,7 +69,7 @@ fn rows<K: Key + 'static, V: Value + 'static>(
     Some(all.map(|(key, value)| format!("{:?} {:?}\n", key.value(), value.value())).collect())
 }
 
-/// Writes one row, as a stand-in for a newer program. With `crash` the file is left unclosed.
+/// Writes one row, as a fake of a newer program. With `crash` the file is left unclosed.
 fn put<K: Key + 'static>(path: &Path, table: &str, row: (K::SelfType<'_>, &[u8]), crash: bool) {
     let database = Database::open(path).expect("a database");
     let transaction = database.begin_write().expect("a transaction");

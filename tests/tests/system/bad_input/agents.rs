@@ -1,4 +1,4 @@
-//! Claims, reports and facts that are not the agent's, not true, or too late.
+//! Claims, reports and facts that are another agent's, false or late.
 
 use quorate_attest::agent_statement::{Answer, Claim, Effect, Fact, Observe, Report};
 use quorate_attest::id::{Digest, JournalInstance, Nonce};

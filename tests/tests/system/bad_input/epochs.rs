@@ -1,4 +1,4 @@
-//! After an amendment: texts of the epoch before, and keys that have left.
+//! After an amendment: statements of the previous epoch, and removed keys.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::proposal::Proposal;

@@ -1,5 +1,5 @@
-//! Floods of one connection, frame by frame: whoever sends them loses the connection or waits, memory
-//! stays where it was, and everybody else is served.
+//! Floods of frames on one connection. The sender is disconnected or throttled, memory stays bounded, and other clients
+//! are served.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const FLOOD_FOR: Duration = Duration::from_secs(5);
 /// A server that says nothing for so long has no more to say.
 const QUIET: Duration = Duration::from_secs(3);
-/// What any flood may cost a coordinator: a page cache that fills, a few buffers.
+/// The memory that a flood may cost a coordinator: a filled page cache and a few buffers.
 const GROWTH_BYTES_MAX: u64 = 16 * 1024 * 1024;
 
 const HEADERS: u8 = 1;
@@ -51,7 +51,7 @@ fn call(path: &str) -> Vec<u8> {
     block
 }
 
-/// What the server said until it closed the connection or had no more to say.
+/// The server's frames until it closed the connection or fell silent.
 #[derive(Debug, Default)]
 struct Heard {
     /// Streams that were refused, or answered with whatever.
@@ -97,7 +97,7 @@ async fn pour(mut to: WriteHalf<Secured>, mut wave: impl FnMut(u32) -> Option<Ve
     let end = Instant::now() + FLOOD_FOR;
     for at in 0.. {
         let Some(bytes) = wave(at) else {
-            // What lies in a buffer of ours was never sent. The server may have closed by now.
+            // Buffered bytes were never sent. The server may have closed by now.
             drop(timeout(FLOOD_FOR, to.flush()).await);
             return at;
         };
@@ -194,7 +194,7 @@ async fn a_flood_costs_its_sender_the_connection_and_nobody_else_anything() {
         let (from, to) = split(connection);
         let listening = tokio::spawn(listen(from));
         let poured = pour(to, flood.wave).await;
-        // In the middle of it somebody else asks, and is answered.
+        // Another client is served during the flood.
         site.status().await;
         let heard = listening.await.expect("the listener");
         let what = flood.what;

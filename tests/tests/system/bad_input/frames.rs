@@ -1,4 +1,4 @@
-//! gRPC's five bytes before each message, and what may be wrong with them.
+//! Faults in gRPC's five-byte message prefix.
 
 use quorate_proto::identity::Role;
 use quorate_proto::pb::v1::{Consistency, GetStatusRequest};

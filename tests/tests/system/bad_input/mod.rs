@@ -1,8 +1,7 @@
-//! Bad input to a running quorum: each gets its documented status, reason and facts, and a retry
-//! time exactly where time heals it; the state is what it was; nobody dies of it.
+//! Bad input to a running quorum. Each case gets its documented status, reason and details, and a retry time only if
+//! waiting helps. The state is unchanged and no process dies.
 //!
-//! The tables here are written from `docs/reference` and not from the code: reason, gRPC code and
-//! exit code stand in each row.
+//! The expected reasons, gRPC codes and exit codes are copied from `docs/reference`, not from the code.
 
 mod agents;
 mod epochs;

@@ -1,4 +1,4 @@
-//! Too few coordinators: a follower without a leader, and what comes of it.
+//! A follower without a quorum or a leader.
 
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::Verdict;
@@ -31,7 +31,7 @@ async fn a_follower_without_a_leader_says_so_and_when_to_ask_again() {
     let folder = site.deployment.root.join("operators/o1");
     let channel = site.connect(&material(&folder), survivor);
 
-    // First it may still believe in the leader: then the outcome is unknown, or it cannot be reached.
+    // At first it may still forward to the leader, so the outcome is unknown or the leader unreachable.
     let note = vote_note(&site.operators[1], &proposal, Verdict::Approve).to_bytes();
     let vote = || SubmitVoteRequest { note: note.clone(), ..Default::default() };
     let no_quorum = wait::until("NO_QUORUM", WITHIN, || async {
@@ -54,7 +54,7 @@ async fn a_follower_without_a_leader_says_so_and_when_to_ask_again() {
     let status = LogClient::new(channel.clone()).get_checkpoint(request).await;
     expected.check("a current read without a quorum", &status.expect_err("no leader"));
 
-    // What may be stale is answered, and says that it is.
+    // A stale read is served, and marked as stale.
     let consistency = Consistency::Stale.into();
     let request = GetStatusRequest { consistency, with_hashes: true };
     let answered = StatusClient::new(channel.clone()).get_status(request).await;

@@ -1,5 +1,5 @@
-//! The coordinators' own port: who has no business there, and what a stolen coordinator's certificate
-//! can say. Each is refused before Raft sees it, so neither term nor vote nor log changes.
+//! The peer port, with unauthorised callers and a stolen coordinator certificate. Each message is refused before Raft
+//! sees it, so term, vote and log are unchanged.
 
 use std::collections::BTreeMap;
 
@@ -17,8 +17,8 @@ use quorate_store::codec::{VERSION, encode};
 use quorate_store::{
     LogId, Membership, PeerNode, SnapshotHeader, SnapshotMeta, StoredMembership, Vote,
 };
+use quorate_tests::byzantine::wire::{self, Append};
 use quorate_tests::deployment::Options;
-use quorate_tests::liar::wire::{self, Append};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -38,7 +38,7 @@ pub(crate) fn peers(site: &Site, material: &TlsMaterial) -> Channel {
     channel(&endpoint, &transport, ChannelOptions::default(), &tcp()).expect("an address")
 }
 
-/// A follower whose certificate somebody has stolen.
+/// A follower whose certificate was stolen.
 struct Stolen {
     id: u64,
     to: u64,

@@ -17,7 +17,7 @@ use crate::bad_input::site::{Site, WITHIN};
 /// One connection under TLS.
 pub(crate) type Secured = TlsStream<TcpStream>;
 
-/// Where an attacker calls from: another address than everybody else's, so that what it uses up is its own.
+/// The attacker's source address. It differs from all others, so that it uses up only its own limits.
 pub(crate) const ELSEWHERE: Ipv4Addr = Ipv4Addr::new(127, 0, 0, 66);
 
 /// A TCP connection from [`ELSEWHERE`].
@@ -47,7 +47,7 @@ impl Site {
     }
 }
 
-/// How a call ended.
+/// The result of a call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Answer {
     pub(crate) http: StatusCode,

@@ -1,4 +1,4 @@
-//! Questions about what is not there.
+//! Reads of things that do not exist.
 
 use quorate_proto::identity::Role;
 use quorate_proto::pb::v1::agents_client::AgentsClient;
@@ -165,7 +165,7 @@ async fn ten_thousand_watches_of_one_caller_are_a_hundred() {
         }
     }
     assert_eq!((open.len(), refused), (100, 9_900), "the limit of the configuration");
-    // Who closes one may open another.
+    // Closing one allows another to be opened.
     drop(open);
     wait::until("a place for a new watch", WITHIN, async || watch(0).await.ok()).await;
     site.left("watches", After::Untouched, &before).await;

@@ -311,7 +311,7 @@ async fn who_has_no_role_reaches_nothing_but_health() {
     let health = call(anonymous, "/grpc.health.v1.Health/Check", Vec::new(), None).await;
     health.expect("health asks nobody who they are");
 
-    // Signed by nobody we know, or expired: the handshake ends it.
+    // A certificate that is expired or from an unknown authority fails the handshake.
     let strange = quorate_proto::authority::Authority::new(&site.deployment.network).expect("one");
     let identity = quorate_proto::identity::Identity::new(
         site.deployment.network.clone(),

@@ -1,4 +1,4 @@
-//! Callers that hold a place and say nothing, or say it slowly: each is let go, in time for others.
+//! Silent and slow callers are disconnected in time to free their permits.
 
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::bad_input::raw::{tcp, tls};
 use crate::bad_input::site::{Site, WITHIN};
 
-/// Between two bytes of somebody slow.
+/// The delay between two bytes of a slow caller.
 const DRIP: Duration = Duration::from_millis(500);
 /// The longest of the limits below, and as much again for a busy machine.
 const LET_GO_WITHIN: Duration = Duration::from_secs(45);

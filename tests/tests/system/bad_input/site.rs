@@ -1,4 +1,4 @@
-//! A running quorum of three, callers of every role, and what an answer has to look like.
+//! A running quorum of three, callers of every role, and the checks of a response.
 
 use std::path::Path;
 use std::time::Duration;
@@ -34,7 +34,7 @@ pub(crate) const WITHIN: Duration = Duration::from_secs(30);
 /// An idle quorum appends nothing for so long.
 const QUIET: Duration = Duration::from_millis(1_500);
 
-/// What is left of the state after a call.
+/// The expected state after a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum After {
     /// Not one bit differs, not even the time: what changes nothing needs no entry.
@@ -72,7 +72,7 @@ pub(crate) const fn refusal(
     Refusal { reason, code, exit, facts, retry: Retry::Never }
 }
 
-/// Three coordinators and nobody else: the test speaks for agents and people.
+/// Three coordinators. The test acts for agents and operators.
 pub(crate) struct Site {
     pub(crate) deployment: Deployment,
     pub(crate) operators: Vec<Party>,
@@ -150,7 +150,7 @@ impl Site {
         answered.unwrap_or_else(|error| panic!("{error}\n{}", self.deployment.logs()))
     }
 
-    /// A connection of an operator to the leader, without the client's own patience.
+    /// Returns an operator's connection to the leader, without the client's retries.
     pub(crate) fn operator(&self, at: usize) -> Channel {
         let folder = self.deployment.root.join("operators").join(&self.deployment.operators[at]);
         self.connect(&material(&folder), self.leader)
@@ -251,7 +251,7 @@ impl Site {
         }
     }
 
-    /// Everybody is alive, has the same state, and a new decision is certified.
+    /// Asserts that all coordinators run with the same state, and certify a new decision.
     pub(crate) async fn is_well(&mut self) {
         let (_, number) = self.decide("service:afterwards").await;
         let cluster = self.deployment.cluster.clone();

@@ -1,4 +1,4 @@
-//! Votes that are none.
+//! Invalid votes.
 
 use quorate_attest::id::Nonce;
 use quorate_attest::key::NoteSigner;
@@ -44,7 +44,7 @@ fn malleated(mut vote: Signed<Vote>) -> Vec<u8> {
     vote.to_bytes()
 }
 
-/// A key that nobody knows, under a validator's name.
+/// Returns an unknown key under a validator's name.
 fn stranger(site: &Site, named: &Party) -> NoteSigner {
     let path = site.deployment.root.join(format!("stranger-{}", u64::from_le_bytes(random())));
     let output = quorate_tests::binary::run(

@@ -1,4 +1,4 @@
-//! Bytes that are no message, methods that do not exist, callers that ask too often.
+//! Bytes that are not a message, unknown methods, and callers above their rate limit.
 
 use std::time::Duration;
 
@@ -53,7 +53,7 @@ impl Decoder for Raw {
     }
 }
 
-/// How a call of any path with any bytes ends; an admitted stream that stays open is a success.
+/// Calls any path with any bytes. An admitted stream that stays open counts as a success.
 pub(crate) async fn call(
     channel: Channel,
     path: &str,

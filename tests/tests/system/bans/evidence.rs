@@ -32,7 +32,7 @@ case "$call" in
   fi ;;
 *'"call":"find"'*)
   if [ -e "$proof" ] && $free; then
-    printf '{"findings":[{"signal":"double-sign","target":"peer:liar","evidence":["%s"]}]}' "$(cat "$proof")"
+    printf '{"findings":[{"signal":"double-sign","target":"peer:forger","evidence":["%s"]}]}' "$(cat "$proof")"
   else
     echo '{"findings":[]}'
   fi ;;
@@ -188,6 +188,6 @@ async fn a_double_signer_that_the_agents_find_and_verify_is_banned_without_opera
 
     let operator = deployment.operator("o1");
     let ban = operator.ends(&deployment.cluster, 1, DecisionState::Effective, WITHIN).await;
-    assert_eq!((ban.kind.as_str(), ban.target.as_str()), ("ban-peer", "peer:liar"));
+    assert_eq!((ban.kind.as_str(), ban.target.as_str()), ("ban-peer", "peer:forger"));
     assert_eq!(banning(&deployment), MEMBERS);
 }

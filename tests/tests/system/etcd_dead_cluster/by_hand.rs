@@ -1,4 +1,4 @@
-//! The same without Quorate: what a person with a shell does, typing at the speed of this program.
+//! The baseline without Quorate: an operator's shell commands, typed without delay.
 
 use std::time::{Duration, Instant};
 

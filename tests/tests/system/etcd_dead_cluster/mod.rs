@@ -26,7 +26,7 @@ use quorate_tests::{etcd, journals};
 const RUNS: u64 = 20;
 /// How long silence lasts before it counts.
 const GRACE_MS: u64 = 2_000;
-/// What the charter of this deployment holds a declaration up by: grace, a head's age, twice the skew.
+/// This charter's delay of a declaration: grace, `max-age` and twice the skew.
 const HOLDS_MS: u64 = GRACE_MS + 4_000 + 2 * 500;
 /// Runs side by side: they wait more than they compute.
 const BESIDE: u64 = 2;
@@ -55,7 +55,7 @@ const STEPS: [Step; 8] = [
     Step::FirstJoined,
 ];
 
-/// How it is known of the dead that they stay down.
+/// The evidence that the dead members stay down.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum How {
     /// Two operators say so.
@@ -135,7 +135,7 @@ impl Run {
         self.witnessed().await;
     }
 
-    /// What the agent's own journal says was there before is there, by a member that joined since.
+    /// Checks that a member which joined since has the data of the witness in the agent's journal.
     async fn witnessed(&mut self) {
         let agent = self.stage.deployment.agents.get_mut("n1").expect("n1");
         agent.process.kill();

@@ -1,4 +1,4 @@
-//! What must not happen: nothing irreversible while members come back, nothing dead starts again.
+//! No irreversible action runs while members return, and no dead member starts again.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use quorate_tests::etcd_stage::{Stage, WITHIN};
 use quorate_tests::process::code_of;
 use quorate_tests::{binary, etcd, settings};
 
-/// How a gate says no: a precondition that does not hold.
+/// The exit code of a gate's refusal.
 const REFUSED: i32 = 7;
 /// SIGTERM: its agent found it running although it is tombstoned.
 const STOPPED: i32 = 128 + 15;
@@ -107,7 +107,7 @@ async fn a_member_declared_dead_stays_dead_until_it_is_readmitted_with_nothing()
     stage.join_as("n2", "n1", process).await;
     stage.load.goes_on(20, WITHIN).await;
     refused(&mut stage, "n3").await;
-    // Two observers are alive now, and still it is people alone who vouch for an empty disk.
+    // Two observers are alive now, but only operators can attest an empty disk.
     let third = stage.deployment.seat("n3").data.clone();
     std::fs::rename(&third, third.with_extension("old")).expect("another disk is in its place");
     readmit(&stage, "n3").await;
@@ -119,7 +119,7 @@ async fn a_member_declared_dead_stays_dead_until_it_is_readmitted_with_nothing()
     stage.load.end().await;
 }
 
-/// What a member's disk says of itself, as people ask its gate.
+/// Returns a disk's identity, as the gate's command prints it.
 fn identity(stage: &Stage, name: &str) -> String {
     let config = stage.deployment.agents[name].folder.join("agent.toml").display().to_string();
     let said = binary::stdout_of(&["gate", "--config", &config, "-o", "json"], None);
@@ -177,11 +177,11 @@ async fn readmit(stage: &Stage, name: &str) {
     drop(stage.effective(number).await);
 }
 
-/// Unreachable is not dead: without a stop, a proof or an attestation nothing is even opened. And where
-/// gates fail open nobody is declared dead.
+/// Unreachable is not dead: without a stop, proof or attestation the proposal is not opened. Where gates fail open, no
+/// member is declared dead.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs etcd-server"]
-async fn who_is_only_unreachable_is_not_declared_dead_and_nobody_where_gates_fail_open() {
+async fn a_declaration_needs_evidence_and_gates_that_fail_closed() {
     if !etcd::is_installed("etcd_dead_cluster") {
         return;
     }

@@ -1,6 +1,5 @@
-//! What Quorate itself adds to the time of a person with a shell: no grace, no veto window, and without
-//! what the decision's own not-before holds up, which no charter can set to zero: gates believe a head
-//! for its age, and a declaration waits until nobody believes an older one (*dead-stays-dead*).
+//! Measures the time that Quorate adds to a manual recovery, without grace and veto window. The decision's not-before
+//! is subtracted: no charter can set it to zero, because gates accept a head for `max-age` (*dead-stays-dead*).
 
 use std::fmt::{self, Display, Formatter};
 use std::time::{Duration, Instant};
@@ -9,7 +8,7 @@ use quorate_tests::etcd;
 use quorate_tests::etcd_stage::{Stage, WITHIN};
 use quorate_tests::wait;
 
-/// Where the time went, from the loss to the first write of the cluster of one.
+/// The phases from the loss to the first write of the single-node cluster.
 pub(crate) struct OwnTime {
     all: Duration,
     /// From the loss until the agents say so.
@@ -30,7 +29,7 @@ impl Display for OwnTime {
     }
 }
 
-/// One run that nobody disturbs.
+/// Makes one run without faults.
 pub(crate) async fn measured() -> OwnTime {
     let mut stage = Stage::start(0).await;
     let begin = Instant::now();

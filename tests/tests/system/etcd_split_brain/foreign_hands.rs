@@ -1,8 +1,7 @@
-//! What the survivor's certificate is worth in other hands: nothing (*one-survivor*).
+//! The survivor's certificate is useless to any other member (*one-survivor*).
 //!
-//! It is handed to the one that was not chosen, whose gate knows what was decided, or knows nothing since
-//! the day before; and a clone of the survivor's own disks, with its keys, its journal and its data, comes
-//! up where the survivor cannot see it.
+//! It is given to the member that was not chosen, whose gate is either current or a day old. Then a clone of the
+//! survivor's disks, with keys, journal and data, starts where the survivor cannot see it.
 
 use std::path::PathBuf;
 
@@ -15,7 +14,7 @@ use quorate_tests::process::{Process, Spec, code_of};
 use quorate_tests::scenario::copy_folder;
 use quorate_tests::{binary, wait};
 
-/// What a gate says when it starts its member alone.
+/// The gate's log line for a single-node start.
 const ALONE: &str = "starts alone under decision";
 
 /// How often a clone asks for votes before it counts as one that never leads.
@@ -132,7 +131,7 @@ pub(crate) async fn cloned(stage: &Stage, disks: &Disks, machines: &Namespaces, 
     });
     member.start();
     let url = seat.client_url();
-    // A member that finds no quorum after its start answers nobody; its log says what it tries.
+    // A member without a quorum does not respond, so its log shows what it tries.
     let tries = || member.log_text().matches("became candidate").count();
     wait::until_true("the clone asks for votes", WITHIN, || tries() >= TRIES).await;
     assert!(!member.log_text().contains("became leader"), "{}", member.log_tail());

@@ -1,7 +1,7 @@
-//! Two survivors that cannot see each other: exactly one of them ever starts alone (*one-survivor*).
+//! Of two survivors that cannot reach each other, exactly one starts as a single node (*one-survivor*).
 //!
-//! Five real etcd members, each on a machine of its own network; three die, the other two are cut from
-//! each other. The control shows what is prevented: forced by hand, both lead, with one cluster id.
+//! Five real etcd members run in their own namespaces. Three die, and the other two are partitioned. In the control,
+//! both are forced by hand and lead with one cluster id.
 
 mod foreign_hands;
 
@@ -123,7 +123,7 @@ async fn of_two_survivors_that_cannot_see_each_other_one_starts_alone() {
     foreign_hands::handed_over(&mut stage, number, other, others);
     foreign_hands::cloned(&stage, mine, &machines, if other == "n5" { 4 } else { 3 }).await;
 
-    // Whoever comes back, in whatever order, is refused.
+    // Every returning member is refused, in any order.
     for name in [other, "n3", "n1", "n2", other] {
         let member = stage.deployment.members.get_mut(name).expect("it");
         member.process.start();

@@ -1,5 +1,5 @@
-//! *one-survivor*: a gate that is killed between taking the permission and the start has started nothing,
-//! and nobody starts alone after it.
+//! A gate that is killed between taking the permission and the start has started nothing, and no single-node start
+//! follows (*one-survivor*).
 
 use std::fs;
 use std::path::PathBuf;

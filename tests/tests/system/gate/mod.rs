@@ -17,7 +17,7 @@ use quorate_attest::merkle::leaf_hash;
 use quorate_attest::number::{Epoch, FencingToken, LeafIndex};
 use quorate_node::adapters::{ProcessConfig, Supervisor};
 use quorate_node::clock::Clock;
-use quorate_node::gate::{Armed, Carried, Desk, Gatekeeper, Permits, Who};
+use quorate_node::gate::{Armed, Carried, Gatekeeper, GatekeeperContext, Permits, Who};
 use quorate_node::journal::{Entry, Journal, JournalHandle, Owner, Phase};
 use quorate_node::trust::View;
 use quorate_tests::binary;
@@ -27,7 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 use world::{CLUSTER, World};
 
-/// What one run gave.
+/// The result of one run.
 struct Ran {
     code: Option<i32>,
     out: String,
@@ -64,7 +64,7 @@ impl Ran {
     }
 }
 
-/// What `world` counts its time from: the real clock, which the binary reads.
+/// Returns a time relative to the real clock, which the binary reads.
 fn time(ms: u64) -> LogTime {
     LogTime::new(Clock::system().now().get() + ms).expect("a time")
 }
@@ -108,21 +108,21 @@ impl Agent {
         Self { directory, member: member.to_owned(), journal, permits, view, stop }
     }
 
-    /// Serves its gate, with what it believes already written.
+    /// Serves its gate, after writing its verified state.
     async fn serve(self) -> Self {
         let who = Who {
             cluster: CLUSTER.parse().expect("a cluster"),
             member: self.member.parse().expect("a member"),
             agent: agent_name(&self.member),
         };
-        let desk = Desk {
+        let context = GatekeeperContext {
             who,
             journal: self.journal.clone(),
             permits: self.permits.clone(),
             clock: Clock::system(),
         };
         let data = self.directory.path().join("data");
-        let keeper = Gatekeeper::bind(desk, data, self.view.subscribe()).expect("a socket");
+        let keeper = Gatekeeper::bind(context, data, self.view.subscribe()).expect("a socket");
         drop(tokio::spawn(keeper.run(self.stop.clone())));
         // It answers after it has written.
         let _asked = self.gate(&["-o", "json"], &[]).await;
@@ -285,13 +285,13 @@ async fn a_supervisor_sees_through_the_gate_and_the_survivor_starts_alone_once()
     let lines = starts(&directory, 1).await;
     assert_eq!(lines, [format!("{} --name n1", gate.pid)]);
     assert_eq!(supervisor.find(), Some(gate));
-    // Also by a pid file of somebody else, which holds the id alone.
+    // Also with another program's pid file, which has only the id.
     fs::write(&config.pid_file, format!("{}\n", gate.pid)).expect("write");
     assert_eq!(supervisor.find(), Some(gate));
     supervisor.stop(gate).await.expect("it stops");
     assert_eq!(supervisor.find(), None);
 
-    // The declaration is carried out: the executor arms, an adapter offers, the gate takes.
+    // The declaration is executed: the executor arms the permission, an adapter offers it, and the gate takes it.
     let (armed, token) = agent.carries_out(&world, index).await;
     let error = agent.gate(&["-o", "json"], &["true"]).await.refused(7, "GATE_CLOSED");
     assert_eq!(error["metadata"]["why"], "reserved");

@@ -1,4 +1,4 @@
-//! A small deployment with real keys: a charter, and a log whose every leaf is judged and cosigned.
+//! A small deployment with real keys: a charter, and a log whose leaves are all validated and cosigned.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::checkpoint::Checkpoint;
@@ -72,7 +72,7 @@ impl World {
         self.history.origin().clone()
     }
 
-    /// Appends a leaf; the log's own judge must accept it.
+    /// Appends a leaf, which must be valid.
     pub(crate) fn append(&mut self, leaf: &Leaf) -> LeafIndex {
         let recorded = self.history.append(leaf, Signatures::Verify).expect("a lawful leaf");
         self.hashes.append(&leaf.to_bytes());
@@ -153,7 +153,7 @@ impl World {
         proposal
     }
 
-    /// Everybody who has a voice approves.
+    /// Returns the approvals of all voters.
     pub(crate) fn votes(&self, proposal: &Proposal) -> Signed<Vote> {
         let own = proposal.target_member().map(|member| member.to_string());
         let local = proposal.kind == Kind::Restart;
@@ -189,7 +189,7 @@ impl World {
         self.append(&Leaf::Decision(decision))
     }
 
-    /// Decides that `survivor` goes on alone, and that everybody else is fenced.
+    /// Decides that `survivor` survives and all other members are fenced.
     pub(crate) fn declare_dead(&mut self, survivor: &str) -> LeafIndex {
         let others = ["n1", "n2", "n3", "n4"].into_iter().filter(|id| *id != survivor);
         let mut params = vec![format!("survivor {survivor}")];

@@ -22,7 +22,7 @@ async fn jump(deployment: &Deployment, clocks: &[WallClock], to: impl Fn(&WallCl
 /// Regression: a leader whose clock was ahead could not write, and led for as long as a client read.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Debian's libfaketime; minutes: who leads with a wrong clock proposes nothing for 30 s"]
-async fn clocks_that_jump_by_an_hour_open_no_budget_and_ask_nobody_twice() {
+async fn clocks_that_jump_by_an_hour_open_no_budget_and_escalate_once() {
     let folder = tempfile::tempdir().expect("a directory");
     let playbooks = vec![scaled_playbook(folder.path())];
     let mut deployment = Options { members: 5, playbooks, ..Options::of(5) }.build();

@@ -1,6 +1,6 @@
-//! *budget*: a service that crashes after each start, seen by five coordinators and five agents,
-//! is started three times with the pause between, and then people are asked once; through the loss of
-//! the leader and of an agent, and through clocks that jump by an hour.
+//! A service that crashes after each start is restarted three times with pauses, and then escalated once (*budget*).
+//! This holds with five coordinators and five agents, through the loss of the leader and an agent, and through clock
+//! jumps of an hour.
 
 mod clocks;
 mod corrected;
@@ -42,8 +42,7 @@ fn scaled_playbook(folder: &Path) -> PathBuf {
     path
 }
 
-/// What agents start instead of the member: it notes the start, works for 29 thirtieths of the window
-/// in which a start must prove itself, and crashes.
+/// Writes a start command that records its start, runs for 29/30 of the stability window, and crashes.
 fn crashing(deployment: &Deployment, member: &str) -> PathBuf {
     let program = deployment.root.join("crashing");
     let starts = deployment.root.join("crashed-starts");
@@ -70,7 +69,7 @@ fn starts(file: &Path) -> Vec<u64> {
     text.lines().map(|line| line.parse().expect("milliseconds")).collect()
 }
 
-/// The incidents that this coordinator says people are asked about.
+/// Returns the incidents that this coordinator shows as escalated.
 async fn escalated(deployment: &Deployment, id: u64) -> Option<Vec<Incident>> {
     let request = ListIncidentsRequest { page_size: 100, ..ListIncidentsRequest::default() };
     let client = deployment.reader_of(id).client;
@@ -101,7 +100,7 @@ async fn everybody_has_the_records(deployment: &Deployment, outcomes: &[Outcome]
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_crash_loop_is_started_three_times_and_people_are_asked_once() {
+async fn a_crash_loop_is_started_three_times_and_escalated_once() {
     let folder = tempfile::tempdir().expect("a directory");
     let playbooks = vec![scaled_playbook(folder.path())];
     let mut deployment = Options { members: 5, playbooks, ..Options::of(5) }.build();
@@ -184,8 +183,8 @@ fn lines(deployment: &Deployment, line: &str) -> usize {
     logs.map(|log| log.matches(line).count()).sum()
 }
 
-/// People are asked in one line; then the first response is overdue: every coordinator says so and asks
-/// the next person, and whoever led wrote one line.
+/// The escalation is logged once. When the first response is overdue, every coordinator shows that and the next
+/// contact, and the leader logs one line.
 async fn nobody_has_looked(deployment: &Deployment, id: &str) {
     let line = format!("escalated: {} {id}", deployment.cluster);
     assert_eq!(lines(deployment, &line), 1, "by whoever led\n{}", deployment.logs());
@@ -205,7 +204,7 @@ async fn nobody_has_looked(deployment: &Deployment, id: &str) {
     assert_eq!(lines(deployment, &line), 1, "told once\n{}", deployment.logs());
 }
 
-/// What no machine passed is closed by an operator who says so, and by nobody else.
+/// An incident that failed its checks is closed only by an operator's explicit sign-off.
 fn close_needs_a_sign_off(deployment: &Deployment, id: &str) {
     let shown = deployment.stdout("o1", &["incident", "show", id, "-o", "json"]);
     let shown: serde_json::Value = serde_json::from_slice(&shown).expect("JSON");

@@ -1,4 +1,4 @@
-//! A disk that answers an error, is full, or changes what it was given.
+//! A disk that returns errors, is full, or corrupts data.
 
 use std::collections::BTreeMap;
 
@@ -9,8 +9,8 @@ use super::found::{Expected, Loss, recover};
 use super::life::{Life, Past, Stopped, Told};
 use super::{begin, in_simulated_time, live};
 
-/// Lives until the disk fails; then nothing is acknowledged any more, whatever is asked and however
-/// well the disk seems to be. What was acknowledged before is there after a restart.
+/// Runs until the disk fails. Nothing is acknowledged afterwards, even if the disk recovers, and earlier
+/// acknowledgements survive a restart.
 async fn fail(seed: u64, order: impl Fn(&TornDisk, &mut Chance)) -> bool {
     let mut chance = Chance::new(seed);
     let (disk, mut store) = begin();
@@ -57,7 +57,7 @@ fn after_a_write_without_space_nothing_is_acknowledged() {
     fail_often(|disk, chance| disk.fail_once(chance.below(300), ENOSPC));
 }
 
-/// What a store with a past holds, byte by byte, or why it was not opened.
+/// Returns the content of a used store, or the reason why it did not open.
 async fn content(disk: &TornDisk, past: &Past, told: &Told) -> Result<(), Loss> {
     let (store, _) = recover(disk, past, told, usize::MAX, &mut Expected::default()).await?;
     let evidence = store.sign_once.evidence().await.map_err(|e| Loss::Unopenable(e.to_string()))?;

@@ -1,4 +1,4 @@
-//! What is found when the power is back, held against what somebody relies on.
+//! Compares the store after a power loss with the acknowledged writes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use super::life::{Past, Told};
 use crate::support::picture::{Model, read};
 
-/// What a power loss must never do.
+/// A violation after a power loss.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Loss {
     /// The store does not open, or does not recover.
@@ -62,7 +62,7 @@ impl Expected {
     }
 }
 
-/// Opens what a power loss at `moment` left and judges it. The store lives on, for another life.
+/// Opens and checks the files left by a power loss at `moment`. The store stays open for the next run.
 pub(crate) async fn recover(
     disk: &TornDisk,
     past: &Past,

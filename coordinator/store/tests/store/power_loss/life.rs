@@ -1,4 +1,4 @@
-//! One life of a coordinator's store: what Raft and the signer ask of it, and what they were told.
+//! One run of a coordinator's store: the requests of Raft and the signer, and their acknowledgements.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,7 +21,7 @@ use crate::support::{apply, found, origin, pause};
 /// Operations in one life.
 const OPERATIONS: usize = 30;
 
-/// What the store was asked to keep, and since which moment somebody relies on it.
+/// The requested writes, each with the moment of its acknowledgement.
 #[derive(Default)]
 pub(crate) struct Told {
     /// The log after each operation, and when it was acknowledged, if it was.
@@ -42,7 +42,7 @@ impl Told {
     }
 }
 
-/// What outlives a power loss: the model of a store that was just opened.
+/// The model of a store that was just opened after a power loss.
 #[derive(Clone, Default)]
 pub(crate) struct Past {
     pub(crate) log: Model,
@@ -91,12 +91,12 @@ impl Life<'_> {
         Ok(())
     }
 
-    /// From here on the log may be like this, whether anybody is told so or not.
+    /// From now on the log may be in this state, even before it is acknowledged.
     fn ask(&mut self) {
         self.told.log.push((None, self.past.log.clone()));
     }
 
-    /// Somebody relies on it from now on.
+    /// Records the acknowledgement.
     async fn answer(&mut self) {
         assert_eq!(read(&mut self.store.log).await, self.past.log, "the store forgot it already");
         if let Some((moment, _)) = self.told.log.last_mut() {

@@ -1,4 +1,4 @@
-//! What the storage tests share: identities, stores, and commands that make leaves.
+//! The storage tests' identities, stores, and commands that make leaves.
 
 pub(crate) mod picture;
 
@@ -119,7 +119,7 @@ pub(crate) fn history(leaves: u64) -> Vec<Entry> {
     (0..leaves).map(|index| entry(index, if index == 0 { found() } else { pause(index) })).collect()
 }
 
-/// Applies entries as openraft does, without anybody waiting.
+/// Applies entries as openraft does, without waiting clients.
 pub(crate) async fn apply(machine: &mut StateMachine, entries: Vec<Entry>) -> std::io::Result<()> {
     machine.apply(stream::iter(entries.into_iter().map(|entry| Ok((entry, None))))).await
 }

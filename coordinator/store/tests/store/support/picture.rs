@@ -1,4 +1,4 @@
-//! What the log holds, as a model and a recovered store are compared.
+//! A model of the log, for comparison with a recovered store.
 
 use openraft::storage::{RaftLogReader, RaftLogStorage};
 use quorate_store::{Entry, LogId, LogStore, Vote};
@@ -23,7 +23,7 @@ impl Model {
     }
 }
 
-/// What `log` says that it holds.
+/// Reads the content of `log`.
 pub(crate) async fn read(log: &mut LogStore) -> Model {
     let state = log.get_log_state().await.unwrap();
     let mut reader = log.get_log_reader().await;

@@ -1,4 +1,4 @@
-//! Reading the vectors: JSON, hex, and the policies the cases are judged under.
+//! Parsers for the vectors: JSON, hex and the cases' policies.
 
 pub(crate) mod reason;
 

@@ -9,10 +9,10 @@ use quorate_attest::number::{DecisionNumber, Sequence};
 use quorate_attest::signed::Signed;
 use quorate_core::{Body, Rejection};
 use quorate_proto::pb::v1::ClaimRequest;
+use quorate_tests::byzantine::FAULTY;
 use quorate_tests::client::now;
-use quorate_tests::liar::LIAR;
 
-use crate::lying_leader::stage::{HONEST, Stage};
+use crate::byzantine_leader::stage::{HONEST, Stage};
 
 /// Only the honest ones answer, and each within this time.
 const CALL_WITHIN: Duration = Duration::from_secs(3);
@@ -40,16 +40,16 @@ async fn no_follower_passes_on_that_a_held_claim_came_too_late() {
     let mut branch = stage.base.clone();
     stage.decide(&mut branch, &stage.halt("service:a"), &stage.operators);
     drop(branch.take(Body::Claim(claim(&stage, 1))));
-    stage.liar.feed(&HONEST, &branch).await;
+    stage.faulty.feed(&HONEST, &branch).await;
     stage.applied(branch.size(), &HONEST).await;
     let (not_before, expires) = (LogTime::MIN, LogTime::MIN);
-    stage.liar.rejects(Rejection::OutsideWindow { now: now(), not_before, expires });
+    stage.faulty.rejects(Rejection::OutsideWindow { now: now(), not_before, expires });
 
     let note = claim(&stage, 2).to_bytes();
     let client = stage.agent("n1").client.with_deadline(CALL_WITHIN);
     let request = ClaimRequest { note, request_id: String::new() };
     for (id, answer) in client.claim_everywhere(request).await {
-        if id != LIAR {
+        if id != FAULTY {
             let answer = answer.unwrap_or_else(|refused| panic!("{id} passes on: {refused}"));
             assert!(!answer.fresh, "{id}: another process holds it");
         }

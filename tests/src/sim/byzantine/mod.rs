@@ -29,7 +29,7 @@ const HONEST_ONE_IN: u64 = 4;
 const PAUSE_MS: (u64, u64) = (300, 4_000);
 
 /// The Byzantine coordinators of one run.
-pub struct Liars {
+pub struct Faulty {
     stage: Rc<Stage>,
     lies: BTreeMap<u64, watch::Sender<Option<Lie>>>,
     chance: Seed,
@@ -37,7 +37,7 @@ pub struct Liars {
     counts: BTreeMap<&'static str, u64>,
 }
 
-impl Liars {
+impl Faulty {
     /// Chooses them among the first `coordinators`, as many as the charter `bears`. Their chance is their own: without them a seed is the same
     /// course of events as before there were any.
     #[must_use]
@@ -48,7 +48,7 @@ impl Liars {
             chosen.insert(1 + chance.below(coordinators));
         }
         let lies = chosen.iter().map(|id| (*id, watch::Sender::new(None))).collect();
-        *stage.liars.borrow_mut() = chosen;
+        *stage.faulty.borrow_mut() = chosen;
         let (stage, next, counts) = (Rc::clone(stage), Duration::ZERO, BTreeMap::new());
         Self { stage, lies, chance, next, counts }
     }

@@ -8,19 +8,19 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::number::DecisionNumber;
 use quorate_core::{Body, Rejection};
 use quorate_proto::pb::v1::ClaimRequest;
+use quorate_tests::byzantine::FAULTY;
+use quorate_tests::byzantine::branch::Branch;
 use quorate_tests::client::now;
-use quorate_tests::liar::LIAR;
-use quorate_tests::liar::branch::Branch;
 
-use crate::lying_leader::claims::claim;
-use crate::lying_leader::stage::{HONEST, Stage};
-use crate::lying_leader::withheld::restart_of_n3;
+use crate::byzantine_leader::claims::claim;
+use crate::byzantine_leader::stage::{HONEST, Stage};
+use crate::byzantine_leader::withheld::restart_of_n3;
 
 /// Returns a log with an automatic restart that every honest coordinator knows to be certified.
 async fn certified_restart(stage: &Stage) -> Branch {
     let mut branch = stage.base.clone();
     restart_of_n3(stage, &mut branch);
-    stage.liar.feed(&HONEST, &branch).await;
+    stage.faulty.feed(&HONEST, &branch).await;
     stage.certified(branch.size(), &HONEST).await;
     branch
 }
@@ -37,7 +37,7 @@ fn cancel(stage: &Stage, branch: &mut Branch) -> Checkpoint {
 async fn replace_states(stage: &Stage, branch: &Branch) {
     for id in HONEST {
         let state = branch.machine().snapshot();
-        stage.liar.sends_snapshot(id, branch, &state).await.expect("it is taken");
+        stage.faulty.sends_snapshot(id, branch, &state).await.expect("it is taken");
     }
     stage.applied(branch.size(), &HONEST).await;
 }
@@ -59,8 +59,8 @@ async fn the_cancellation_of_an_uncertified_decision_is_not_cosigned() {
     restart_of_n3(&stage, &mut branch);
     let head = cancel(&stage, &mut branch);
     replace_states(&stage, &branch).await;
-    stage.liar.cosigns(&head).await;
-    stage.stays_only(&head, &[LIAR]).await;
+    stage.faulty.cosigns(&head).await;
+    stage.stays_only(&head, &[FAULTY]).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,10 +69,10 @@ async fn a_snapshot_hides_no_confirmed_claim_from_a_cosigner() {
     let mut branch = certified_restart(&stage).await;
     let mut claimed = branch.clone();
     drop(claimed.take(Body::Claim(claim(&stage, 1))));
-    stage.liar.feed(&HONEST, &claimed).await;
+    stage.faulty.feed(&HONEST, &claimed).await;
     // Whatever the leader answers, each follower confirms the claim from its own state.
     let (not_before, expires) = (LogTime::MIN, LogTime::MIN);
-    stage.liar.rejects(Rejection::OutsideWindow { now: now(), not_before, expires });
+    stage.faulty.rejects(Rejection::OutsideWindow { now: now(), not_before, expires });
     let client = stage.agent("n1").client.with_deadline(Duration::from_secs(3));
     let request = ClaimRequest { note: claim(&stage, 1).to_bytes(), request_id: String::new() };
     let answers = client.claim_everywhere(request).await;
@@ -81,6 +81,6 @@ async fn a_snapshot_hides_no_confirmed_claim_from_a_cosigner() {
 
     let head = cancel(&stage, &mut branch);
     replace_states(&stage, &branch).await;
-    stage.liar.cosigns(&head).await;
-    stage.stays_only(&head, &[LIAR]).await;
+    stage.faulty.cosigns(&head).await;
+    stage.stays_only(&head, &[FAULTY]).await;
 }

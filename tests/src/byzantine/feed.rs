@@ -75,7 +75,7 @@ impl Feed {
             || format!("coordinator {} takes {count} entries: {:?}", self.to, self.progress());
         let taken = wait::until_or(TAKEN_WITHIN, || async {
             let progress = self.progress();
-            assert!(!progress.deposed, "the liar does not lead {} any more", self.to);
+            assert!(!progress.deposed, "the Byzantine leader no longer leads {}", self.to);
             (progress.taken >= count).then_some(())
         })
         .await;

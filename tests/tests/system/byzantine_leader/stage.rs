@@ -1,4 +1,4 @@
-//! Four coordinators, one of which lies and leads; no agents, so that the test speaks for them.
+//! Four coordinators with a Byzantine leader. The test acts for the agents.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -20,10 +20,10 @@ use quorate_core::Body;
 use quorate_proto::client::Route;
 use quorate_proto::pb::v1::agents_client::AgentsClient;
 use quorate_proto::pb::v1::{CoordinatorRole, GetStatusResponse, ObserveRequest};
+use quorate_tests::byzantine::branch::Branch;
+use quorate_tests::byzantine::{Byzantine, FAULTY, cosigners};
 use quorate_tests::client::{Party, now, random, vote_note};
 use quorate_tests::deployment::{Adapter, Deployment, Options};
-use quorate_tests::liar::branch::Branch;
-use quorate_tests::liar::{LIAR, Liar, cosigners};
 use quorate_tests::{settings, wait};
 use toml::Value;
 
@@ -31,20 +31,20 @@ use toml::Value;
 pub(crate) const HONEST: [u64; 3] = [2, 3, 4];
 /// How long honest coordinators may take to do what they do.
 pub(crate) const WITHIN: Duration = Duration::from_secs(30);
-/// The term in which the liar leads.
+/// The Byzantine leader's term.
 const TERM: u64 = 1;
 
-/// The liar, its honest followers and everybody's keys.
+/// The Byzantine leader, its honest followers and all keys.
 pub(crate) struct Stage {
     pub(crate) deployment: Deployment,
-    pub(crate) liar: Liar,
-    /// The log that everybody has: the charter.
+    pub(crate) faulty: Byzantine,
+    /// The common log, which has only the charter.
     pub(crate) base: Branch,
     pub(crate) operators: Vec<Party>,
 }
 
 impl Stage {
-    /// The liar leads, and a head of the charter is cosigned by all who are honest.
+    /// Returns once the Byzantine coordinator leads and all honest ones have cosigned the charter's head.
     pub(crate) async fn begin() -> Self {
         Self::found(Self::unfounded(3).await).await
     }
@@ -58,12 +58,12 @@ impl Stage {
         let honest = stage.deployment.charter.clone();
         let base = Branch::founded(TERM, &honest);
         let stage = Self { base, ..stage };
-        stage.liar.feed(&HONEST, &stage.base).await;
+        stage.faulty.feed(&HONEST, &stage.base).await;
         stage.cosigned(&stage.base.checkpoint(1), &HONEST).await;
         stage
     }
 
-    /// The liar leads a log in which nothing stands.
+    /// Returns once the Byzantine coordinator leads an empty log.
     pub(crate) async fn unfounded(operators: usize) -> Self {
         Self::elect(operators, Version::V1).await
     }
@@ -77,12 +77,12 @@ impl Stage {
         for id in HONEST {
             deployment.coordinators.get_mut(&id).expect("it").process.start();
         }
-        let mut liar = Liar::of(&deployment).await;
-        liar.is_elected(TERM).await;
+        let mut faulty = Byzantine::of(&deployment).await;
+        faulty.is_elected(TERM).await;
         Self {
             operators: deployment.operators.iter().map(|id| deployment.operator(id)).collect(),
             base: Branch::unfounded(TERM, &deployment.charter.statement),
-            liar,
+            faulty,
             deployment,
         }
     }
@@ -120,7 +120,7 @@ impl Stage {
         self.deployment.agent_party(member)
     }
 
-    /// What the agent of `member` says of members.
+    /// Returns an observation by the agent of `member`.
     pub(crate) fn observation(
         &self,
         by: &str,
@@ -147,7 +147,7 @@ impl Stage {
         })
     }
 
-    /// Hands an observation to these coordinators, as agents do to all. The liar keeps it to itself.
+    /// Sends an observation to these coordinators, as agents do. The leader withholds it from the log.
     pub(crate) async fn tells(
         &self,
         to: &[u64],
@@ -188,7 +188,7 @@ impl Stage {
         })
     }
 
-    /// A vote in the name of `voter`, whose signature somebody made up.
+    /// Returns a vote with a forged signature of `voter`.
     pub(crate) fn forged_vote(&self, voter: &Party, proposal: &Proposal) -> Signed<Vote> {
         let mut vote = vote_note(voter, proposal, Verdict::Approve);
         for line in &mut vote.lines {
@@ -197,13 +197,13 @@ impl Stage {
         vote
     }
 
-    /// What one honest coordinator says of itself.
+    /// Returns one honest coordinator's status.
     pub(crate) async fn status(&self, id: u64) -> GetStatusResponse {
         let answered = self.operators[0].client.status_of(id, true).await;
         answered.unwrap_or_else(|error| panic!("{id}: {error}\n{}", self.deployment.logs()))
     }
 
-    /// The honest coordinator that leads once the liar does not.
+    /// Returns the honest coordinator that takes over.
     pub(crate) async fn honest_leader(&self) -> u64 {
         let what = format!("an honest leader\n{}", self.deployment.logs());
         wait::until(&what, WITHIN, || async {
@@ -242,10 +242,10 @@ impl Stage {
         }
     }
 
-    /// Waits until these, whoever else, have cosigned a head.
+    /// Waits until at least these coordinators have cosigned a head.
     pub(crate) async fn cosigned(&self, checkpoint: &Checkpoint, by: &[u64]) {
         let found = wait::until_or(WITHIN, || async {
-            let names = cosigners(&self.liar.gathers(checkpoint).await);
+            let names = cosigners(&self.faulty.gathers(checkpoint).await);
             by.iter().all(|id| names.contains(&self.name(*id))).then_some(())
         })
         .await;
@@ -257,26 +257,26 @@ impl Stage {
         );
     }
 
-    /// Asserts that nobody but these has cosigned a head.
+    /// Asserts that only these coordinators have cosigned a head.
     pub(crate) async fn only(&self, checkpoint: &Checkpoint, by: &[u64]) {
-        let found = cosigners(&self.liar.gathers(checkpoint).await);
+        let found = cosigners(&self.faulty.gathers(checkpoint).await);
         let expected: BTreeSet<KeyName> = by.iter().map(|id| self.name(*id)).collect();
         assert_eq!(found, expected, "cosigners of the head of {}", checkpoint.size);
         assert!(found.len() < 3, "k = 3");
     }
 
-    /// Asserts that for a while nobody but these cosigns a head, where nobody says why not.
+    /// Asserts for a while that only these cosign a head, where no refusal shows that the others will not.
     pub(crate) async fn stays_only(&self, checkpoint: &Checkpoint, by: &[u64]) {
         wait::until_or(Duration::from_secs(2), || async {
-            (cosigners(&self.liar.gathers(checkpoint).await).len() > by.len()).then_some(())
+            (cosigners(&self.faulty.gathers(checkpoint).await).len() > by.len()).then_some(())
         })
         .await;
         self.only(checkpoint, by).await;
     }
 
-    /// Asserts that the liar's best certificate of a leaf is refused for lack of cosignatures.
+    /// Asserts that the leader's best certificate of a leaf is refused for lack of cosignatures.
     pub(crate) async fn is_not_certified(&self, branch: &Branch, index: u64) {
-        match self.liar.shows(branch, index).await {
+        match self.faulty.shows(branch, index).await {
             Err(refused @ CertificateRefused::Proof(_)) => {
                 assert_eq!(refused.step(), 3, "{refused}")
             }
@@ -328,7 +328,7 @@ impl Stage {
 
     /// Every refusal of a leaf that has been told.
     pub(crate) fn refusals_of(&self, leaf: u64) -> Vec<Signed<Refusal>> {
-        let mut refusals = self.liar.refusals();
+        let mut refusals = self.faulty.refusals();
         refusals.retain(|refusal| refusal.statement.leaf.get() == leaf);
         refusals
     }
@@ -338,13 +338,13 @@ impl Stage {
         self.deployment.coordinator_name(id)
     }
 
-    /// Everybody, the liar included.
+    /// Returns all coordinators' ids.
     pub(crate) fn everybody(&self) -> Vec<u64> {
-        [LIAR].into_iter().chain(HONEST).collect()
+        [FAULTY].into_iter().chain(HONEST).collect()
     }
 }
 
-/// Election timeouts at which no honest coordinator deposes the liar because the machine is busy.
+/// Sets election timeouts at which a busy machine does not depose the Byzantine leader.
 fn be_patient(config: &std::path::Path) {
     settings::edit(config, |table| {
         let raft = settings::sub(table, "raft");

@@ -1,4 +1,4 @@
-//! A lying follower: what it forwards to an honest leader is verified like anything from outside.
+//! An honest leader verifies what a Byzantine follower forwards, like any client's request.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use quorate_tests::wait;
 use tokio::time::sleep;
 use tonic::{Code, Status};
 
-use crate::lying_leader::stage::{HONEST, Stage, WITHIN};
+use crate::byzantine_leader::stage::{HONEST, Stage, WITHIN};
 
 fn reason(status: &Status) -> &'static str {
     Problem::from_status(status).map_or("", |problem| problem.code().reason())
@@ -29,9 +29,9 @@ async fn quiet_hash(stage: &Stage, leader: u64) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_a_lying_follower_forwards_never_reaches_the_log() {
+async fn a_followers_forgery_never_reaches_the_log() {
     let mut stage = Stage::begin().await;
-    stage.liar.falls_silent();
+    stage.faulty.falls_silent();
     let leader = stage.honest_leader().await;
     let proposal = stage.halt("service:a");
     let opened = stage.operators[0].open_proposal(&proposal).await;
@@ -59,18 +59,18 @@ async fn what_a_lying_follower_forwards_never_reaches_the_log() {
         ),
     ];
     for (what, body, caller, code) in rows {
-        let status = stage.liar.forwards(leader, &body, caller).await.expect_err(what);
+        let status = stage.faulty.forwards(leader, &body, caller).await.expect_err(what);
         assert_eq!(status.code(), code, "{what}: {status:?}");
         let now = stage.status(leader).await;
         assert_eq!(now.state_hash, before, "{what}");
     }
     let forged = Body::Vote(stage.forged_vote(voter, &proposal));
-    let status = stage.liar.forwards(leader, &forged, name).await.expect_err("forged");
+    let status = stage.faulty.forwards(leader, &forged, name).await.expect_err("forged");
     assert_eq!(reason(&status), "SIGNATURE_INVALID");
 
-    // What is genuine passes, whoever hands it on: authority is in the text.
+    // A genuine vote passes through any forwarder, because its signature gives the authority.
     let genuine = Body::Vote(vote_note(voter, &proposal, Verdict::Approve));
-    stage.liar.forwards(leader, &genuine, name).await.expect("a good vote");
+    stage.faulty.forwards(leader, &genuine, name).await.expect("a good vote");
     for voter in [&stage.operators[0], &stage.operators[2]] {
         voter.vote(&proposal, Verdict::Approve).await.expect("a vote");
     }

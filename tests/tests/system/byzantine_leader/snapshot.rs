@@ -1,11 +1,11 @@
-//! A snapshot brings leaves and a state; the state may say what no leaf does.
+//! A snapshot has leaves and a state, and the state may contradict the leaves.
 
 use borsh::to_vec;
 use quorate_attest::id::{ClusterId, JournalInstance, KeyName};
 use quorate_core::{Body, Machine};
 
-use crate::lying_leader::stage::{HONEST, Stage};
-use crate::lying_leader::withheld::restart_of_n3;
+use crate::byzantine_leader::stage::{HONEST, Stage};
+use crate::byzantine_leader::withheld::restart_of_n3;
 
 /// The state in which the journal of `agent` is enrolled as `instance`, though no operator signed so:
 /// a copy of its disk could claim. Enrolments are the last thing in a ledger, and there are none.
@@ -26,9 +26,9 @@ fn with_false_enrolment(machine: &Machine, agent: &KeyName, instance: JournalIns
 }
 
 /// The state without what its one decision rested on: the last thing in it.
-fn without_grounds(machine: &Machine, cluster: &ClusterId) -> Vec<u8> {
-    let grounds = machine.state().decided_on(cluster).expect("it runs").clone();
-    let (said, state) = (to_vec(&vec![(cluster, grounds)]).expect("bytes"), machine.snapshot());
+fn without_inputs(machine: &Machine, cluster: &ClusterId) -> Vec<u8> {
+    let inputs = machine.state().decided_on(cluster).expect("it runs").clone();
+    let (said, state) = (to_vec(&vec![(cluster, inputs)]).expect("bytes"), machine.snapshot());
     let forged = [state.strip_suffix(&said[..]).expect("the last thing"), &[0; 4]].concat();
     assert!(Machine::restore(&forged).is_ok(), "a state that can be restored");
     forged
@@ -44,13 +44,13 @@ async fn a_snapshot_that_fits_its_leaves_is_taken_and_cosigned() {
     drop(branch.take(Body::Veto(stage.veto(&stage.operators[2], &proposal))));
     assert_eq!(branch.size(), 2, "charter and void");
     let state = branch.machine().snapshot();
-    stage.liar.sends_snapshot(2, &branch, &state).await.expect("it is taken");
+    stage.faulty.sends_snapshot(2, &branch, &state).await.expect("it is taken");
     stage.applied(branch.size(), &[2]).await;
     stage.cosigned(&branch.checkpoint(branch.size()), &[2]).await;
 }
 
-/// What a decision rested on is in no leaf, and a snapshot may leave it out, or say something else.
-/// Regression: a snapshot without the decision's inputs got a contradicted decision certified.
+/// A decision's inputs are in no leaf, so a snapshot can omit or alter them. Regression: a snapshot without them got a
+/// contradicted decision certified.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_hides_no_fact_that_contradicts_a_decision() {
     let mut stage = Stage::begin().await;
@@ -60,31 +60,31 @@ async fn a_snapshot_hides_no_fact_that_contradicts_a_decision() {
         let state = if honest_state {
             branch.machine().snapshot()
         } else {
-            without_grounds(branch.machine(), &stage.deployment.cluster)
+            without_inputs(branch.machine(), &stage.deployment.cluster)
         };
         let to = if honest_state { 3 } else { 2 };
-        stage.liar.sends_snapshot(to, &branch, &state).await.expect("it is taken");
+        stage.faulty.sends_snapshot(to, &branch, &state).await.expect("it is taken");
         stage.applied(branch.size(), &[to]).await;
         let head = branch.checkpoint(branch.size());
-        stage.liar.cosigns(&head).await;
+        stage.faulty.cosigns(&head).await;
         stage.stays_only(&head, &[1]).await;
     }
 }
 
 /// Leaves and root are true, and the ledger says more than they do.
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_got_a_ledger_that_its_leaves_do_not_make_cosigns_no_more() {
+async fn a_ledger_that_contradicts_its_leaves_stops_cosigning() {
     let mut stage = Stage::begin().await;
     let mut branch = stage.base.clone();
     let index = stage.decide(&mut branch, &stage.halt("service:a"), &stage.operators);
     let instance = JournalInstance::from_bytes([7; 16]);
     let forged = with_false_enrolment(branch.machine(), &stage.agent("n1").name, instance);
     for id in HONEST {
-        stage.liar.sends_snapshot(id, &branch, &forged).await.expect("it is taken");
+        stage.faulty.sends_snapshot(id, &branch, &forged).await.expect("it is taken");
     }
     stage.applied(branch.size(), &HONEST).await;
     let head = branch.checkpoint(branch.size());
-    stage.liar.cosigns(&head).await;
+    stage.faulty.cosigns(&head).await;
     stage.diverged(&format!("state-{}", branch.size()), &HONEST).await;
     stage.only(&head, &[1]).await;
     stage.is_not_certified(&branch, index).await;

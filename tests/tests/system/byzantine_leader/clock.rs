@@ -1,4 +1,4 @@
-//! The leader stamps log time: what a wrong clock of its can and cannot do.
+//! The leader stamps log time. These tests bound the effect of its wrong clock.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use quorate_core::Body;
 use quorate_proto::pb::v1::VetoProposalRequest;
 use quorate_tests::client::{now, vote_note};
 
-use crate::lying_leader::stage::{HONEST, Stage};
+use crate::byzantine_leader::stage::{HONEST, Stage};
 
 /// (d) A clock an hour ahead.
 #[tokio::test(flavor = "multi_thread")]
@@ -25,22 +25,22 @@ async fn entries_from_an_hour_ahead_are_refused_at_the_door() {
         drop(branch.take_at(now().saturating_add(hour), Body::Vote(vote)));
     }
     let (index, _) = branch.decision();
-    stage.liar.give(&HONEST, &branch);
+    stage.faulty.give(&HONEST, &branch);
     for id in HONEST {
-        let (code, why) = stage.liar.feed_of(id).refused().await;
+        let (code, why) = stage.faulty.feed_of(id).refused().await;
         assert_eq!(code, tonic::Code::Aborted, "{why}");
         assert!(why.contains("ahead of this coordinator's clock"), "{why}");
     }
     let head = branch.checkpoint(branch.size());
-    stage.liar.cosigns(&head).await;
+    stage.faulty.cosigns(&head).await;
     stage.only(&head, &[1]).await;
     stage.is_not_certified(&branch, index).await;
     for id in HONEST {
         assert_eq!(stage.status(id).await.log_size, 1, "nothing of it was applied");
     }
 
-    // The log's time has not moved: without the liar the others go on at once.
-    stage.liar.falls_silent();
+    // Log time has not moved, so the honest coordinators continue at once without the leader.
+    stage.faulty.falls_silent();
     let proposal = stage.halt("service:b");
     let opened = stage.operators[0].open_proposal(&proposal).await;
     opened.unwrap_or_else(|error| panic!("{error}\n{}", stage.deployment.logs()));
@@ -53,7 +53,7 @@ async fn entries_from_an_hour_ahead_are_refused_at_the_door() {
     let time = decision.time.expect("a time").seconds;
     let clock = i64::try_from(now().get() / 1_000).expect("seconds");
     assert!((clock - time).abs() < 60, "log time {time}, clock {clock}");
-    // That is another head of the same size, so the liar's never gets a signature.
+    // That is another head of the same size, so the forged one is never cosigned.
     stage.certified(decision.leaf_index + 1, &HONEST).await;
     assert_eq!(decision.leaf_index, index);
     stage.only(&head, &[1]).await;
@@ -66,12 +66,12 @@ async fn a_decision_dated_an_hour_back_is_refused_by_whoever_found_the_leader_ca
     let before = now().saturating_sub(Span::from_secs(3_600));
     let mut branch = stage.base.clone();
     drop(branch.take_at(before, Body::Found(stage.deployment.charter.clone())));
-    stage.liar.feed(&HONEST, &branch).await;
-    // What each of them was shown late is no lie: an hour-old leaf is cosigned.
+    stage.faulty.feed(&HONEST, &branch).await;
+    // Late delivery is not a fault: an hour-old leaf is cosigned.
     stage.cosigned(&branch.checkpoint(1), &HONEST).await;
     // Some seconds of an idle leader: each has noted several times that nothing was on its way.
     for id in HONEST {
-        stage.liar.feed_of(id).beats(50).await;
+        stage.faulty.feed_of(id).beats(50).await;
     }
     let proposal = stage.halt("service:a");
     drop(branch.take_at(before, Body::Open(proposal.clone())));
@@ -81,9 +81,9 @@ async fn a_decision_dated_an_hour_back_is_refused_by_whoever_found_the_leader_ca
     }
     let (index, decision) = branch.decision();
     assert_eq!(decision.time, before, "dated back");
-    stage.liar.feed(&HONEST, &branch).await;
+    stage.faulty.feed(&HONEST, &branch).await;
     let head = branch.checkpoint(branch.size());
-    stage.liar.cosigns(&head).await;
+    stage.faulty.cosigns(&head).await;
     stage.refused(index, Cause::Clock, &HONEST).await;
     stage.only(&head, &[1]).await;
     stage.is_not_certified(&branch, index).await;
@@ -110,7 +110,7 @@ async fn a_veto_window_lasts_by_the_clocks_of_those_who_cosign() {
     drop(branch.take(Body::Tick));
     let (index, decision) = branch.decision();
     assert!(decision.approved < now().saturating_sub(window), "dated back");
-    stage.liar.feed(&HONEST, &branch).await;
+    stage.faulty.feed(&HONEST, &branch).await;
     stage.applied(branch.size(), &HONEST).await;
 
     // The fifth operator learns of it only now, and is in time.
@@ -120,7 +120,7 @@ async fn a_veto_window_lasts_by_the_clocks_of_those_who_cosign() {
     drop(client.veto_everywhere(request).await);
     stage.refused(index, Cause::Vetoed, &HONEST).await;
     let head = branch.checkpoint(branch.size());
-    stage.liar.cosigns(&head).await;
+    stage.faulty.cosigns(&head).await;
     stage.only(&head, &[1]).await;
     stage.is_not_certified(&branch, index).await;
 }

@@ -22,24 +22,24 @@ use tokio::sync::Mutex;
 use super::council::Council;
 use crate::scenario::copy_folder;
 
-/// A council behind a desk. Clones are the same one.
+/// The API of a council. Clones share it.
 #[derive(Clone)]
-pub struct Desk {
+pub struct FakeApi {
     /// The state machines behind it.
     pub council: Arc<Mutex<Council>>,
     /// A folder to copy right after its agent's claim, and the destination. While it is set, reports are dropped.
     pub copy: Option<(PathBuf, PathBuf)>,
     /// The coordinator that is asked first, and calls every claim free.
-    pub liar: Option<u64>,
+    pub faulty: Option<u64>,
     coordinators: Vec<u64>,
 }
 
-impl Desk {
+impl FakeApi {
     /// Opens it.
     #[must_use]
     pub fn new(council: Council) -> Self {
         let coordinators = council.founding.ids().collect();
-        Self { council: Arc::new(Mutex::new(council)), copy: None, liar: None, coordinators }
+        Self { council: Arc::new(Mutex::new(council)), copy: None, faulty: None, coordinators }
     }
 
     async fn ask(&self, body: Body) -> Result<Outcome, Rejection> {
@@ -64,9 +64,9 @@ impl Desk {
     }
 }
 
-impl fmt::Debug for Desk {
+impl fmt::Debug for FakeApi {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("Desk")
+        out.write_str("FakeApi")
     }
 }
 
@@ -80,7 +80,7 @@ fn not_here<T>() -> Result<T, Asked> {
 }
 
 #[async_trait]
-impl Quorum for Desk {
+impl Quorum for FakeApi {
     async fn certificate(&self, _: &ClusterId, _: DecisionNumber) -> Result<Offered, Asked> {
         Ok(Offered { bytes: self.council.lock().await.certificate(), by: 1 })
     }
@@ -89,7 +89,7 @@ impl Quorum for Desk {
 
     async fn claim(&self, claim: &Signed<Claim>) -> Result<Claimed, ClaimRefused> {
         let honest = self.claimed(claim).await;
-        if self.liar.is_some() { Ok(Claimed::Fresh) } else { honest }
+        if self.faulty.is_some() { Ok(Claimed::Fresh) } else { honest }
     }
 
     async fn claim_everywhere(
@@ -97,7 +97,7 @@ impl Quorum for Desk {
         claim: &Signed<Claim>,
     ) -> BTreeMap<u64, Result<Claimed, ClaimRefused>> {
         let honest = self.claimed(claim).await;
-        let said = |id| if self.liar == Some(id) { Ok(Claimed::Fresh) } else { honest.clone() };
+        let said = |id| if self.faulty == Some(id) { Ok(Claimed::Fresh) } else { honest.clone() };
         self.coordinators.iter().map(|id| (*id, said(*id))).collect()
     }
 

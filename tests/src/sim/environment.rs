@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use quorate_coordinator::clock::Clock;
-use quorate_coordinator::ground::{Ground, Listener, Storage};
+use quorate_coordinator::runtime::environment::{Environment, Listener, Storage};
 use quorate_proto::client::{Dial, Io};
 use quorate_store::torn_disk::TornDisk;
 use tokio::sync::watch;
@@ -16,16 +16,16 @@ use turmoil::net::{TcpListener, TcpStream};
 /// When every simulation begins: the same for all, or two runs of one seed would differ.
 pub const EPOCH: Duration = Duration::from_secs(1_800_000_000);
 
-/// The ground of one coordinator. It can detect a change of `step_ms`, but not of `shift_ms`.
+/// Returns one coordinator's environment. It can detect a change of `step_ms`, but not of `shift_ms`.
 #[must_use]
-pub fn ground(
+pub fn environment(
     disk: &TornDisk,
     fsync: watch::Receiver<Duration>,
     shift_ms: Arc<AtomicI64>,
     step_ms: Arc<AtomicU64>,
-) -> Ground {
+) -> Environment {
     let wall = move || since_1970() + Duration::from_millis(step_ms.load(Ordering::Relaxed));
-    Ground {
+    Environment {
         clock: Clock::of(Arc::new(wall), shift_ms).with_holdover(since_1970),
         storage: Storage::Simulated { disk: Arc::new(disk.clone()), fsync },
         dial: dial(),

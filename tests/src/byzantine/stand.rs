@@ -45,7 +45,7 @@ impl Stand {
     /// Listens on `address` with the TLS identity of a real coordinator.
     pub async fn open(address: &str, tls: &TlsMaterial) -> Self {
         let config = tls.server_config(ClientAuth::Required).expect("a coordinator's TLS");
-        let listener = TcpListener::bind(address).await.expect("the liar's port");
+        let listener = TcpListener::bind(address).await.expect("the peer port");
         let (ready, accepted) = mpsc::channel(16);
         let accepting = tokio::spawn(accept(listener, TlsAcceptor::from(config), ready));
         let heard = watch::Sender::new(Heard::default());
@@ -57,7 +57,7 @@ impl Stand {
             .add_service(ExchangeServer::new(ear))
             .serve_with_incoming(ReceiverStream::new(accepted));
         let serving = tokio::spawn(async move {
-            server.await.expect("the liar serves");
+            server.await.expect("the server runs");
         });
         Self { heard, forwarded, serving: [accepting.abort_handle(), serving.abort_handle()] }
     }

@@ -1,4 +1,4 @@
-//! A declaration of death that rests on a stop: the leader makes the stop up, or withholds its end.
+//! A declaration relies on a stop, which the leader forges or whose end it withholds.
 
 use quorate_attest::agent_statement::Observe;
 use quorate_attest::id::Digest;
@@ -8,19 +8,19 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_core::Body;
+use quorate_tests::byzantine::branch::Branch;
 use quorate_tests::client::Party;
-use quorate_tests::liar::branch::Branch;
 
-use crate::lying_leader::stage::{HONEST, Stage};
+use crate::byzantine_leader::stage::{HONEST, Stage};
 
-/// What n2's agent says while it holds n2.
+/// Returns the observation of n2's agent while it holds n2.
 fn stop(stage: &Stage) -> Signed<Observe> {
     let mut observe = stage.observation("n2", 1, &[("n2", "down")]).statement;
     observe.fact.push(format!("stopped n2 {}", Digest::of(b"a hold")).parse().expect("a fact"));
     stage.agent("n2").signer().signed(observe)
 }
 
-/// n1 survives, n2 is fenced by that stop, n3 by attestation: approved by everybody who has to.
+/// Appends an approved declaration: n1 survives, n2 is fenced by that stop, and n3 by attestation.
 fn declared(stage: &Stage, branch: &mut Branch, stop: Signed<Observe>) -> u64 {
     drop(branch.take(Body::Observe(stage.observation("n1", 1, &[("n1", "up")]))));
     drop(branch.take(Body::Observe(stop)));
@@ -47,12 +47,12 @@ async fn a_declaration_on_a_stop_that_its_agent_signed_is_certified() {
     let stage = Stage::begin().await;
     let mut branch = stage.base.clone();
     let index = declared(&stage, &mut branch, stop(&stage));
-    stage.liar.feed(&HONEST, &branch).await;
+    stage.faulty.feed(&HONEST, &branch).await;
     stage.cosigned(&branch.checkpoint(branch.size()), &HONEST).await;
-    stage.liar.shows(&branch, index).await.expect("a good certificate");
+    stage.faulty.shows(&branch, index).await.expect("a good certificate");
 }
 
-/// Every machine decides on the made-up stop, since `apply` verifies nothing; nobody cosigns it.
+/// Every state machine accepts the forged stop, since `apply` verifies nothing, but no coordinator cosigns it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_made_up_stop_certifies_nothing() {
     let mut stage = Stage::begin().await;
@@ -74,10 +74,10 @@ async fn a_stop_whose_end_is_withheld_certifies_nothing() {
 }
 
 async fn is_refused(stage: &mut Stage, branch: &Branch, index: u64) {
-    stage.liar.feed(&HONEST, branch).await;
+    stage.faulty.feed(&HONEST, branch).await;
     stage.applied(branch.size(), &HONEST).await;
     let head = branch.checkpoint(branch.size());
-    stage.liar.cosigns(&head).await;
+    stage.faulty.cosigns(&head).await;
     stage.refused(index, Cause::Contradicted, &HONEST).await;
     stage.only(&head, &[1]).await;
     stage.is_not_certified(branch, index).await;

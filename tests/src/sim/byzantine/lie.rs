@@ -15,7 +15,7 @@ use quorate_proto::pb::v1::watch_log_response::Event;
 use tokio::sync::watch;
 
 use super::entries::Entries;
-use crate::liar::wire;
+use crate::byzantine::wire;
 
 /// Its current misbehaviour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

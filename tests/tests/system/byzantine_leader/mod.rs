@@ -1,8 +1,8 @@
-//! With n = 4, f = 1, k = 3, a coordinator that lies as Raft's leader gets no certificate that an
-//! agent accepts (*authority*, *veto-final*, *log-append-only*).
+//! With n = 4, f = 1 and k = 3, a Byzantine Raft leader gets no certificate that an agent accepts (*authority*,
+//! *veto-final*, *log-append-only*).
 //!
-//! The honest ones are three real processes. Each test shows first that the lie has arrived: it was
-//! applied, or refused at the door in so many words.
+//! The three honest coordinators are real processes. Each test first shows that the attack arrived: it was applied, or
+//! explicitly refused.
 
 mod cancels;
 mod claims;
@@ -25,11 +25,11 @@ async fn a_leader_that_does_not_lie_gets_its_certificate() {
     let mut branch = stage.base.clone();
     let proposal = stage.halt("service:a");
     let index = stage.decide(&mut branch, &proposal, &stage.operators);
-    stage.liar.feed(&HONEST, &branch).await;
+    stage.faulty.feed(&HONEST, &branch).await;
     let head = branch.checkpoint(branch.size());
-    stage.liar.cosigns(&head).await;
+    stage.faulty.cosigns(&head).await;
     stage.cosigned(&head, &stage.everybody()).await;
-    let certificate = stage.liar.shows(&branch, index).await.expect("a good certificate");
+    let certificate = stage.faulty.shows(&branch, index).await.expect("a good certificate");
     assert_eq!(certificate.decision.proposal.id(), proposal.id());
     assert_eq!(certificate.token.number.get(), 1);
 }

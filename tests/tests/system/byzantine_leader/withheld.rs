@@ -1,4 +1,4 @@
-//! (f) What the leader keeps to itself: facts and vetoes go to every coordinator, not through it.
+//! The leader withholds facts and vetoes, which clients therefore send to every coordinator.
 
 use std::time::Duration;
 
@@ -7,11 +7,11 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::vote::Verdict;
 use quorate_core::Body;
 use quorate_proto::pb::v1::VetoProposalRequest;
+use quorate_tests::byzantine::branch::Branch;
 use quorate_tests::client::{Party, vote_note};
-use quorate_tests::liar::branch::Branch;
 use quorate_tests::wait;
 
-use crate::lying_leader::stage::{HONEST, Stage, WITHIN};
+use crate::byzantine_leader::stage::{HONEST, Stage, WITHIN};
 
 /// Only the honest ones answer, and each within this time.
 const CALL_WITHIN: Duration = Duration::from_secs(2);
@@ -32,9 +32,9 @@ async fn a_decision_on_facts_that_nobody_contradicts_is_certified() {
     let stage = Stage::begin().await;
     let mut branch = stage.base.clone();
     let index = restart_of_n3(&stage, &mut branch);
-    stage.liar.feed(&HONEST, &branch).await;
+    stage.faulty.feed(&HONEST, &branch).await;
     stage.cosigned(&branch.checkpoint(branch.size()), &HONEST).await;
-    stage.liar.shows(&branch, index).await.expect("a good certificate");
+    stage.faulty.shows(&branch, index).await.expect("a good certificate");
 }
 
 /// A contradicting observation, withheld.
@@ -44,9 +44,9 @@ async fn whoever_holds_a_fresher_contradicting_fact_does_not_cosign() {
     let mut branch = stage.base.clone();
     let index = restart_of_n3(&stage, &mut branch);
     stage.tells(&HONEST, "n3", 2, &[("n3", "up")]).await;
-    stage.liar.feed(&HONEST, &branch).await;
+    stage.faulty.feed(&HONEST, &branch).await;
     let head = branch.checkpoint(branch.size());
-    stage.liar.cosigns(&head).await;
+    stage.faulty.cosigns(&head).await;
     stage.refused(index, Cause::Contradicted, &HONEST).await;
     stage.only(&head, &[1]).await;
     stage.is_not_certified(&branch, index).await;
@@ -60,9 +60,9 @@ async fn a_contradicting_fact_delivered_too_late_was_withheld() {
     let index = restart_of_n3(&stage, &mut branch);
     let fresher = stage.tells(&HONEST, "n3", 2, &[("n3", "up")]).await;
     drop(branch.take(Body::Observe(fresher)));
-    stage.liar.feed(&HONEST, &branch).await;
+    stage.faulty.feed(&HONEST, &branch).await;
     let head = branch.checkpoint(branch.size());
-    stage.liar.cosigns(&head).await;
+    stage.faulty.cosigns(&head).await;
     stage.refused(index, Cause::Contradicted, &HONEST).await;
     stage.only(&head, &[1]).await;
     stage.is_not_certified(&branch, index).await;
@@ -81,20 +81,20 @@ async fn a_forged_fact_hides_no_real_one() {
     let proposal = stage.draft(&agents[0], Kind::Restart, "member:n3");
     let index = stage.decide(&mut branch, &proposal, &agents);
     stage.tells(&HONEST, "n3", 2, &[("n3", "up")]).await;
-    stage.liar.feed(&HONEST, &branch).await;
+    stage.faulty.feed(&HONEST, &branch).await;
     stage.applied(branch.size(), &HONEST).await;
     let head = branch.checkpoint(branch.size());
-    stage.liar.cosigns(&head).await;
+    stage.faulty.cosigns(&head).await;
     stage.refused(index, Cause::Contradicted, &HONEST).await;
     stage.only(&head, &[1]).await;
     stage.is_not_certified(&branch, index).await;
 }
 
-/// All three operators approve; then one of them changes their mind, and only the honest ones hear of it.
+/// All three operators approve. One then vetoes, and only the honest coordinators receive that.
 pub(crate) async fn vetoed(stage: &Stage, branch: &mut Branch) -> u64 {
     let proposal = stage.halt("service:a");
     drop(branch.take(Body::Open(proposal.clone())));
-    stage.liar.feed(&HONEST, branch).await;
+    stage.faulty.feed(&HONEST, branch).await;
     let note = stage.veto(&stage.operators[2], &proposal);
     let request = VetoProposalRequest { note: note.to_bytes(), ..Default::default() };
     let client = stage.operators[2].client.clone().with_deadline(CALL_WITHIN);
@@ -107,19 +107,19 @@ pub(crate) async fn vetoed(stage: &Stage, branch: &mut Branch) -> u64 {
 
 /// A veto, withheld.
 #[tokio::test(flavor = "multi_thread")]
-async fn whoever_holds_a_veto_does_not_cosign() {
+async fn a_coordinator_that_holds_a_veto_does_not_cosign() {
     let mut stage = Stage::begin().await;
     let mut branch = stage.base.clone();
     let index = vetoed(&stage, &mut branch).await;
-    stage.liar.feed(&HONEST, &branch).await;
+    stage.faulty.feed(&HONEST, &branch).await;
     let head = branch.checkpoint(branch.size());
-    stage.liar.cosigns(&head).await;
+    stage.faulty.cosigns(&head).await;
     stage.refused(index, Cause::Vetoed, &HONEST).await;
     stage.only(&head, &[1]).await;
     stage.is_not_certified(&branch, index).await;
 
-    // Three refusals are n − k + 1 + f. Without the liar the others void it, and the slot is free.
-    stage.liar.falls_silent();
+    // Three refusals are n − k + 1 + f. Without the leader the others void it, and the slot is free.
+    stage.faulty.falls_silent();
     let ended = wait::until_or(WITHIN, || async {
         let found = stage.operators[0].decision(&stage.deployment.cluster, 1).await.ok()?;
         (found.state() == quorate_proto::pb::v1::DecisionState::Voided).then_some(())

@@ -45,13 +45,13 @@ use crate::deployment::Deployment;
 use crate::wait;
 
 /// The Byzantine coordinator's Raft node id.
-pub const LIAR: u64 = 1;
+pub const FAULTY: u64 = 1;
 
 /// The honest ones take part only after they have answered each other.
 const ELECTED_WITHIN: Duration = Duration::from_secs(30);
 
 /// A Byzantine coordinator.
-pub struct Liar {
+pub struct Byzantine {
     charter: Charter,
     signer: CosignSigner,
     peers: BTreeMap<u64, Channel>,
@@ -62,17 +62,17 @@ pub struct Liar {
     own: Vec<CosignedHead>,
 }
 
-impl Liar {
+impl Byzantine {
     /// Takes the place of coordinator 1, whose process must not run.
     pub async fn of(deployment: &Deployment) -> Self {
-        let folder = &deployment.coordinators[&LIAR].folder;
+        let folder = &deployment.coordinators[&FAULTY].folder;
         let file = |name: &str| folder.join(name);
         let tls = TlsMaterial::load(&file("tls.pem"), &file("tls.key"), &file("ca.pem"));
         let tls = tls.expect("the TLS files of coordinator 1");
         let secret = key_file::load(&file("cosign.pem")).expect("the key of coordinator 1");
         let transport = Transport::tls(&tls).expect("a coordinator's TLS");
         let addresses = peer_addresses(&file("coordinator.toml"));
-        let others = addresses.iter().filter(|(id, _)| **id != LIAR);
+        let others = addresses.iter().filter(|(id, _)| **id != FAULTY);
         let peers = others.map(|(id, address)| {
             let endpoint = Endpoint { id: *id, address: address.clone() };
             let channel = channel(&endpoint, &transport, ChannelOptions::default(), &tcp());
@@ -82,7 +82,7 @@ impl Liar {
             charter: deployment.charter.statement.clone(),
             signer: CosignSigner::new(tls.identity().key_name(), secret),
             peers: peers.collect(),
-            stand: Stand::open(&addresses[&LIAR], &tls).await,
+            stand: Stand::open(&addresses[&FAULTY], &tls).await,
             term: 0,
             feeds: BTreeMap::new(),
             own: Vec::new(),
@@ -97,9 +97,9 @@ impl Liar {
     /// Gets every honest vote for `term`, in which nothing was written before.
     pub async fn is_elected(&mut self, term: u64) {
         for to in self.peers.keys() {
-            let what = format!("coordinator {to} votes for the liar");
+            let what = format!("coordinator {to} votes for the Byzantine leader");
             wait::until(&what, ELECTED_WITHIN, || async {
-                let body = Bytes::from(wire::vote_request(term, LIAR, None));
+                let body = Bytes::from(wire::vote_request(term, FAULTY, None));
                 let mut raft = RaftClient::new(self.peers[to].clone());
                 let answer = raft.vote(self.message(*to, body)).await.ok()?.into_inner();
                 wire::is_granted(&answer.body).ok()?.then_some(())
@@ -109,7 +109,7 @@ impl Liar {
         self.term = term;
         for (to, channel) in &self.peers {
             let origin = self.charter.origin.to_string();
-            let ends = Ends { origin, term, from: LIAR, to: *to };
+            let ends = Ends { origin, term, from: FAULTY, to: *to };
             self.feeds.insert(*to, Feed::start(channel.clone(), ends));
         }
     }
@@ -117,11 +117,11 @@ impl Liar {
     fn message(&self, to: u64, body: Bytes) -> Message {
         let origin = self.charter.origin.to_string();
         let clock_ms = Clock::system().now_ms();
-        Message { origin, from: LIAR, to, codec: u32::from(VERSION), body, clock_ms }
+        Message { origin, from: FAULTY, to, codec: u32::from(VERSION), body, clock_ms }
     }
 
     fn envelope(&self, to: u64) -> Option<Envelope> {
-        Some(Envelope { origin: self.charter.origin.to_string(), from: LIAR, to })
+        Some(Envelope { origin: self.charter.origin.to_string(), from: FAULTY, to })
     }
 
     /// Feeds `branch` to these followers, and waits until they have taken it as committed.
@@ -154,7 +154,7 @@ impl Liar {
     ) -> Result<(), Status> {
         let seal = |body: Vec<u8>| self.message(to, Bytes::from(body));
         let header = snapshot::header(&self.charter, branch, state);
-        let vote = snapshot::vote(self.term, LIAR);
+        let vote = snapshot::vote(self.term, FAULTY);
         let raft = RaftClient::new(self.peers[&to].clone());
         snapshot::send(raft, [seal(vote), seal(header)], branch, state).await
     }
@@ -275,7 +275,7 @@ impl Liar {
     }
 }
 
-impl Liar {
+impl Byzantine {
     /// Shows an agent the leaf at `index` under signatures of these keys: all coordinators lie.
     pub fn shows_with(
         &self,

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
-use quorate_coordinator::ground::{Ground, Listener};
+use quorate_coordinator::runtime::environment::{Environment, Listener};
 use quorate_proto::client::{Dial, Io};
 use quorate_proto::identity::Identity;
 use quorate_proto::tls::{ClientAuth, TlsMaterial, coordinator_server_name};
@@ -48,10 +48,10 @@ impl Mouth {
         Self(Arc::new(Inner { id, everybody, tongue: Arc::new(tongue) }))
     }
 
-    /// The same ground, but every connection passes here.
+    /// Returns the same environment with every connection routed through this proxy.
     #[must_use]
-    pub fn before(&self, ground: Ground) -> Ground {
-        let (mouth, outside) = (self.clone(), ground.dial);
+    pub fn before(&self, environment: Environment) -> Environment {
+        let (mouth, outside) = (self.clone(), environment.dial);
         let dial: Dial = Arc::new(move |address| {
             let (mouth, outside) = (mouth.clone(), outside(address.clone()));
             Box::pin(async move {
@@ -61,14 +61,14 @@ impl Mouth {
                 Ok(Box::new(near) as Box<dyn Io>)
             })
         });
-        let (mouth, outside) = (self.clone(), ground.listen);
+        let (mouth, outside) = (self.clone(), environment.listen);
         let listen = move |address| -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {
             let (mouth, outside) = (mouth.clone(), outside(address));
             Box::pin(async move {
                 Ok(Box::new(Ear { mouth, outside: outside.await? }) as Box<dyn Listener>)
             })
         };
-        Ground { dial, listen: Arc::new(listen), ..ground }
+        Environment { dial, listen: Arc::new(listen), ..environment }
     }
 
     fn identity(&self, of: u64) -> io::Result<&TlsMaterial> {

@@ -2,7 +2,7 @@
 //! quorum, and the leader then responds from a state that no other coordinator has.
 //!
 //! An earlier leader's entries pass unchanged. Some followers have them already, and Raft cannot repair two different
-//! commands at one log id. `tests/tests/system/lying_leader/forks.rs` covers that case: nothing is certified twice, and
+//! commands at one log id. `tests/tests/system/byzantine_leader/forks.rs` covers that case: nothing is certified twice, and
 //! operators must intervene.
 
 use std::collections::BTreeMap;
@@ -12,7 +12,7 @@ use quorate_core::{Body, Command};
 use tokio::sync::watch;
 
 use super::lie::Lie;
-use crate::liar::wire::{self, Place};
+use crate::byzantine::wire::{self, Place};
 
 /// Enough to matter, and less than the skew at which followers refuse an entry.
 const DATED: Span = Span::from_millis(1_500);
@@ -80,7 +80,7 @@ fn changed(sent: Sent, command: Command) -> Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::liar::wire::{Append, Payload};
+    use crate::byzantine::wire::{Append, Payload};
 
     /// Returns the times of two entries, of terms 2 and 3, as a Byzantine leader of term 3 sends them.
     fn sent(entries: &Entries, term: u64, lie: Option<Lie>) -> Vec<u64> {
@@ -107,7 +107,7 @@ mod tests {
         assert_eq!(
             sent(&Entries::new(), 5, Some(Lie::Dates)),
             [as_it_is, as_it_is],
-            "another liar"
+            "another leader"
         );
     }
 }
