@@ -93,6 +93,37 @@ pub fn vkey_path(path: &Path) -> PathBuf {
     PathBuf::from(name)
 }
 
+/// Returns the path of the marker that says that the key at `path` has never had a store.
+#[must_use]
+pub fn unused_path(path: &Path) -> PathBuf {
+    let mut name = path.as_os_str().to_owned();
+    name.push(".unused");
+    PathBuf::from(name)
+}
+
+/// Marks the key at `path` as one that may get an empty store or journal, once.
+///
+/// # Errors
+/// The marker exists, or the write failed.
+pub fn mark_unused(path: &Path) -> Result<(), KeyFileError> {
+    let text = b"This key has never signed for a daemon. Do not copy or restore this file.\n";
+    write_new(&unused_path(path), text, Mode::from_raw_mode(0o644))
+}
+
+/// Durably removes the marker of [`mark_unused`], and returns whether there was one.
+///
+/// # Errors
+/// The marker cannot be removed.
+pub fn take_unused(path: &Path) -> Result<bool, KeyFileError> {
+    let marker = unused_path(path);
+    if !marker.exists() {
+        return Ok(false);
+    }
+    let removed =
+        std::fs::remove_file(&marker).and_then(|()| file::sync_directory(file::parent(&marker)));
+    removed.map(|()| true).map_err(|source| failed(&marker, "remove", source))
+}
+
 /// Writes any new secret (a TLS key, for one) with mode 0600.
 ///
 /// # Errors

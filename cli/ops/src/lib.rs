@@ -4,7 +4,7 @@
 //! line, prompts or prints; an operation that reports progress takes a callback.
 //!
 //! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`], [`tls`],
-//! [`session`], [`signing`], [`amendment`], [`audit`], [`evidence`], [`checklist`], [`deployment`], [`proposal`],
+//! [`session`], [`signing`], [`amendment`], [`audit`], [`evidence`], [`checklist`], [`deployment`], [`join`], [`proposal`],
 //! [`recovery`], [`doctor`], [`recover`], [`upgrade`], [`backup`]. Start with [`Session::open`].
 
 pub mod amendment;
@@ -17,6 +17,7 @@ pub mod doctor;
 pub mod evidence;
 pub mod failure;
 pub mod files;
+pub mod join;
 pub mod names;
 pub mod proposal;
 pub mod recover;

@@ -157,7 +157,7 @@ pub(crate) struct AmendArgs {
 #[derive(Debug, Args)]
 pub(super) struct Submission {
     #[command(flatten)]
-    mutation: Mutation,
+    pub(super) mutation: Mutation,
     #[command(flatten)]
     expect: Expect,
     #[command(flatten)]
@@ -360,8 +360,13 @@ async fn sign(args: &SignArgs, env: &Env) -> Done {
 }
 
 async fn amend(args: AmendArgs, env: &Env) -> Done {
+    submit(&combine(&args.notes)?, &args.submission, None, env).await
+}
+
+/// Combines the signatures of several notes of one charter.
+pub(super) fn combine(notes: &[PathBuf]) -> Result<Signed<Charter>, Failure> {
     let mut joined: Option<Signed<Charter>> = None;
-    for path in &args.notes {
+    for path in notes {
         let next = read(path)?;
         joined = Some(match joined {
             None => next,
@@ -377,8 +382,7 @@ async fn amend(args: AmendArgs, env: &Env) -> Done {
             }
         });
     }
-    let signed = joined.ok_or_else(|| Failure::usage("no note"))?;
-    submit(&signed, &args.submission, None, env).await
+    joined.ok_or_else(|| Failure::usage("no note"))
 }
 
 /// Submits an amendment after its diff, a dry run and a confirmation, which also shows `impact`.
@@ -388,6 +392,17 @@ pub(super) async fn submit(
     impact: Option<String>,
     env: &Env,
 ) -> Done {
+    env.printer.print(&send(signed, args, impact, env).await?)?;
+    Ok(Exit::Ok)
+}
+
+/// Does the work of [`submit`], and returns the answer instead of printing it.
+pub(super) async fn send(
+    signed: &Signed<Charter>,
+    args: &Submission,
+    impact: Option<String>,
+    env: &Env,
+) -> Result<impl crate::output::View + use<>, Failure> {
     let session = env.session()?;
     let comparison = Comparison { previous: None, playbooks: args.playbooks.clone() };
     let review = comparison.explain(&signed.statement, env).await?;
@@ -400,8 +415,7 @@ pub(super) async fn submit(
     };
     let assessed = session.client.amend_charter(request(true, String::new())).await?;
     if args.mutation.dry_run {
-        env.printer.print(&Reviewed { result: assessed, review })?;
-        return Ok(Exit::Ok);
+        return Ok(Reviewed { result: assessed, review });
     }
     let ended = assessed.ended_proposals.len();
     let question = Question {
@@ -419,6 +433,5 @@ pub(super) async fn submit(
     };
     question.settle(&args.confirmation, None, &env.printer)?;
     let response = session.client.amend_charter(request(false, args.mutation.request_id())).await?;
-    env.printer.print(&Reviewed { result: response, review })?;
-    Ok(Exit::Ok)
+    Ok(Reviewed { result: response, review })
 }

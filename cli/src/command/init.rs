@@ -1,29 +1,27 @@
 //! `quorate init`: creates a charter, keys, and one directory per coordinator, agent and operator.
 
+pub(super) mod cluster;
 mod input;
 mod neo;
 mod probe;
+pub(super) mod record;
 mod system;
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::str::FromStr;
 
 use clap::Args;
-use quorate_attest::id::{AdapterName, ClusterId, MemberId, NetworkName};
-use quorate_node::playbook::Playbook;
-use quorate_node::probe::Probe;
+use quorate_attest::id::NetworkName;
 use quorate_ops::deployment::system::System;
 use quorate_ops::deployment::{
-    Addresses, Deployment, Member, PORT_DEFAULT, Patience, PinnedPlaybook, Policy, RecoveryTime,
-    addresses, coordinator_threshold, faults_default, parse_host, warning_lines, write,
+    Deployment, PORT_DEFAULT, Patience, Policy, RecoveryTime, addresses, agent_addresses,
+    coordinator_threshold, faults_default, parse_host, warning_lines, write,
 };
 use quorate_ops::failure::Failure;
-use quorate_ops::files::playbook;
 use quorate_proto::shell;
 use serde::Serialize;
 
-use self::system::{Named, SystemArgs};
+use self::cluster::ClusterArgs;
+use self::record::Record;
 use crate::args::parse_count;
 use crate::env::Env;
 use crate::exit::{Done, Exit};
@@ -48,24 +46,6 @@ pub(crate) struct InitArgs {
     /// Prefix of all names in the deployment, such as example.org/prod
     #[arg(long, value_name = "NAME")]
     network: NetworkName,
-    /// Name of the guarded cluster
-    #[arg(long, value_name = "NAME")]
-    cluster: ClusterId,
-    /// Members and their client addresses or probe URLs, one agent each [default address: the name,
-    /// with port 2379 for etcd, 50051 for inferadb-ledger, 10332 for neo, else 80]
-    #[arg(long, value_delimiter = ',', required = true, value_name = "NAME[=HOST:PORT],…")]
-    members: Vec<NamedMember>,
-    /// Adapter that executes remediations, such as `process` or `etcd`
-    #[arg(long, default_value = "process", value_name = "NAME")]
-    adapter: AdapterName,
-    /// Health check of a member, repeatable; may contain {member} and {address} [default: the
-    /// adapter's own, the member's URL, redis or postgres on their ports, else tcp://{address}]
-    #[arg(long, value_name = "URL")]
-    probe: Vec<String>,
-    /// Start command of a member, split at spaces and run without a shell; may contain {member}
-    /// and {address} [default for etcd, inferadb-ledger and neo: generated]
-    #[arg(long, value_name = "COMMAND")]
-    command: Option<String>,
     /// Number of coordinators
     #[arg(long, default_value_t = 3, value_parser = parse_count, value_name = "3|4|5|7")]
     coordinators: u16,
@@ -79,34 +59,11 @@ pub(crate) struct InitArgs {
     /// Client port of the first coordinator on a host; its peer port is the next one
     #[arg(long, default_value_t = PORT_DEFAULT, value_name = "PORT")]
     port: u16,
-    /// Playbook to pin in the charter and copy to each agent [default: the adapter's own]
-    #[arg(long = "playbook", value_name = "FILE")]
-    playbooks: Vec<PathBuf>,
     /// Operators, who sign charters and vote
     #[arg(long, value_delimiter = ',', default_value = "ana,ben,chen", value_name = "NAME,…")]
     operators: Vec<String>,
     #[command(flatten)]
-    system: Box<SystemArgs>,
-}
-
-/// A member and its client address.
-#[derive(Debug, Clone)]
-struct NamedMember {
-    name: MemberId,
-    address: Option<String>,
-    /// The address, if it was given as a URL such as `redis://host:port`.
-    url: Option<String>,
-}
-
-impl FromStr for NamedMember {
-    type Err = <MemberId as FromStr>::Err;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let (name, address) = text.split_once('=').unwrap_or((text, ""));
-        let (name, (address, url)) = (name.trim(), probe::split(address.trim()));
-        let address = (!address.is_empty()).then(|| address.to_owned());
-        Ok(Self { name: name.parse()?, address, url: url.map(str::to_owned) })
-    }
+    guarded: Box<ClusterArgs>,
 }
 
 #[derive(Serialize)]
@@ -163,19 +120,14 @@ pub(crate) fn run(args: InitArgs, env: &Env) -> Done {
     let deployment = deployment(&args)?;
     input::check(&args, &deployment)?;
     let written = write(&deployment, &args.dir)?;
+    Record::new(&args.guarded, &agent_addresses(&deployment).unwrap_or_default())?
+        .write(&args.dir)?;
     let count = deployment.coordinators.len();
     let mut warnings = warning_lines(&written.warnings);
-    warnings.extend(incomplete(&args));
     warnings.extend(input::warnings(&args));
-    let includes = deployment.members.iter().filter_map(|member| member.include.as_ref());
-    warnings.extend(includes.flat_map(|it| it.warnings.clone()).collect::<BTreeSet<_>>());
-    warnings.extend(probe::warning(&args, &deployment.members));
-    if System::of(args.adapter.as_str()).is_some_and(|it| args.system.lacks_scratch_vault(it)) {
-        warnings
-            .push("without --scratch-vault the agents cannot recover a dead cluster".to_owned());
-    }
+    warnings.extend(cluster::warnings(&args.guarded, &deployment.members));
     let is_complete = deployment.members.iter().all(|member| member.include.is_some())
-        && System::of(args.adapter.as_str()).is_some_and(System::has_survivor);
+        && System::of(deployment.adapter.as_str()).is_some_and(System::has_survivor);
     let view = InitView {
         origin: written.origin.to_string(),
         charter: written.charter.to_string(),
@@ -207,7 +159,7 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
                  exceed 65535",
         )
     })?;
-    let members = members(args, &coordinators)?;
+    let members = cluster::members(&args.guarded, &coordinators)?;
     if args.network.as_str().split('/').any(|part| part == "demo") {
         return Err(Failure::usage(
             "a network name with the part `demo` is reserved for the demo; choose another",
@@ -216,123 +168,18 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
     }
     Ok(Deployment {
         network: args.network.clone(),
-        cluster: args.cluster.clone(),
-        adapter: args.adapter.clone(),
-        playbooks: playbooks(args, &members)?,
+        cluster: args.guarded.cluster.clone(),
+        adapter: args.guarded.adapter.clone(),
+        playbooks: cluster::playbooks(&args.guarded, &members)?,
         members,
         coordinators,
         faults: args.faults.unwrap_or_else(|| faults_default(args.coordinators)),
         operators: args.operators.iter().map(|name| name.trim().to_owned()).collect(),
-        policy: Policy::real(args.members.len()),
+        policy: Policy::real(args.guarded.members.len()),
         patience: Patience::REAL,
         raft: None,
         reader_listen: None,
     })
-}
-
-fn pinned(path: &Path) -> Result<PinnedPlaybook, Failure> {
-    let (playbook, text) = playbook::read(path)?;
-    let name = path.file_name().and_then(|name| name.to_str());
-    let name = name.ok_or_else(|| Failure::file(path, "its name is not UTF-8"))?;
-    // Agents load only files that end in `.toml`.
-    let file = format!("{}.toml", name.strip_suffix(".toml").unwrap_or(name));
-    Ok(PinnedPlaybook { playbook, file, text })
-}
-
-/// Returns the playbooks of `--playbook`, or else those shipped for the system.
-fn playbooks(args: &InitArgs, members: &[Member]) -> Result<Vec<PinnedPlaybook>, Failure> {
-    let is_complete = members.iter().all(|member| member.include.is_some());
-    let system = System::of(args.adapter.as_str());
-    let Some(system) = system.filter(|_| is_complete && args.playbooks.is_empty()) else {
-        return args.playbooks.iter().map(|path| pinned(path)).collect();
-    };
-    let mut shipped = Vec::new();
-    for (file, text) in system.playbooks() {
-        let playbook =
-            Playbook::parse(text).map_err(|why| playbook::refused(Path::new(file), &why))?;
-        let mut observers = playbook.detect.signals.iter().map(|signal| signal.observers);
-        if observers.all(|needed| usize::try_from(needed).is_ok_and(|n| n <= members.len())) {
-            let (file, text) = ((*file).to_owned(), (*text).to_owned());
-            shipped.push(PinnedPlaybook { playbook, file, text });
-        }
-    }
-    Ok(shipped)
-}
-
-/// Explains why the agents of a known system get no gate and no adapter, if that is so.
-fn incomplete(args: &InitArgs) -> Option<String> {
-    if System::of(args.adapter.as_str())? == System::Neo {
-        let why = "without --neo-config the agents get no [adapter.neo], and can neither force a \
-                   view change nor ban a validator";
-        return (!args.system.has_neo_config()).then(|| why.to_owned());
-    }
-    (args.command.is_some() && !args.system.has_data_dir()).then(|| {
-        format!(
-            "with --command and without --data-dir the agents get no [gate] and no [adapter.{}], \
-             and cannot recover a dead cluster",
-            args.adapter
-        )
-    })
-}
-
-fn members(args: &InitArgs, coordinators: &[Addresses]) -> Result<Vec<Member>, Failure> {
-    let system = System::of(args.adapter.as_str());
-    let port = system.map_or(80, System::client_port);
-    let address = |named: &NamedMember| {
-        named.address.clone().unwrap_or_else(|| format!("{}:{port}", named.name))
-    };
-    let addresses: Vec<String> = args.members.iter().map(address).collect();
-    let each = args.members.iter().zip(&addresses);
-    let mut members: Vec<Member> =
-        each.map(|(named, address)| member(args, &named.name, address)).collect();
-    match (system, incomplete(args)) {
-        (Some(_), _) if args.members.iter().any(|named| named.url.is_some()) => {
-            let message = format!("--members: with --adapter {}, give HOST:PORT", args.adapter);
-            return Err(Failure::usage(message).help("leave out the URL's scheme and path"));
-        }
-        (Some(system), None) => {
-            let named = members.iter().zip(&addresses);
-            let named: Vec<Named<'_>> = named
-                .map(|(one, address)| Named { name: &one.name, address, command: &one.command })
-                .collect();
-            let all = args.system.members(system, &named, coordinators)?;
-            for (member, own) in members.iter_mut().zip(&all) {
-                member.include = Some(system.include(&args.adapter, own, &all));
-                if args.probe.is_empty() {
-                    member.probe = system.probe(own);
-                }
-            }
-        }
-        (_, why) if args.system.is_given() => {
-            return Err(Failure::usage(why.unwrap_or_else(|| {
-                "--data-dir and the flags listed with it need --adapter etcd, inferadb-ledger or neo"
-                    .to_owned()
-            }))
-            .help("quorate init --help"));
-        }
-        (Some(_) | None, _) => {}
-    }
-    for Member { name, probe, .. } in &members {
-        probe.split('\n').try_for_each(|one| one.parse::<Probe>().map(drop)).map_err(|why| {
-            Failure::usage(format!("the probe of {name} is invalid: {why}"))
-                .help("check --probe and the member's address in --members")
-        })?;
-    }
-    Ok(members)
-}
-
-fn member(args: &InitArgs, name: &MemberId, address: &str) -> Member {
-    let filled = |text: &str| text.replace("{member}", name.as_str()).replace("{address}", address);
-    let command = args.command.as_deref().unwrap_or_default();
-    Member {
-        name: name.clone(),
-        domain: None,
-        probe: filled(&probe::of(args, name, address)),
-        command: command.split_whitespace().map(filled).collect(),
-        pid_file: PathBuf::from("data/member.pid"),
-        ban_list: None,
-        include: None,
-    }
 }
 
 fn next_steps(dir: &Path, deployment: &Deployment) -> Vec<String> {

@@ -143,6 +143,9 @@ fn generate(args: &GenerateArgs, env: &Env) -> Done {
         Failure::usage(format!("--name {}: {error}", args.name)).with("field", "name")
     })?;
     let key = files::generate_key(&args.out, name, args.purpose.key_type())?;
+    if key.key_type() == KeyType::Cosignature {
+        quorate_proto::key_file::mark_unused(&args.out)?;
+    }
     env.printer.print(&KeyView::of(&key, Some(&args.out)))?;
     env.printer.say("The .vkey line is the public key; add it to the charter.");
     Ok(Exit::Ok)

@@ -15,6 +15,7 @@ mod gate;
 mod help;
 mod incident;
 mod init;
+mod join;
 mod key;
 mod log;
 mod overrides;
@@ -46,6 +47,9 @@ pub(crate) enum Command {
     Demo(demo::DemoArgs),
     /// Create a deployment: a charter, keys, and a directory per coordinator, agent and operator
     Init(init::InitArgs),
+    /// Add or replace coordinators, agents, operators and clusters, with keys made on their hosts
+    #[command(subcommand)]
+    Join(join::Verb),
     /// Run a coordinator
     #[command(subcommand)]
     Coordinator(coordinator::Verb),
@@ -135,6 +139,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Key(verb) => key::run(verb, &env),
         Command::Tls(verb) => tls::run(verb, &env),
         Command::Init(args) => init::run(args, &env),
+        Command::Join(verb) => join::run(verb, &env),
         Command::Playbook(verb) => playbook::run(verb, &env),
         Command::Demo(args) => demo::run(args, &env),
         Command::Coordinator(verb) => coordinator::run(verb, &env),

@@ -153,5 +153,8 @@ fn open(config: &Config, environment: &Environment, files: &Files) -> Result<Sto
         mode,
         observer: Some(serve::commit_observer()),
     };
-    Ok(Store::open(&disk, options)?)
+    let store = Store::open(&disk, options)?;
+    // A key that can sign must never get a second, empty store.
+    key_file::take_unused(&config.cosign_key)?;
+    Ok(store)
 }

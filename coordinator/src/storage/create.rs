@@ -1,4 +1,4 @@
-//! Creates a coordinator's stores, which only `quorate init` does.
+//! Creates a coordinator's stores, which `coordinator run` never does.
 
 use std::path::{Path, PathBuf};
 
@@ -64,6 +64,7 @@ pub fn create(path: &Path) -> Result<(), CreateError> {
         .map_err(|source| CreateError::Charter { path: config.charter.clone(), source })?;
     let signer = own_key(&config, &charter.statement)?;
     key_file::create_directory(&config.data_dir)?;
+    key_file::take_unused(&config.cosign_key)?;
     let disk = Disk::Directory(config.data_dir);
     Ok(Store::create(&disk, &charter.statement.origin, config.id, &signer)?)
 }

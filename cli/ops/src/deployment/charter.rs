@@ -95,14 +95,15 @@ pub fn faults_default(count: u16) -> u32 {
 }
 
 /// The keys of a deployment, in the order of its coordinators, operators and members.
-pub(super) struct Keys {
+#[derive(Default)]
+pub(crate) struct Keys {
     pub(super) coordinators: Vec<VerifierKey>,
     pub(super) operators: Vec<VerifierKey>,
     pub(super) agents: Vec<VerifierKey>,
 }
 
 /// Builds the unsigned charter of epoch 1.
-pub(super) fn first(
+pub(crate) fn first(
     deployment: &Deployment,
     origin: Origin,
     keys: &Keys,

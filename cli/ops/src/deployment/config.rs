@@ -1,9 +1,13 @@
 //! The text of a deployment's configuration files. Paths in them are relative to the file.
 
+use std::collections::BTreeMap;
 use std::fmt::Write;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 
-use super::{Addresses, Deployment, Member};
+use quorate_attest::charter::CoordinatorAddress;
+use quorate_attest::id::ClusterId;
+
+use super::{Addresses, Deployment, HostPort, Member, RaftTimes};
 
 /// Quotes `text` as a TOML string.
 pub(super) fn quoted(text: &str) -> String {
@@ -26,18 +30,47 @@ fn line(file: &mut String, key: &str, value: &str) {
 
 const TLS: &str = "\n[tls]\ncertificate = \"tls.pem\"\nkey = \"tls.key\"\nca = \"ca.pem\"\n";
 
+/// The addresses of the coordinators, by id.
+pub(crate) type Coordinators = BTreeMap<u64, CoordinatorAddress>;
+
+/// A member's agent, as the other agents of its cluster know it.
+pub(crate) struct AgentAt {
+    /// The last part of its key name.
+    pub(crate) id: String,
+    /// Its listener for peer statements.
+    pub(crate) address: Option<HostPort>,
+}
+
+/// Returns the addresses of a new deployment's coordinators.
+fn coordinators(deployment: &Deployment) -> Coordinators {
+    let address = |one: &Addresses| CoordinatorAddress { client: one.client(), peer: one.peer() };
+    (1..).zip(deployment.coordinators.iter().map(address)).collect()
+}
+
 /// `coordinator-ID/coordinator.toml`.
 pub(super) fn coordinator(deployment: &Deployment, at: usize) -> String {
+    let Some(own) = deployment.coordinators.get(at) else { return String::new() };
+    let listen = [own.client_port, own.peer_port].map(|port| own.listen(port));
+    let reader = deployment.reader_listen.filter(|_| at == 0);
+    coordinator_among(at as u64 + 1, listen, &coordinators(deployment), reader, deployment.raft)
+}
+
+/// The configuration of coordinator `id`, which listens for clients and for peers at `listen`.
+pub(crate) fn coordinator_among(
+    id: u64,
+    listen: [SocketAddr; 2],
+    all: &Coordinators,
+    reader: Option<SocketAddr>,
+    raft: Option<RaftTimes>,
+) -> String {
     let mut file =
         String::from("# A coordinator. `quorate coordinator run --config` reads this file.\n");
-    let Some(own) = deployment.coordinators.get(at) else { return file };
-    let id = at + 1;
     let _ = writeln!(file, "id = {id}");
     file.push_str("# Clients, agents and browsers; mutual TLS.\n");
-    line(&mut file, "listen", &own.listen(own.client_port).to_string());
+    line(&mut file, "listen", &listen[0].to_string());
     file.push_str("# The other coordinators only.\n");
-    line(&mut file, "peer_listen", &own.listen(own.peer_port).to_string());
-    if let (Some(reader), 0) = (deployment.reader_listen, at) {
+    line(&mut file, "peer_listen", &listen[1].to_string());
+    if let Some(reader) = reader {
         file.push_str("# Plain text, role reader, loopback: in a demo only.\n");
         line(&mut file, "reader_listen", &reader.to_string());
     }
@@ -45,28 +78,40 @@ pub(super) fn coordinator(deployment: &Deployment, at: usize) -> String {
     line(&mut file, "charter", "charter.leaf");
     line(&mut file, "cosign_key", "cosign.pem");
     file.push_str(TLS);
-    if let Some(raft) = deployment.raft {
+    if let Some(raft) = raft {
         let _ = write!(
             file,
             "\n[raft]\nheartbeat_ms = {}\nelection_min_ms = {}\nelection_max_ms = {}\n",
             raft.heartbeat_ms, raft.election_min_ms, raft.election_max_ms,
         );
     }
-    let tables = [("peers", Addresses::peer as fn(&_) -> _), ("clients", Addresses::client)];
-    for (table, address) in tables {
-        let _ = writeln!(file, "\n[{table}]");
-        for (at, one) in deployment.coordinators.iter().enumerate() {
-            line(&mut file, &(at + 1).to_string(), &address(one));
-        }
-    }
+    file.push_str("\n[peers]\n");
+    all.iter().for_each(|(id, one)| line(&mut file, &id.to_string(), &one.peer));
+    file.push_str("\n[clients]\n");
+    all.iter().for_each(|(id, one)| line(&mut file, &id.to_string(), &one.client));
     file
 }
 
 /// `agent-ID/agent.toml`.
 pub(super) fn agent(deployment: &Deployment, own: &Member) -> String {
+    let mut addresses = agent_addresses(deployment).unwrap_or_default().into_iter();
+    let at = |member: &Member| AgentAt { id: member.name.to_string(), address: addresses.next() };
+    let agents: Vec<AgentAt> = deployment.members.iter().map(at).collect();
+    agent_among(deployment, own, &coordinators(deployment), &agents)
+}
+
+/// The configuration of `own`'s agent. `agents` are in the order of the deployment's members.
+pub(crate) fn agent_among(
+    deployment: &Deployment,
+    own: &Member,
+    coordinators: &Coordinators,
+    agents: &[AgentAt],
+) -> String {
+    let own_agent = deployment.members.iter().zip(agents).find(|(one, _)| one.name == own.name);
+    let id = own_agent.map_or(own.name.as_str(), |(_, agent)| agent.id.as_str());
     let patience = deployment.patience;
     let mut file = String::from("# An agent. `quorate agent run --config` reads this file.\n");
-    line(&mut file, "name", &format!("{}/agent/{}", deployment.network, own.name));
+    line(&mut file, "name", &format!("{}/agent/{id}", deployment.network));
     line(&mut file, "cluster", deployment.cluster.as_str());
     line(&mut file, "member", own.name.as_str());
     line(&mut file, "data_dir", "data");
@@ -81,9 +126,8 @@ pub(super) fn agent(deployment: &Deployment, own: &Member) -> String {
         line(&mut file, "playbooks", "playbooks");
     }
     file.push_str("endpoints = [\n");
-    for (at, one) in deployment.coordinators.iter().enumerate() {
-        let address = quoted(&one.client());
-        let _ = writeln!(file, "    {{ id = {}, address = {address} }},", at + 1);
+    for (id, one) in coordinators {
+        let _ = writeln!(file, "    {{ id = {id}, address = {} }},", quoted(&one.client));
     }
     file.push_str("]\n");
     file.push_str(TLS);
@@ -115,7 +159,7 @@ pub(super) fn agent(deployment: &Deployment, own: &Member) -> String {
     if let Some(url) = &own.ban_list {
         let _ = write!(file, "\n[adapter.ban-list]\nurl = {}\n", quoted(url));
     }
-    file.push_str(&peer_statements(deployment, own));
+    file.push_str(&peer_statements(id, agents));
     for peer in deployment.members.iter().filter(|peer| peer.name != own.name) {
         let _ = write!(
             file,
@@ -129,40 +173,51 @@ pub(super) fn agent(deployment: &Deployment, own: &Member) -> String {
 
 /// `config.toml`: a context for each operator; the first is the default.
 pub(super) fn contexts(deployment: &Deployment) -> String {
+    let folder = |operator: &String| (operator.clone(), format!("operators/{operator}"));
+    let operators: Vec<_> = deployment.operators.iter().map(folder).collect();
+    contexts_of(&operators, &coordinators(deployment), Some(&deployment.cluster))
+}
+
+/// A context for each pair of an operator and the folder of that operator's identity.
+pub(crate) fn contexts_of(
+    operators: &[(String, String)],
+    coordinators: &Coordinators,
+    cluster: Option<&ClusterId>,
+) -> String {
     let mut file = String::from(
         "# Contexts of the command line: export QUORATE_CONFIG=<this file>, then --context.\n",
     );
-    if let Some(first) = deployment.operators.first() {
+    if let Some((first, _)) = operators.first() {
         line(&mut file, "default", first);
     }
-    for operator in &deployment.operators {
+    let endpoints: Vec<String> =
+        coordinators.iter().map(|(id, one)| quoted(&format!("{id}={}", one.client))).collect();
+    for (operator, folder) in operators {
         let _ = writeln!(file, "\n[context.{}]", quoted(operator));
-        file.push_str("endpoints = [");
-        for (at, one) in deployment.coordinators.iter().enumerate() {
-            let comma = if at == 0 { "" } else { ", " };
-            let _ = write!(file, "{comma}{}", quoted(&format!("{}={}", at + 1, one.client())));
-        }
-        file.push_str("]\n");
-        line(&mut file, "identity", &format!("operators/{operator}"));
+        let _ = writeln!(file, "endpoints = [{}]", endpoints.join(", "));
+        line(&mut file, "identity", folder);
         line(&mut file, "charter", "charter.leaf");
-        line(&mut file, "cluster", deployment.cluster.as_str());
+        if let Some(cluster) = cluster {
+            line(&mut file, "cluster", cluster.as_str());
+        }
     }
     file
 }
 
-/// Returns the table `[peer_statements]` of `own`'s agent, or nothing if the ports run out.
-fn peer_statements(deployment: &Deployment, own: &Member) -> String {
-    let Some(listeners) = listeners(deployment) else { return String::new() };
-    let mut listen = String::new();
+/// Returns the table `[peer_statements]` of the agent `own`, or nothing if it has no listener.
+fn peer_statements(own: &str, agents: &[AgentAt]) -> String {
+    let mut listen = None;
     let mut peers = String::new();
-    for (member, at) in deployment.members.iter().zip(listeners) {
-        if member.name == own.name {
-            listen = at.listen(at.client_port).to_string();
+    for AgentAt { id, address } in agents {
+        let Some(address) = address else { continue };
+        if id == own {
+            listen = Some(address.listen());
         } else {
-            let address = toml::Value::String(at.client());
-            let _ = writeln!(peers, "    {{ agent = \"{}\", address = {address} }},", member.name);
+            let address = quoted(&address.to_string());
+            let _ = writeln!(peers, "    {{ agent = \"{id}\", address = {address} }},");
         }
     }
+    let Some(listen) = listen else { return String::new() };
     format!(
         "\n# While the coordinators are down, a member starts if every other agent confirms that it\n\
          # was not declared dead. Mutual TLS; open this port between the members' hosts.\n\
@@ -171,10 +226,10 @@ fn peer_statements(deployment: &Deployment, own: &Member) -> String {
 }
 
 /// Gives each agent its member's host and a port of its own, following the coordinators' ports and
-/// skipping those of the members.
-fn listeners(deployment: &Deployment) -> Option<Vec<Addresses>> {
+/// skipping those of the members. Returns `None` if the ports run out.
+pub fn agent_addresses(deployment: &Deployment) -> Option<Vec<HostPort>> {
     let coordinators = &deployment.coordinators;
-    let members: Vec<_> = deployment.members.iter().map(endpoint).collect();
+    let members: Vec<_> = deployment.members.iter().map(member_endpoint).collect();
     let first = coordinators.iter().map(|one| one.peer_port).max()?.checked_add(1)?;
     let mut ports =
         (first..=u16::MAX).filter(|port| members.iter().all(|(_, own)| *own != Some(*port)));
@@ -185,13 +240,13 @@ fn listeners(deployment: &Deployment) -> Option<Vec<Addresses>> {
     });
     let listener = |(host, _): &(&str, _)| {
         let (host, port) = (local.unwrap_or(host).to_owned(), ports.next()?);
-        Some(Addresses { host, client_port: port, peer_port: port })
+        Some(HostPort { host, port })
     };
     members.iter().map(listener).collect()
 }
 
 /// Returns the host and port in a member's probe URL. Without one, its name is its host.
-fn endpoint(member: &Member) -> (&str, Option<u16>) {
+pub fn member_endpoint(member: &Member) -> (&str, Option<u16>) {
     let rest = member.probe.split_once("://").map_or("", |(_, rest)| rest);
     let authority = rest.split(['/', '?', '#', '\n']).next().unwrap_or_default();
     let port = authority.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse().ok()?)));

@@ -3,6 +3,7 @@
 //! ```text
 //! config.toml                     contexts of the command line
 //! charter.leaf  ca.pem  ca.key    the root of trust; the authority of the TLS certificates
+//! cluster-NAME.toml               the cluster's flags, from which `join` configures new agents
 //! operators/ID/                   key.pem (votes, charters) and a TLS identity, for one person
 //! reader/                         a read-only TLS identity, for monitoring
 //! coordinator-ID/                 coordinator.toml, cosign.pem, TLS, data/ with the three stores
@@ -12,8 +13,8 @@
 //! The operators' keys are generated here for convenience. Move each to its owner afterwards.
 
 mod address;
-mod charter;
-mod config;
+pub(crate) mod charter;
+pub(crate) mod config;
 pub mod system;
 mod verify;
 mod warnings;
@@ -30,6 +31,7 @@ use quorate_node::playbook::Playbook;
 use address::is_same_host;
 pub use address::{HostPort, is_loopback, parse_host};
 pub use charter::{Budget, Policy, RecoveryTime, coordinator_threshold, faults_default};
+pub use config::{agent_addresses, member_endpoint};
 pub use warnings::warning_lines;
 pub use write::{Written, enrol, write};
 

@@ -2,21 +2,19 @@
 
 use std::collections::BTreeSet;
 
-use quorate_ops::deployment::{Deployment, HostPort, is_loopback};
+use quorate_ops::deployment::{Deployment, HostPort, Member, PinnedPlaybook, is_loopback};
 use quorate_ops::failure::Failure;
 
 use super::InitArgs;
 
 /// Refuses repeated names, port 0, and a member at a coordinator's address.
 pub(super) fn check(args: &InitArgs, deployment: &Deployment) -> Result<(), Failure> {
-    distinct("--members", deployment.members.iter().map(|one| one.name.as_str()))?;
+    check_cluster(&deployment.members, &deployment.playbooks)?;
     distinct("--operators", deployment.operators.iter().map(String::as_str))?;
-    distinct("--playbook", deployment.playbooks.iter().map(|one| one.file.as_str()))?;
-    distinct("--playbook", deployment.playbooks.iter().map(|one| one.playbook.id.as_str()))?;
     if args.port == 0 {
         return Err(Failure::usage("--port 0: the coordinators need a fixed port, such as 7700"));
     }
-    for member in &args.members {
+    for member in &args.guarded.members {
         let address = member.address.as_deref().and_then(|text| text.parse::<HostPort>().ok());
         let Some(address) = address.map(|address| address.to_string()) else { continue };
         if deployment
@@ -31,6 +29,16 @@ pub(super) fn check(args: &InitArgs, deployment: &Deployment) -> Result<(), Fail
         }
     }
     Ok(())
+}
+
+/// Refuses repeated members and playbooks.
+pub(super) fn check_cluster(
+    members: &[Member],
+    playbooks: &[PinnedPlaybook],
+) -> Result<(), Failure> {
+    distinct("--members", members.iter().map(|one| one.name.as_str()))?;
+    distinct("--playbook", playbooks.iter().map(|one| one.file.as_str()))?;
+    distinct("--playbook", playbooks.iter().map(|one| one.playbook.id.as_str()))
 }
 
 /// Returns warnings about options that are valid but probably not what was meant.
@@ -50,23 +58,6 @@ pub(super) fn warnings(args: &InitArgs) -> Vec<String> {
     warnings.extend(local.map(|host| {
         format!("--hosts: other hosts cannot reach a coordinator at {host}; give its real address")
     }));
-    if args.command.as_ref().is_some_and(|command| command.contains(['"', '\''])) {
-        warnings.push(
-            "--command is split at spaces and its quotes are passed on as they are; edit `command` \
-             in the agents' configuration if an argument contains a space"
-                .to_owned(),
-        );
-    }
-    for (flag, texts) in [("--command", args.command.as_slice()), ("--probe", &args.probe[..])] {
-        let names = texts.iter().flat_map(|text| text.split('{').skip(1));
-        let unknown = names.filter_map(|rest| Some(rest.split_once('}')?.0)).find(|name| {
-            let is_word = !name.is_empty() && name.chars().all(char::is_alphabetic);
-            is_word && !matches!(*name, "member" | "address")
-        });
-        warnings.extend(unknown.map(|name| {
-            format!("{flag}: {{{name}}} is not replaced; the placeholders are {{member}} and {{address}}")
-        }));
-    }
     warnings
 }
 

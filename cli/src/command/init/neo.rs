@@ -11,22 +11,24 @@ use quorate_ops::deployment::HostPort;
 use quorate_ops::deployment::system::{SystemMember, Validator};
 use quorate_ops::failure::Failure;
 use quorate_proto::file;
+use serde::{Deserialize, Serialize};
 
 use super::system::resolve;
 
 /// Facts about neo-go validators. What is not given is read from their files, where those exist on
 /// this host.
-#[derive(Debug, Default, PartialEq, Eq, Args)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct NeoArgs {
     /// neo-go's configuration file; may contain {member}. Needed for view changes and bans
     #[arg(long, value_name = "FILE")]
-    neo_config: Option<String>,
+    pub(super) neo_config: Option<String>,
     /// P2P address of each neo-go validator [default: from --neo-config, else the port above RPC]
     #[arg(long, value_delimiter = ',', value_name = "NAME=HOST:PORT,…", requires = "neo_config")]
-    p2p: Vec<String>,
+    pub(super) p2p: Vec<String>,
     /// Public key of each neo-go validator, for bans on evidence [default: from its wallet]
     #[arg(long, value_delimiter = ',', value_name = "NAME=KEY,…", requires = "neo_config")]
-    validator_keys: Vec<String>,
+    pub(super) validator_keys: Vec<String>,
 }
 
 impl NeoArgs {

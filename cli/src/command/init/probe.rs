@@ -4,7 +4,7 @@ use quorate_attest::id::MemberId;
 use quorate_ops::deployment::Member;
 use quorate_ops::deployment::system::System;
 
-use super::InitArgs;
+use super::cluster::ClusterArgs;
 
 /// Splits a member's address into `host:port` and, if it was given as a URL, that URL.
 pub(super) fn split(address: &str) -> (&str, Option<&str>) {
@@ -16,7 +16,7 @@ pub(super) fn split(address: &str) -> (&str, Option<&str>) {
 
 /// Returns the probes of a member, one per line: those of `--probe`, or its URL, or the protocol of
 /// its adapter or of its port, or else a TCP connection.
-pub(super) fn of(args: &InitArgs, name: &MemberId, address: &str) -> String {
+pub(super) fn of(args: &ClusterArgs, name: &MemberId, address: &str) -> String {
     if !args.probe.is_empty() {
         return args.probe.join("\n");
     }
@@ -33,7 +33,7 @@ pub(super) fn of(args: &InitArgs, name: &MemberId, address: &str) -> String {
 }
 
 /// Warns if restarts are configured and a member's only probe cannot see that it hangs.
-pub(super) fn warning(args: &InitArgs, members: &[Member]) -> Option<String> {
+pub(super) fn warning(args: &ClusterArgs, members: &[Member]) -> Option<String> {
     let is_blind = members.iter().any(|member| member.probe.starts_with("tcp://"));
     (is_blind && args.probe.is_empty() && args.command.is_some()).then(|| {
         "the default probe only opens a TCP connection, which a hung member still accepts; name its \

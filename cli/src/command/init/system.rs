@@ -8,6 +8,7 @@ use quorate_attest::id::MemberId;
 use quorate_ops::deployment::system::{Access, Auth, Identity, Start, System, SystemMember};
 use quorate_ops::deployment::{Addresses, HostPort};
 use quorate_ops::failure::Failure;
+use serde::{Deserialize, Serialize};
 
 use super::neo::NeoArgs;
 
@@ -17,7 +18,8 @@ const PACKAGED_PROGRAM: &str = "/usr/bin/quorate";
 
 /// Facts about the guarded system that `init` cannot know. `{member}` in a path stands for the
 /// member's name.
-#[derive(Debug, Default, PartialEq, Eq, Args)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 #[command(next_help_heading = HEADING)]
 pub(super) struct SystemArgs {
     /// Data directory of a member; may contain {member} [default: member/ in the agent's folder].
@@ -97,6 +99,61 @@ impl SystemArgs {
     /// Returns whether `system` needs `--scratch-vault` for a declaration and has none.
     pub(super) fn lacks_scratch_vault(&self, system: System) -> bool {
         system == System::Ledger && self.scratch_vault.is_none()
+    }
+
+    /// Makes the paths absolute, so that they mean the same in another working directory.
+    pub(super) fn anchor(&mut self) -> Result<(), Failure> {
+        let paths = [
+            &mut self.data_dir,
+            &mut self.forensic_dir,
+            &mut self.member_ca,
+            &mut self.client_cert,
+            &mut self.client_key,
+            &mut self.server_cert,
+            &mut self.server_key,
+            &mut self.password_file,
+            &mut self.token_file,
+            &mut self.gate_program,
+            &mut self.neo.neo_config,
+        ];
+        for path in paths.into_iter().flatten() {
+            let absolute = std::path::absolute(&*path);
+            let absolute = absolute.map_err(|error| Failure::file(Path::new(&*path), error))?;
+            *path = absolute.to_string_lossy().into_owned();
+        }
+        Ok(())
+    }
+
+    /// Uses `program` as the gate, unless `--gate-program` names one or `system` has no gate.
+    pub(super) fn default_gate(&mut self, system: System, program: &str) {
+        if system != System::Neo {
+            self.gate_program.get_or_insert_with(|| program.to_owned());
+        }
+    }
+
+    /// Moves `member`'s entries in the lists of addresses to `host`. A new member gets the scheme
+    /// and port of the first etcd peer.
+    pub(super) fn relocate(&mut self, member: &MemberId, host: &str) {
+        let prefix = format!("{member}=");
+        let is_new = !self.peer_urls.iter().any(|entry| entry.starts_with(&prefix));
+        let first = self.peer_urls.first().and_then(|entry| entry.split_once('='));
+        let added = first.filter(|_| is_new).map(|(_, url)| format!("{prefix}{url}"));
+        self.peer_urls.extend(added);
+        for entry in self.peer_urls.iter_mut().chain(&mut self.neo.p2p) {
+            let Some(value) = entry.strip_prefix(&prefix) else { continue };
+            let (scheme, address) = value.split_at(value.find("://").map_or(0, |at| at + 3));
+            if let Ok(HostPort { port, .. }) = address.parse() {
+                *entry = format!("{prefix}{scheme}{}", HostPort { host: host.to_owned(), port });
+            }
+        }
+    }
+
+    /// Removes the entries of a member that has left.
+    pub(super) fn forget(&mut self, member: &MemberId) {
+        let prefix = format!("{member}=");
+        for list in [&mut self.peer_urls, &mut self.neo.p2p, &mut self.neo.validator_keys] {
+            list.retain(|entry| !entry.starts_with(&prefix));
+        }
     }
 
     /// Validates the flags and resolves them for every member.

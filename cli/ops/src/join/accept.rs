@@ -1,0 +1,231 @@
+//! The newcomer's last step: completes its folders from a grant.
+//!
+//! A role's main configuration file appears last, so an interrupted run can be repeated. A daemon's
+//! key gets an empty store only while its `.unused` marker exists, which creating the store removes.
+
+use std::fs;
+use std::path::{Component, Path, PathBuf};
+
+use quorate_attest::charter::Charter;
+use quorate_attest::failpoint::Failpoint;
+use quorate_attest::id::CharterId;
+use quorate_attest::key::VerifierKey;
+use quorate_attest::signed::Signed;
+use quorate_coordinator::Coordinator;
+use quorate_node::Agent;
+use quorate_node::config::journal_path;
+use quorate_node::journal::{Journal, Owner};
+use quorate_proto::file::{self, Replace};
+use quorate_proto::identity::{Identity, Role};
+use quorate_proto::key_file;
+
+use super::draft::{id_of, listed};
+use super::grant::{Grant, Part};
+use super::keys::key_name;
+use crate::failure::{Failure, LocalReason, chain};
+use crate::{files, tls};
+
+/// The name of the main configuration file until the folder is complete.
+const UNFINISHED: &str = ".unfinished.toml";
+
+/// The result of [`accept`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Accepted {
+    /// The pinned charter.
+    pub charter: CharterId,
+    /// The completed folders.
+    pub roles: Vec<Joined>,
+    /// Reasons why an agent would not start yet.
+    pub warnings: Vec<String>,
+}
+
+/// One completed folder.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Joined {
+    /// Its identity.
+    pub identity: Identity,
+    /// Its main configuration file.
+    pub config: PathBuf,
+    /// Whether it has a TLS certificate. If not, `tls.csr` beside the configuration requests one.
+    pub is_certified: bool,
+}
+
+/// Completes the folders in `directory` that [`request`](super::request) began. Complete ones are
+/// left unchanged.
+///
+/// # Errors
+/// The grant is for other keys or is damaged, or a key has had a store before.
+pub fn accept(directory: &Path, grant: &Grant) -> Result<Accepted, Failure> {
+    let charter = Signed::<Charter>::parse(grant.charter.as_bytes());
+    let charter = charter.map_err(|error| damaged(&chain(&error)))?.statement;
+    let folders = grant.roles.iter().map(|part| Folder::check(directory, part, &charter));
+    let folders = folders.collect::<Result<Vec<_>, _>>()?;
+    let mut accepted = Accepted { charter: charter.id(), roles: Vec::new(), warnings: Vec::new() };
+    for folder in folders {
+        let config = folder.path.join(folder.main);
+        if !config.exists() {
+            folder.complete(grant, &charter)?;
+        }
+        let is_certified = folder.path.join(tls::CERTIFICATE).exists();
+        if is_certified {
+            accepted.warnings.extend(check(folder.identity.role(), &config));
+        }
+        accepted.roles.push(Joined { identity: folder.identity, config, is_certified });
+    }
+    Ok(accepted)
+}
+
+/// Creates the empty stores of the coordinator that `config` describes.
+///
+/// # Errors
+/// Its key has had a store before, the charter does not list it, or a store exists.
+pub fn create_store(config: &Path) -> Result<(), Failure> {
+    let failed = |error: &dyn std::error::Error| Failure::file(config, chain(error));
+    let loaded = quorate_coordinator::Config::load(config).map_err(|error| failed(&error))?;
+    key_file::load(&loaded.cosign_key)?;
+    if !key_file::unused_path(&loaded.cosign_key).exists() {
+        return Err(used(&loaded.cosign_key));
+    }
+    if has_files(&loaded.data_dir) {
+        let message = format!("{}: is not empty and is left unchanged", loaded.data_dir.display());
+        return Err(Failure::local(LocalReason::FileExists, message).help("move its files aside"));
+    }
+    quorate_coordinator::create(config).map_err(|error| failed(&error))
+}
+
+/// A role's folder, whose key the grant was checked against.
+struct Folder<'a> {
+    path: PathBuf,
+    part: &'a Part,
+    identity: Identity,
+    key: VerifierKey,
+    /// The name of the main configuration file.
+    main: &'static str,
+}
+
+impl<'a> Folder<'a> {
+    fn check(directory: &Path, part: &'a Part, charter: &Charter) -> Result<Self, Failure> {
+        let role: Role = part.role.parse().map_err(|error| damaged(&chain(&error)))?;
+        let path = directory.join(role.as_str());
+        let key_path = path.join(key_name(role));
+        if !key_path.exists() {
+            return Err(Failure::file(&key_path, "there is no such key")
+                .help("name the directory in which `quorate join request` made this request"));
+        }
+        let (public, main) = match role {
+            Role::Coordinator => (key_file::load(&key_path)?.public(), "coordinator.toml"),
+            Role::Agent => (key_file::load(&key_path)?.public(), "agent.toml"),
+            Role::Operator | Role::Reader | Role::Alertmanager => {
+                (files::read_public(&key_path)?.public().clone(), "config.toml")
+            }
+        };
+        let key = listed(charter, role, &public).filter(|key| key.to_string() == part.key);
+        let key = key.cloned().ok_or_else(|| {
+            Failure::unverified(format!("the grant is for another key than {}", key_path.display()))
+                .help("use the grant that answers this host's latest request")
+        })?;
+        if !part.files.contains_key(main) || !part.files.keys().all(|name| is_configuration(name)) {
+            return Err(damaged("its files are not a configuration"));
+        }
+        let identity = Identity::new(charter.origin.network.clone(), role, id_of(&key));
+        let identity = identity.map_err(|error| damaged(&chain(&error)))?;
+        Ok(Self { path, part, identity, key, main })
+    }
+
+    fn complete(&self, grant: &Grant, charter: &Charter) -> Result<(), Failure> {
+        let role = self.identity.role();
+        let key_path = self.path.join(key_name(role));
+        let (data, unfinished) = (self.path.join("data"), self.path.join(UNFINISHED));
+        let is_unused = key_file::unused_path(&key_path).exists();
+        // An interrupted run may have created the store already.
+        if role != Role::Operator && !is_unused && !has_files(&data) {
+            return Err(used(&key_path));
+        }
+        match &self.part.certificate {
+            Some(pem) => drop(tls::install(&self.path, pem, Some(&grant.authorities))?),
+            None => drop(tls::request(&self.path, Some(&self.identity), &self.part.hosts, false)?),
+        }
+        write(&key_file::vkey_path(&key_path), &format!("{}\n", self.key))?;
+        write(&self.path.join("charter.leaf"), &grant.charter)?;
+        for (name, text) in &self.part.files {
+            let path = if name == self.main { unfinished.clone() } else { self.path.join(name) };
+            write(&path, text)?;
+        }
+        match role {
+            Role::Coordinator if is_unused => create_store(&unfinished)?,
+            Role::Agent if is_unused => self.create_journal(&key_path, &data, charter)?,
+            Role::Coordinator
+            | Role::Agent
+            | Role::Operator
+            | Role::Reader
+            | Role::Alertmanager => {}
+        }
+        let main = self.path.join(self.main);
+        Failpoint::FileToRename.reach();
+        fs::rename(&unfinished, &main).map_err(|error| Failure::file(&main, error))?;
+        Failpoint::FileRenamed.reach();
+        file::sync_directory(&self.path).map_err(|error| Failure::file(&self.path, error))
+    }
+
+    fn create_journal(&self, key: &Path, data: &Path, charter: &Charter) -> Result<(), Failure> {
+        let instance = self.part.journal.as_deref().and_then(|instance| instance.parse().ok());
+        let found = instance.zip(charter.agent(self.key.name()));
+        let (instance, line) = found.ok_or_else(|| damaged("it names no journal"))?;
+        key_file::create_directory(data)?;
+        key_file::take_unused(key)?;
+        let (path, owner) =
+            (journal_path(data), Owner::new(self.key.name().clone(), line.cluster.clone()));
+        Journal::create(&path, &owner, instance)
+            .map(drop)
+            .map_err(|error| Failure::file(&path, chain(&error)))
+    }
+}
+
+/// Returns whether `name` is `NAME.toml` or `playbooks/NAME.toml`.
+fn is_configuration(name: &str) -> bool {
+    let file = Path::new(name.strip_prefix("playbooks/").unwrap_or(name));
+    let parts: Vec<_> = file.components().collect();
+    matches!(parts.as_slice(), [Component::Normal(_)]) && name.ends_with(".toml")
+}
+
+/// Returns why the daemon of a complete folder would not start.
+fn check(role: Role, config: &Path) -> Vec<String> {
+    let checked = || -> Result<Vec<String>, Box<dyn std::error::Error>> {
+        if role == Role::Agent {
+            return Ok(Agent::check(&quorate_node::Config::load(config)?)?);
+        }
+        if role == Role::Coordinator {
+            Coordinator::check(&quorate_coordinator::Config::load(config)?)?;
+        }
+        Ok(Vec::new())
+    };
+    checked()
+        .unwrap_or_else(|error| vec![format!("the {role} would not start: {}", chain(&*error))])
+}
+
+fn has_files(directory: &Path) -> bool {
+    let mut entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    entries.any(|entry| entry.file_name() != "lost+found")
+}
+
+fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    let options = Replace::DURABLE.failpoints(Failpoint::FileToRename, Failpoint::FileRenamed);
+    fs::create_dir_all(file::parent(path))
+        .and_then(|()| file::replace(path, text.as_bytes(), options))
+        .map_err(|error| Failure::file(path, error))
+}
+
+fn used(key: &Path) -> Failure {
+    let message = format!(
+        "{}: this key may have signed before, so it gets no empty store: it could sign twice",
+        key.display()
+    );
+    Failure::local(LocalReason::WouldEquivocate, message)
+        .help("join with a new key: `quorate join request --help`")
+}
+
+fn damaged(why: &str) -> Failure {
+    Failure::unverified(format!("the grant is damaged: {why}")).help("copy it again")
+}

@@ -1,0 +1,431 @@
+//! Turns requests and removals into the next charter, or into the first one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::{self, Display};
+use std::str::FromStr;
+
+use quorate_attest::charter::{
+    AgentLine, AgentMode, Charter, ClusterLine, CoordinatorAddress, Gate, MemberAddress,
+    MemberLine, OperatorLine, RuleLine,
+};
+use quorate_attest::id::{ClusterId, KeyName, MemberId, NetworkName, Origin};
+use quorate_attest::key::{KeyType, PublicKey, VerifierKey};
+use quorate_attest::number::Incarnation;
+use quorate_attest::operator_statement::Scope;
+use quorate_attest::shell;
+use quorate_proto::identity::Role;
+
+use super::cluster::{Cluster, Describe, Place, Query};
+use super::request::{AgentRole, CoordinatorRole, Keys, Request};
+use crate::deployment::{self, HostPort, faults_default};
+use crate::failure::Failure;
+use crate::{amendment, files};
+
+/// A coordinator, agent or operator that leaves the charter, written as `ROLE/ID`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Removal {
+    role: Role,
+    id: String,
+}
+
+impl FromStr for Removal {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let expected = "expected coordinator/ID, agent/NAME or operator/NAME";
+        let (role, id) = text.split_once('/').ok_or(expected)?;
+        match role.parse() {
+            Ok(role @ (Role::Coordinator | Role::Agent | Role::Operator)) => {
+                Ok(Self { role, id: id.to_owned() })
+            }
+            Ok(Role::Reader | Role::Alertmanager) | Err(_) => Err(expected),
+        }
+    }
+}
+
+impl Display for Removal {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{}/{}", self.role, self.id)
+    }
+}
+
+/// The state of a running deployment, as far as joining needs it.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Standing {
+    /// The charter in force.
+    pub charter: Charter,
+    /// The addresses of its coordinators, and of removed ones that still take part in Raft.
+    pub coordinators: BTreeMap<u64, CoordinatorAddress>,
+    /// The highest id that any charter of the log has given a coordinator.
+    pub(super) last_id: u64,
+    /// The keys of all charters of the log.
+    pub(super) used: BTreeSet<PublicKey>,
+}
+
+impl Standing {
+    /// Returns whether the charter in force lists every key of `requests`.
+    pub fn lists(&self, requests: &[Request]) -> bool {
+        let mut keys = requests.iter().flat_map(Request::keys);
+        keys.all(|(role, keys)| listed(&self.charter, role, keys.signing.public()).is_some())
+    }
+}
+
+/// An unsigned charter with newcomers.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct Draft {
+    /// The charter.
+    pub charter: Charter,
+    /// Consequences that the operators may not expect.
+    pub warnings: Vec<String>,
+}
+
+impl Draft {
+    /// Drafts the amendment that removes `removals` and adds the keys of `requests`.
+    ///
+    /// # Errors
+    /// A request does not fit the charter, or the result would be invalid.
+    pub fn amendment(
+        standing: &Standing,
+        requests: &[Request],
+        removals: &[Removal],
+        describe: Describe<'_>,
+    ) -> Result<Self, Failure> {
+        let old = &standing.charter;
+        let mut editor = Editor {
+            charter: amendment::next(old)?,
+            old,
+            last_id: standing.last_id,
+            shares_hosts: old.shares_hosts(),
+            warnings: Vec::new(),
+        };
+        for (role, keys) in requests.iter().flat_map(Request::keys) {
+            if standing.used.contains(keys.signing.public()) {
+                return Err(Failure::usage(format!(
+                    "the {role} key of a request is or was in the charter, and a key joins only once"
+                ))
+                .help("`quorate join grant` answers an approved request; otherwise make a new one"));
+            }
+        }
+        removals.iter().try_for_each(|removal| editor.remove(removal))?;
+        editor.add(requests, describe)?;
+        let Editor { mut charter, warnings, .. } = editor;
+        charter.faults = charter.faults.min(charter.coordinators().saturating_sub(1) / 3);
+        charter.drop_unlisted_addresses();
+        check_addresses(&charter, standing.coordinators.clone())?;
+        Ok(Self { charter: amendment::finish(&charter)?, warnings })
+    }
+
+    /// Drafts the first charter of a deployment, with the settings of `init`.
+    ///
+    /// # Errors
+    /// A member has no request, or the charter would be invalid.
+    pub fn founding(
+        network: &NetworkName,
+        cluster: &ClusterId,
+        requests: &[Request],
+        faults: Option<u32>,
+        describe: Describe<'_>,
+    ) -> Result<Self, Failure> {
+        if network.as_str().split('/').any(|part| part == "demo") {
+            return Err(Failure::usage(
+                "a network name with the part `demo` is reserved for the demo",
+            ));
+        }
+        let query = Query {
+            cluster: cluster.clone(),
+            places: BTreeMap::new(),
+            members: None,
+            program: None,
+        };
+        let described = describe(&query)?;
+        let mut salt = [0; 16];
+        files::random(&mut salt)?;
+        let origin = Origin { network: network.clone(), incarnation: Incarnation::MIN, salt };
+        let keys = deployment::charter::Keys::default();
+        let empty = deployment::charter::first(&described.deployment(network), origin, &keys);
+        let empty = empty.map_err(invalid)?;
+        let mut editor = Editor {
+            charter: empty.clone(),
+            old: &empty,
+            last_id: 0,
+            shares_hosts: true,
+            warnings: Vec::new(),
+        };
+        editor.add(requests, describe)?;
+        editor.check_new_cluster(&described)?;
+        let Editor { mut charter, warnings, .. } = editor;
+        if charter.coordinator.is_empty() || charter.operator.is_empty() {
+            return Err(Failure::usage(
+                "a deployment needs requests of coordinators and operators",
+            ));
+        }
+        let count = u16::try_from(charter.coordinator.len()).unwrap_or(u16::MAX);
+        charter.faults = faults.unwrap_or_else(|| faults_default(count));
+        check_addresses(&charter, BTreeMap::new())?;
+        Ok(Self { charter: amendment::finish(&charter)?, warnings })
+    }
+}
+
+/// Returns the charter's key of `role` with this public key.
+pub(super) fn listed<'a>(
+    charter: &'a Charter,
+    role: Role,
+    public: &PublicKey,
+) -> Option<&'a VerifierKey> {
+    let is_it = |key: &&VerifierKey| key.public() == public;
+    match role {
+        Role::Coordinator => charter.coordinator.iter().find(is_it),
+        Role::Agent => charter.agent.iter().map(|line| &line.key).find(is_it),
+        Role::Operator => charter.operator.iter().map(|line| &line.key).find(is_it),
+        Role::Reader | Role::Alertmanager => None,
+    }
+}
+
+/// Returns the last part of a key's name.
+pub(super) fn id_of(key: &VerifierKey) -> &str {
+    key.name().as_str().rsplit('/').next().unwrap_or_default()
+}
+
+struct Editor<'a> {
+    charter: Charter,
+    old: &'a Charter,
+    last_id: u64,
+    /// Whether a coordinator beside a member is recorded as such, which turns on the wait for hosts.
+    shares_hosts: bool,
+    warnings: Vec<String>,
+}
+
+impl Editor<'_> {
+    fn remove(&mut self, removal: &Removal) -> Result<(), Failure> {
+        let name = format!("{}/{removal}", self.charter.origin.network);
+        let stays = |key: &VerifierKey| key.name().as_str() != name;
+        let Charter { coordinator, agent, operator, .. } = &mut self.charter;
+        let before = coordinator.len() + agent.len() + operator.len();
+        coordinator.retain(stays);
+        agent.retain(|line| stays(&line.key));
+        operator.retain(|line| stays(&line.key));
+        if coordinator.len() + agent.len() + operator.len() == before {
+            return Err(Failure::usage(format!("the charter has no {removal} to remove"))
+                .help("`quorate charter show` lists the names"));
+        }
+        Ok(())
+    }
+
+    fn add(&mut self, requests: &[Request], describe: Describe<'_>) -> Result<(), Failure> {
+        let network = self.charter.origin.network.clone();
+        if let Some(other) = requests.iter().find(|request| request.network != network) {
+            return Err(Failure::usage(format!(
+                "a request is for the network {}, not for {network}",
+                other.network
+            ))
+            .help("make it again with the right --network"));
+        }
+        let mut agents = BTreeMap::<ClusterId, Vec<_>>::new();
+        for agent in requests.iter().filter_map(|request| request.agent.as_ref()) {
+            agents.entry(agent.0.member.cluster_in(self.old)?).or_default().push(agent);
+        }
+        for (cluster, agents) in &agents {
+            self.add_agents(cluster, agents, describe)?;
+        }
+        for request in requests {
+            if let Some((role, keys)) = &request.coordinator {
+                self.add_coordinator(role, keys)?;
+            }
+            if let Some((name, keys)) = &request.operator {
+                let key = self.key(Role::Operator, name, keys)?;
+                if self.charter.operator(key.name()).is_some() {
+                    return Err(taken(Role::Operator, name));
+                }
+                let domain = self.old.operator(key.name()).and_then(|line| line.domain.clone());
+                self.charter.operator.push(OperatorLine { domain, key });
+            }
+        }
+        Ok(())
+    }
+
+    fn add_coordinator(&mut self, role: &CoordinatorRole, keys: &Keys) -> Result<(), Failure> {
+        self.last_id += 1;
+        let id = self.last_id;
+        let key = self.key(Role::Coordinator, id, keys)?;
+        self.charter.coordinator.push(key);
+        let address =
+            CoordinatorAddress { client: role.client.to_string(), peer: role.peer.to_string() };
+        self.charter.set_coordinator_address(id, &address).map_err(invalid)?;
+        let Some(beside) = &role.beside else {
+            if self.old.shares_hosts() {
+                self.warnings.push(format!(
+                    "coordinator {id} is recorded with a host of its own; if a member runs there, \
+                     make the request again with --beside MEMBER"
+                ));
+            }
+            return Ok(());
+        };
+        let (cluster, member) = (beside.cluster_in(&self.charter)?, &beside.member);
+        if self.charter.member(&cluster, member).is_none() {
+            return Err(Failure::usage(format!(
+                "--beside {beside}: the charter has no such member"
+            )));
+        }
+        if self.shares_hosts {
+            self.charter.set_host(id, &cluster, member);
+        } else {
+            let opt_in =
+                shell::quorate("charter set").argument(format!("{cluster}/host-{id}={member}"));
+            self.warnings.push(format!(
+                "coordinator {id} shares the host of {member}, but the charter records no shared \
+                 hosts; `{opt_in}` starts to"
+            ));
+        }
+        Ok(())
+    }
+
+    fn add_agents(
+        &mut self,
+        cluster: &ClusterId,
+        agents: &[&(AgentRole, Keys)],
+        describe: Describe<'_>,
+    ) -> Result<(), Failure> {
+        let mut query = Query::of(self.old, cluster);
+        for (AgentRole { member, address, port, .. }, _) in agents {
+            let Some(client) = address.clone() else { continue };
+            let agent = port.map(|port| HostPort { host: client.host.clone(), port });
+            query.places.insert(member.member.clone(), Place { client, agent });
+            query.members.iter_mut().for_each(|all| drop(all.insert(member.member.clone())));
+        }
+        let described = describe(&query)?;
+        let is_new = self.charter.cluster(cluster).is_none();
+        if is_new {
+            self.add_cluster(&described)?;
+        }
+        for (role, keys) in agents {
+            let member = &role.member.member;
+            let probes = described.member(member)?.probe.lines().map(str::to_owned).collect();
+            if self.charter.member(cluster, member).is_none() {
+                let (cluster, member) = (cluster.clone(), member.clone());
+                self.charter.member.push(MemberLine { cluster, member, domain: None });
+            }
+            if let Some(client) = &role.address {
+                let agent = described.agents.get(member).ok_or_else(|| {
+                    Failure::usage(format!("the agent of {member} has no port"))
+                        .help("make the request again with --agent-port")
+                })?;
+                let address =
+                    MemberAddress { client: client.to_string(), agent: agent.to_string(), probes };
+                self.charter.set_member_address(cluster, member, &address).map_err(invalid)?;
+            }
+            self.add_agent(cluster, member, keys)?;
+        }
+        if is_new { self.check_new_cluster(&described) } else { Ok(()) }
+    }
+
+    fn add_agent(
+        &mut self,
+        cluster: &ClusterId,
+        member: &MemberId,
+        keys: &Keys,
+    ) -> Result<(), Failure> {
+        if let Some(line) = self.charter.agents(cluster).find(|line| line.member == *member) {
+            return Err(taken(Role::Agent, id_of(&line.key)));
+        }
+        let former = self.old.agents(cluster).find(|line| line.member == *member);
+        let is_taken =
+            |charter: &Charter| charter.agent.iter().any(|it| id_of(&it.key) == member.as_str());
+        let id = match former {
+            Some(line) => id_of(&line.key).to_owned(),
+            // Another cluster has a member of the same name.
+            None if is_taken(self.old) || is_taken(&self.charter) => format!("{cluster}-{member}"),
+            None => member.to_string(),
+        };
+        let line = AgentLine {
+            cluster: cluster.clone(),
+            member: member.clone(),
+            mode: former.map_or(AgentMode::Observer, |line| line.mode),
+            key: self.key(Role::Agent, id, keys)?,
+        };
+        self.charter.agent.push(line);
+        Ok(())
+    }
+
+    /// Adds a cluster with its members, its floor and its playbooks, as `init` does.
+    fn add_cluster(&mut self, described: &Cluster) -> Result<(), Failure> {
+        let (name, adapter) = (described.name.clone(), described.adapter.clone());
+        self.charter.member.extend(described.members.iter().map(|member| MemberLine {
+            cluster: name.clone(),
+            member: member.name.clone(),
+            domain: member.domain.clone(),
+        }));
+        self.charter.rule.push(RuleLine {
+            scope: Scope::Cluster(name.clone()),
+            rule: "min-healthy".parse().map_err(invalid)?,
+            value: (described.members.len() / 2 + 1).to_string().parse().map_err(invalid)?,
+        });
+        self.charter.cluster.push(ClusterLine { name, adapter, gate: Gate::Closed });
+        for pinned in &described.playbooks {
+            if self.charter.playbook.iter().all(|line| line.playbook != pinned.playbook.id) {
+                self.charter.playbook.push(pinned.playbook.pinned_by());
+            }
+        }
+        Ok(())
+    }
+
+    /// Requires an agent for each member, and playbooks that the charter allows.
+    fn check_new_cluster(&self, described: &Cluster) -> Result<(), Failure> {
+        let cluster = &described.name;
+        let has_agent = |member| self.charter.agents(cluster).any(|line| line.member == *member);
+        let members = described.members.iter().map(|member| &member.name);
+        let missing: Vec<_> =
+            members.filter(|one| !has_agent(*one)).map(MemberId::as_str).collect();
+        if !missing.is_empty() {
+            return Err(Failure::usage(format!(
+                "the new cluster {cluster} needs a request from the agents of {}",
+                missing.join(", ")
+            ))
+            .help(format!(
+                "run `quorate join request` with --agent {cluster}/MEMBER on each host"
+            )));
+        }
+        described.playbooks.iter().try_for_each(|pinned| {
+            let checked = pinned.playbook.check(&self.charter, cluster);
+            checked.map_err(|why| Failure::usage(format!("{}: {why}", pinned.file)))
+        })
+    }
+
+    /// Names a requested key.
+    fn key(&self, role: Role, id: impl Display, keys: &Keys) -> Result<VerifierKey, Failure> {
+        let name = KeyName::new(format!("{}/{role}/{id}", self.charter.origin.network));
+        let key_type = if role == Role::Coordinator { KeyType::Cosignature } else { KeyType::Note };
+        Ok(VerifierKey::new(name.map_err(invalid)?, key_type, keys.signing.public().clone()))
+    }
+}
+
+/// Refuses two coordinators of `charter` at one address. `known` has those it does not record.
+fn check_addresses(
+    charter: &Charter,
+    mut known: BTreeMap<u64, CoordinatorAddress>,
+) -> Result<(), Failure> {
+    known.extend(charter.coordinator_addresses());
+    known.retain(|id, _| charter.node_ids().any(|listed| listed == *id));
+    let mut owners = BTreeMap::new();
+    for (id, CoordinatorAddress { client, peer }) in &known {
+        for address in [client, peer] {
+            if let Some(other) = owners.insert(address, id) {
+                return Err(Failure::usage(format!(
+                    "coordinator {other} and the new coordinator {id} would both use {address}"
+                ))
+                .help(format!("add --replace coordinator/{other}, or request another port")));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn taken(role: Role, id: impl Display) -> Failure {
+    Failure::usage(format!("the charter already has the {role} {id}"))
+        .help(format!("add --replace {role}/{id} to replace its key, and give each request once"))
+}
+
+fn invalid(error: impl Display) -> Failure {
+    Failure::usage(format!("invalid charter: {error}"))
+}

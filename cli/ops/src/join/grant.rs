@@ -1,0 +1,241 @@
+//! The grant: the signed charter, certificates and configuration for one request. It holds no secret.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use quorate_attest::charter::{Charter, CoordinatorAddress};
+use quorate_attest::id::Digest;
+use quorate_attest::key::VerifierKey;
+use quorate_attest::redact;
+use quorate_attest::signed::Signed;
+use quorate_proto::file::{self, Replace};
+use quorate_proto::identity::{Identity, Role};
+use serde::{Deserialize, Serialize};
+
+use super::cluster::{Describe, Query};
+use super::draft::{id_of, listed};
+use super::request::{AgentRole, Keys, Request};
+use crate::deployment::config::{self, AgentAt, Coordinators};
+use crate::failure::{Failure, chain};
+use crate::tls::{self, Authority};
+
+const FORMAT: &str = "quorate-join-grant/v1";
+/// The largest grant: a charter, and the configuration of an agent with its playbooks.
+const BYTES_MAX: u64 = 8 << 20;
+
+/// The inputs that all grants of one charter share.
+pub struct Issuer<'a> {
+    /// The charter that lists the newcomers.
+    pub charter: &'a Signed<Charter>,
+    /// The addresses of coordinators that the charter does not record.
+    pub coordinators: &'a BTreeMap<u64, CoordinatorAddress>,
+    /// The authority, or `None` if the newcomers get their certificates elsewhere.
+    pub authority: Option<&'a Authority>,
+    /// Further authorities that the newcomers must trust, in PEM.
+    pub trusted: &'a str,
+    /// The description of clusters.
+    pub describe: Describe<'a>,
+}
+
+/// `quorate-join-grant/v1`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Grant {
+    format: String,
+    /// The signed charter.
+    pub(super) charter: String,
+    /// The trusted authorities in PEM; empty if there are no certificates.
+    pub(super) authorities: String,
+    pub(super) roles: Vec<Part>,
+}
+
+/// One role's share of a grant.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Part {
+    pub(super) role: String,
+    /// The charter's verifier key.
+    pub(super) key: String,
+    /// The names that the certificate must have.
+    pub(super) hosts: Vec<String>,
+    pub(super) certificate: Option<String>,
+    /// The instance of an agent's journal.
+    pub(super) journal: Option<String>,
+    /// The text of each configuration file, by its path in the role's folder.
+    pub(super) files: BTreeMap<String, String>,
+}
+
+impl Grant {
+    /// Answers `request`, and also returns warnings.
+    ///
+    /// # Errors
+    /// The charter does not list one of its keys, or a certificate cannot be issued.
+    pub fn issue(issuer: &Issuer<'_>, request: &Request) -> Result<(Self, Vec<String>), Failure> {
+        let charter = &issuer.charter.statement;
+        let mut all = issuer.coordinators.clone();
+        for (id, address) in charter.coordinator_addresses() {
+            all.entry(id).or_insert(address);
+        }
+        let mut current = all.clone();
+        current.retain(|id, _| charter.node_ids().any(|listed| listed == *id));
+        let (mut roles, mut warnings) = (Vec::new(), Vec::new());
+        if let Some((role, keys)) = &request.coordinator {
+            let (key, mut part) =
+                issuer.part(Role::Coordinator, keys, vec![role.client.host.clone()])?;
+            let id = charter.node_id(key.name()).unwrap_or_default();
+            let listen = [role.client.listen(), role.peer.listen()];
+            // A removed coordinator may still lead, and send the log.
+            let text = config::coordinator_among(id, listen, &all, None, None);
+            part.files.insert("coordinator.toml".to_owned(), text);
+            roles.push(part);
+        }
+        if let Some((role, keys)) = &request.agent {
+            let (key, mut part) = issuer.part(Role::Agent, keys, Vec::new())?;
+            part.files = issuer.agent_files(key, role, &current, &mut warnings)?;
+            part.journal = Some(request.journal().to_string());
+            roles.push(part);
+        }
+        if let Some((_, keys)) = &request.operator {
+            let (key, mut part) = issuer.part(Role::Operator, keys, Vec::new())?;
+            let cluster = charter.cluster.first().filter(|_| charter.cluster.len() == 1);
+            let context = [(id_of(key).to_owned(), ".".to_owned())];
+            let text = config::contexts_of(&context, &current, cluster.map(|line| &line.name));
+            part.files.insert("config.toml".to_owned(), text);
+            roles.push(part);
+        }
+        let authorities = issuer.authority.map(|own| match own.certificate_pem() {
+            own if issuer.trusted.contains(own.trim()) => issuer.trusted.to_owned(),
+            own => [own, issuer.trusted].join("\n"),
+        });
+        let grant = Self {
+            format: FORMAT.to_owned(),
+            charter: String::from_utf8_lossy(&issuer.charter.to_bytes()).into_owned(),
+            authorities: authorities.unwrap_or_default(),
+            roles,
+        };
+        Ok((grant, warnings))
+    }
+
+    /// Reads a grant.
+    ///
+    /// # Errors
+    /// The file is no grant, or has another version.
+    pub fn read(path: &Path) -> Result<Self, Failure> {
+        let refused = |why: String| {
+            Failure::unverified(format!("{}: is not a valid grant: {why}", path.display())).help(
+                "copy the .grant file that `quorate join approve` or `quorate join grant` wrote",
+            )
+        };
+        let text =
+            file::read_edited(path, BYTES_MAX).map_err(|error| Failure::file(path, error))?;
+        let parsed = |error| refused(redact::parser_message(&error));
+        let value: serde_json::Value = serde_json::from_str(&text).map_err(parsed)?;
+        if value["format"] != FORMAT {
+            return Err(refused(format!("this release reads only the format {FORMAT}")));
+        }
+        serde_json::from_value(value).map_err(parsed)
+    }
+
+    /// Writes the grant, replacing an earlier one.
+    ///
+    /// # Errors
+    /// The write failed.
+    pub fn write(&self, path: &Path) -> Result<(), Failure> {
+        file::replace(path, self.text().as_bytes(), Replace::DURABLE)
+            .map_err(|error| Failure::file(path, error))
+    }
+
+    /// Returns the digest by which the newcomer and the operators compare the grant.
+    pub fn fingerprint(&self) -> Digest {
+        Digest::of(self.text().as_bytes())
+    }
+
+    /// Returns the key names that the charter gives the newcomer.
+    pub fn names(&self) -> Vec<String> {
+        let name = |part: &Part| part.key.split('+').next().unwrap_or_default().to_owned();
+        self.roles.iter().map(name).collect()
+    }
+
+    fn text(&self) -> String {
+        // Strings, lists and maps with string keys always serialise.
+        serde_json::to_string_pretty(self).unwrap_or_default() + "\n"
+    }
+}
+
+impl<'a> Issuer<'a> {
+    /// Finds a requested key in the charter, and certifies its TLS key under the same name.
+    fn part(
+        &self,
+        role: Role,
+        keys: &Keys,
+        hosts: Vec<String>,
+    ) -> Result<(&'a VerifierKey, Part), Failure> {
+        let charter = &self.charter.statement;
+        let key = listed(charter, role, keys.signing.public()).ok_or_else(|| {
+            let epoch = charter.epoch;
+            Failure::unverified(format!(
+                "the charter of epoch {epoch} does not list the requested {role} key"
+            ))
+            .help(
+                "have the request approved first: `quorate join approve`, or `quorate join draft`",
+            )
+        })?;
+        let identity = Identity::new(charter.origin.network.clone(), role, id_of(key))
+            .map_err(|error| Failure::usage(chain(&error)))?;
+        let request = tls::parse_request(&keys.pem())?.renamed(identity, &hosts);
+        let request = request.map_err(|error| Failure::usage(chain(&error)))?;
+        let issue = |authority| tls::issue(authority, &request, tls::VALIDITY_DEFAULT);
+        let part = Part {
+            role: role.to_string(),
+            key: key.to_string(),
+            hosts,
+            certificate: self.authority.map(issue).transpose()?,
+            journal: None,
+            files: BTreeMap::new(),
+        };
+        Ok((key, part))
+    }
+
+    /// Returns the files that `init` would write for this agent today.
+    fn agent_files(
+        &self,
+        key: &VerifierKey,
+        role: &AgentRole,
+        coordinators: &Coordinators,
+        warnings: &mut Vec<String>,
+    ) -> Result<BTreeMap<String, String>, Failure> {
+        let charter = &self.charter.statement;
+        let line = charter.agent(key.name()).ok_or_else(|| Failure::usage("no such agent"))?;
+        let query = Query { program: role.program.clone(), ..Query::of(charter, &line.cluster) };
+        let cluster = (self.describe)(&query)?;
+        let own = cluster.member(&line.member)?;
+        let agents = cluster.members.iter().map(|member| {
+            let agent = charter.agents(&line.cluster).find(|agent| agent.member == member.name);
+            let id = agent.map_or(member.name.as_str(), |agent| id_of(&agent.key));
+            AgentAt { id: id.to_owned(), address: cluster.agents.get(&member.name).cloned() }
+        });
+        let deployment = cluster.deployment(&charter.origin.network);
+        let text = config::agent_among(&deployment, own, coordinators, &agents.collect::<Vec<_>>());
+        let mut files = BTreeMap::from([("agent.toml".to_owned(), text)]);
+        files.extend(own.include.iter().map(|it| (it.file.clone(), it.text.clone())));
+        for pinned in &cluster.playbooks {
+            files.insert(format!("playbooks/{}", pinned.file), pinned.text.clone());
+            if !charter.playbook.contains(&pinned.playbook.pinned_by()) {
+                warnings.push(format!(
+                    "the charter does not pin this version of {}; copy playbooks/ from another \
+                     agent to that of {}",
+                    pinned.file, line.member
+                ));
+            }
+        }
+        for member in
+            charter.members(&line.cluster).filter(|it| cluster.member(&it.member).is_err())
+        {
+            let (member, own) = (&member.member, &line.member);
+            warnings.push(format!(
+                "the address of {member} is unknown, so the agent of {own} does not probe it"
+            ));
+        }
+        Ok(files)
+    }
+}

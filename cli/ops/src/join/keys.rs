@@ -1,0 +1,174 @@
+//! The newcomer's first step: generates its keys and writes the request.
+
+use std::fs::{self, File, TryLockError};
+use std::path::{Path, PathBuf};
+
+use quorate_attest::id::{MemberId, NetworkName};
+use quorate_attest::key::{KeyType, NoteSigner, VerifierKey};
+use quorate_attest::signed::Signed;
+use quorate_attest::text::Statement as _;
+use quorate_proto::file::{self, Replace};
+use quorate_proto::identity::{Identity, Role};
+use quorate_proto::key_file;
+
+use super::request::{AgentRole, CoordinatorRole, Keys, Request};
+use crate::failure::{Failure, LocalReason};
+use crate::signing::Signer;
+use crate::{clock, files, tls};
+
+/// The roles that one host asks for.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Roles {
+    /// A coordinator.
+    pub coordinator: Option<CoordinatorRole>,
+    /// An agent.
+    pub agent: Option<AgentRole>,
+    /// The name of an operator.
+    pub operator: Option<MemberId>,
+    /// The operator's OpenSSH public key, if `ssh-agent` holds the private one.
+    pub ssh_key: Option<PathBuf>,
+    /// Whether existing folders of these roles are renamed instead of refused.
+    pub move_aside: bool,
+}
+
+/// Returns the file name of a role's signing key.
+pub(super) const fn key_name(role: Role) -> &'static str {
+    match role {
+        Role::Coordinator => "cosign.pem",
+        Role::Agent => "vote.pem",
+        Role::Operator | Role::Reader | Role::Alertmanager => "key.pem",
+    }
+}
+
+/// Generates the keys of `roles` in `directory/ROLE`, and writes the request to `out`. Also returns
+/// the folders that were moved aside.
+///
+/// # Errors
+/// A role's folder exists or is in use, or a write failed. No new folder is left behind.
+pub fn request(
+    directory: &Path,
+    network: &NetworkName,
+    roles: &Roles,
+    out: &Path,
+) -> Result<(Request, Vec<PathBuf>), Failure> {
+    let wanted = [
+        (Role::Coordinator, roles.coordinator.is_some()),
+        (Role::Agent, roles.agent.is_some()),
+        (Role::Operator, roles.operator.is_some()),
+    ];
+    let wanted = wanted.into_iter().filter(|(_, is_wanted)| *is_wanted);
+    let folders: Vec<PathBuf> = wanted.map(|(role, _)| directory.join(role.as_str())).collect();
+    let is_request = |bytes: Vec<u8>| bytes.starts_with(Request::FIRST_LINE.as_bytes());
+    if out.exists() && !files::read_note(out).is_ok_and(is_request) {
+        let message = format!("{}: exists and is not a join request", out.display());
+        return Err(Failure::local(LocalReason::FileExists, message).help("choose another --out"));
+    }
+    let moved = make_room(&folders, roles.move_aside)?;
+    let made = generate(directory, network, roles).and_then(|signed| {
+        let written = file::replace(out, &signed.to_bytes(), Replace::DURABLE);
+        written.map_err(|error| Failure::file(out, error))?;
+        Ok((signed.statement, moved))
+    });
+    if made.is_err() {
+        // These keys are known nowhere. Report the original failure, even if this fails too.
+        folders.iter().for_each(|folder| drop(fs::remove_dir_all(folder)));
+    }
+    made
+}
+
+/// Refuses or renames those of `folders` that hold files.
+fn make_room(folders: &[PathBuf], move_aside: bool) -> Result<Vec<PathBuf>, Failure> {
+    let is_free = |folder: &Path| {
+        !folder.exists() || fs::read_dir(folder).is_ok_and(|mut entries| entries.next().is_none())
+    };
+    let taken: Vec<&PathBuf> = folders.iter().filter(|folder| !is_free(folder)).collect();
+    for folder in &taken {
+        let exists = |why: &str| {
+            Failure::local(LocalReason::FileExists, format!("{}: {why}", folder.display()))
+        };
+        if !move_aside {
+            return Err(exists("already exists and is left unchanged").help(
+                "to replace it, stop its daemon and any member that keeps data in it, and add \
+                 --move-aside; or choose another directory",
+            ));
+        }
+        if is_in_use(folder) {
+            return Err(exists("a running daemon uses it").help("stop the daemon first"));
+        }
+    }
+    let now = clock::now()?.get();
+    let rename = |folder: &PathBuf| {
+        let aside = folder.with_extension(format!("replaced-{now}"));
+        fs::rename(folder, &aside).map(|()| aside).map_err(|error| Failure::file(folder, error))
+    };
+    taken.into_iter().map(rename).collect()
+}
+
+/// Returns whether a process has locked a file of the default data directory.
+fn is_in_use(folder: &Path) -> bool {
+    let entries = fs::read_dir(folder.join("data")).into_iter().flatten().flatten();
+    let files = entries.map(|entry| entry.path()).filter(|path| path.is_file());
+    let mut files = files.filter_map(|path| File::open(path).ok());
+    files.any(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
+}
+
+fn generate(
+    directory: &Path,
+    network: &NetworkName,
+    roles: &Roles,
+) -> Result<Signed<Request>, Failure> {
+    fs::create_dir_all(directory).map_err(|error| Failure::file(directory, error))?;
+    let keys = |role: Role, id: &str| {
+        let identity = Identity::new(network.clone(), role, id)
+            .map_err(|error| Failure::usage(format!("{role} {id}: {error}")))?;
+        let ssh_key = roles.ssh_key.as_deref().filter(|_| role == Role::Operator);
+        generate_keys(&directory.join(role.as_str()), &identity, ssh_key)
+    };
+    let mut request =
+        Request { network: network.clone(), coordinator: None, agent: None, operator: None };
+    if let Some(role) = &roles.coordinator {
+        // The operators assign the id.
+        request.coordinator = Some((role.clone(), keys(Role::Coordinator, "1")?));
+    }
+    if let Some(role) = &roles.agent {
+        request.agent = Some((role.clone(), keys(Role::Agent, role.member.member.as_str())?));
+    }
+    if let Some(name) = &roles.operator {
+        request.operator = Some((name.clone(), keys(Role::Operator, name.as_str())?));
+    }
+    request.check().map_err(|error| Failure::usage(format!("invalid request: {error}")))?;
+    let mut lines = Vec::new();
+    for (role, keys) in request.keys() {
+        let path = directory.join(role.as_str()).join(key_name(role));
+        lines.push(if role == Role::Operator {
+            Signer::open(&path)?.inner().sign(&request)
+        } else {
+            NoteSigner::new(keys.signing.name().clone(), key_file::load(&path)?).sign(&request)
+        });
+    }
+    Ok(Signed::new(request, lines))
+}
+
+fn generate_keys(
+    folder: &Path,
+    identity: &Identity,
+    ssh_key: Option<&Path>,
+) -> Result<Keys, Failure> {
+    fs::create_dir_all(folder).map_err(|error| Failure::file(folder, error))?;
+    let (path, name) = (folder.join(key_name(identity.role())), identity.key_name());
+    let signing = match ssh_key {
+        Some(source) => files::ssh_key::import(source, name, &path)?,
+        None if identity.role() == Role::Operator => {
+            files::generate_key(&path, name, KeyType::Note)?
+        }
+        // A daemon's `.vkey` is written when the charter has named the key.
+        None => {
+            let secret = files::new_secret()?;
+            key_file::create_secret(&path, secret.to_pem().as_bytes())?;
+            key_file::mark_unused(&path)?;
+            VerifierKey::new(name, KeyType::Note, secret.public())
+        }
+    };
+    Ok(Keys::new(signing, tls::request(folder, Some(identity), &[], false)?.pem()))
+}

@@ -1,0 +1,22 @@
+//! Adds and replaces coordinators, agents and operators, whose keys never leave their hosts.
+//!
+//! 1. [`request`] generates the keys on the newcomer's host and writes a public [`Request`].
+//! 2. [`Draft`] turns requests into one amendment, or into the first charter, for operators to sign.
+//! 3. [`Grant::issue`] adds the certificates and configuration to the signed charter. It is public.
+//! 4. [`accept`] completes the newcomer's folders, with empty stores.
+
+mod accept;
+mod cluster;
+mod draft;
+mod grant;
+mod keys;
+mod remote;
+mod request;
+
+pub use accept::{Accepted, Joined, accept, create_store};
+pub use cluster::{Cluster, Describe, Place, Query};
+pub use draft::{Draft, Removal, Standing};
+pub use grant::{Grant, Issuer};
+pub use keys::{Roles, request};
+pub use remote::{enrol, signed_charter, standing};
+pub use request::{AgentRole, CoordinatorRole, MemberName, Request};

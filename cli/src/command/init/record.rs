@@ -1,0 +1,193 @@
+//! `cluster-NAME.toml`: the flags of a guarded cluster, from which `join` configures new agents.
+//!
+//! The file is never rewritten. Members that join or move later are recorded in the charter.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::str::FromStr;
+
+use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::redact;
+use quorate_ops::deployment::system::System;
+use quorate_ops::deployment::{HostPort, member_endpoint};
+use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::files;
+use quorate_ops::join::{Cluster, Place, Query};
+use serde::{Deserialize, Serialize};
+
+use super::cluster::{self, ClusterArgs, NamedMember};
+use super::input;
+use super::system::SystemArgs;
+
+const FORMAT: &str = "quorate-cluster/v1";
+const HEADER: &str =
+    "# The flags of a guarded cluster. `quorate join` configures new agents from them.\n";
+
+/// The content of the file.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(in crate::command) struct Record {
+    format: String,
+    cluster: String,
+    adapter: String,
+    members: Vec<String>,
+    #[serde(default)]
+    probe: Vec<String>,
+    command: Option<String>,
+    #[serde(default)]
+    playbooks: Vec<PathBuf>,
+    /// The agents' listeners for peer statements, by member.
+    #[serde(default)]
+    agents: BTreeMap<String, String>,
+    #[serde(default)]
+    system: SystemArgs,
+}
+
+impl Record {
+    /// Records `args`. The agents' listeners are in the order of the members.
+    pub(in crate::command) fn new(
+        args: &ClusterArgs,
+        agents: &[HostPort],
+    ) -> Result<Self, Failure> {
+        let mut system = args.system.clone();
+        system.anchor()?;
+        let absolute =
+            |path: &PathBuf| std::path::absolute(path).map_err(|error| Failure::file(path, error));
+        let member = |one: &NamedMember| match one.url.as_ref().or(one.address.as_ref()) {
+            Some(address) => format!("{}={address}", one.name),
+            None => one.name.to_string(),
+        };
+        let agents = args.members.iter().zip(agents);
+        Ok(Self {
+            format: FORMAT.to_owned(),
+            cluster: args.cluster.to_string(),
+            adapter: args.adapter.to_string(),
+            members: args.members.iter().map(member).collect(),
+            probe: args.probe.clone(),
+            command: args.command.clone(),
+            playbooks: args.playbooks.iter().map(absolute).collect::<Result<_, _>>()?,
+            agents: agents.map(|(one, at)| (one.name.to_string(), at.to_string())).collect(),
+            system,
+        })
+    }
+
+    /// Validates `args`, and records them with listeners from `first_port` on. Also returns warnings.
+    pub(in crate::command) fn checked(
+        args: &ClusterArgs,
+        first_port: u16,
+    ) -> Result<(Self, Vec<String>), Failure> {
+        let members = cluster::members(args, &[])?;
+        input::check_cluster(&members, &cluster::playbooks(args, &members)?)?;
+        let endpoints: Vec<_> = members.iter().map(member_endpoint).collect();
+        let ports = (first_port.max(1)..=u16::MAX)
+            .filter(|port| endpoints.iter().all(|(_, own)| *own != Some(*port)));
+        let each = endpoints.iter().zip(ports);
+        let agents: Vec<_> =
+            each.map(|((host, _), port)| HostPort { host: (*host).to_owned(), port }).collect();
+        if agents.len() < members.len() {
+            return Err(Failure::usage("--agent-port: the agents' ports would exceed 65535"));
+        }
+        Ok((Self::new(args, &agents)?, cluster::warnings(args, &members)))
+    }
+
+    /// Creates the file in `directory`, and returns its path.
+    pub(in crate::command) fn write(&self, directory: &Path) -> Result<PathBuf, Failure> {
+        let path = directory.join(format!("cluster-{}.toml", self.cluster));
+        let text = toml::to_string(self).map_err(|error| Failure::file(&path, error))?;
+        files::create(&path, format!("{HEADER}{text}").as_bytes())?;
+        Ok(path)
+    }
+
+    /// Reads the file of `cluster` in `directory`.
+    pub(in crate::command) fn read(directory: &Path, cluster: &ClusterId) -> Result<Self, Failure> {
+        let path = directory.join(format!("cluster-{cluster}.toml"));
+        let invalid = |why: String| {
+            Failure::local(LocalReason::ConfigInvalid, format!("{}: {why}", path.display()))
+        };
+        if !path.exists() {
+            return Err(invalid("there is no such file to configure an agent from".to_owned()).help(
+                "name its folder with --deployment, or create it with `quorate join cluster` and \
+                 the cluster's flags as for `quorate init`",
+            ));
+        }
+        let record: Self = toml::from_str(&files::read_edited(&path)?)
+            .map_err(|error| invalid(redact::parser_message(&error)))?;
+        if record.format != FORMAT || record.cluster != cluster.as_str() {
+            return Err(invalid(format!(
+                "expected format = \"{FORMAT}\" and cluster = \"{cluster}\""
+            )));
+        }
+        Ok(record)
+    }
+
+    /// Returns the highest port of an agent's listener.
+    pub(in crate::command) fn last_agent_port(&self) -> Option<u16> {
+        self.agents.values().filter_map(|at| at.parse::<HostPort>().ok()).map(|at| at.port).max()
+    }
+
+    /// Describes the cluster with the changes of `query`.
+    pub(in crate::command) fn describe(&self, query: &Query) -> Result<Cluster, Failure> {
+        let mut args = ClusterArgs {
+            cluster: self.parse(&self.cluster)?,
+            members: self.members.iter().map(|one| self.parse(one)).collect::<Result<_, _>>()?,
+            adapter: self.parse(&self.adapter)?,
+            probe: self.probe.clone(),
+            command: self.command.clone(),
+            playbooks: self.playbooks.clone(),
+            system: self.system.clone(),
+        };
+        let mut agents = BTreeMap::<MemberId, HostPort>::new();
+        for (member, address) in &self.agents {
+            agents.insert(self.parse(member)?, self.parse(address)?);
+        }
+        for (member, place) in &query.places {
+            relocate(&mut args, &mut agents, member, place);
+        }
+        if let Some(listed) = &query.members {
+            for gone in args.members.extract_if(.., |one| !listed.contains(&one.name)) {
+                args.system.forget(&gone.name);
+            }
+        }
+        let has_gate = args.command.is_none() || args.system.has_data_dir();
+        let system = System::of(args.adapter.as_str()).filter(|_| has_gate);
+        if let Some((system, program)) = system.zip(query.program.as_deref()) {
+            args.system.default_gate(system, program);
+        }
+        let members = cluster::members(&args, &[])?;
+        let playbooks = cluster::playbooks(&args, &members)?;
+        Ok(Cluster::new(args.cluster, args.adapter, members, agents, playbooks))
+    }
+
+    fn parse<T: FromStr<Err: Display>>(&self, text: &str) -> Result<T, Failure> {
+        text.parse().map_err(|why| {
+            let message = format!("cluster-{}.toml: {text:?}: {why}", self.cluster);
+            Failure::local(LocalReason::ConfigInvalid, message)
+        })
+    }
+}
+
+/// Moves `member` to `place`, or adds it there in the manner of the first member.
+fn relocate(
+    args: &mut ClusterArgs,
+    agents: &mut BTreeMap<MemberId, HostPort>,
+    member: &MemberId,
+    place: &Place,
+) {
+    let at = args.members.iter().position(|one| one.name == *member);
+    let address = place.client.to_string();
+    let url = args
+        .members
+        .get(at.unwrap_or(0))
+        .and_then(|like| Some(like.url.as_ref()?.replacen(like.address.as_ref()?, &address, 1)));
+    let moved = NamedMember { name: member.clone(), address: Some(address), url };
+    match at {
+        Some(at) => args.members[at] = moved,
+        None => args.members.push(moved),
+    }
+    args.system.relocate(member, &place.client.host);
+    let following = || agents.values().map(|one| one.port).max()?.checked_add(1);
+    let port = agents.get(member).map(|old| old.port).or_else(following);
+    let default = port.map(|port| HostPort { host: place.client.host.clone(), port });
+    agents.extend(place.agent.clone().or(default).map(|at| (member.clone(), at)));
+}

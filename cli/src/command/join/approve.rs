@@ -1,0 +1,332 @@
+//! `join draft`, `join grant` and `join approve`, which operators run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use quorate_attest::charter::{Charter, CoordinatorAddress};
+use quorate_attest::history::History;
+use quorate_attest::leaf::Leaf;
+use quorate_attest::signed::{Signatures, Signed};
+use quorate_attest::text::Statement as _;
+use quorate_ops::failure::{Failure, chain};
+use quorate_ops::join::{self, Cluster, Draft, Grant, Issuer, Query, Removal, Request, Standing};
+use quorate_ops::session::Session;
+use quorate_ops::signing::Signer;
+use quorate_ops::{files, tls};
+use quorate_proto::shell;
+use serde::Serialize;
+
+use super::draw_advice;
+use crate::command::charter::{self, Submission};
+use crate::command::init::record::Record;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
+use crate::output::{Paper, View};
+
+/// The option that names the deployment's directory.
+#[derive(Debug, Args)]
+pub(super) struct DeploymentArg {
+    /// The directory with ca.key and cluster-NAME.toml [default: that of the client configuration]
+    #[arg(long, value_name = "DIR")]
+    deployment: Option<PathBuf>,
+}
+
+impl DeploymentArg {
+    pub(super) fn directory(&self, env: &Env) -> Result<PathBuf, Failure> {
+        if let Some(directory) = &self.deployment {
+            return Ok(directory.clone());
+        }
+        env.context()?.folder.ok_or_else(|| {
+            Failure::usage("the deployment's directory is unknown").help(
+                "add --deployment DIR, the directory of `quorate init` or `quorate join found`",
+            )
+        })
+    }
+
+    fn describe(&self, query: &Query, env: &Env) -> Result<Cluster, Failure> {
+        Record::read(&self.directory(env)?, &query.cluster)?.describe(query)
+    }
+}
+
+/// Arguments of `join draft`.
+#[derive(Debug, Args)]
+pub(crate) struct DraftArgs {
+    /// Requests from `join request`; new coordinators get unused ids in this order
+    #[arg(required_unless_present = "removals", value_name = "REQUEST")]
+    requests: Vec<PathBuf>,
+    /// Remove coordinator/ID, agent/NAME or operator/NAME in the same amendment
+    #[arg(
+        long = "replace",
+        visible_alias = "remove",
+        value_delimiter = ',',
+        value_name = "ROLE/ID"
+    )]
+    removals: Vec<Removal>,
+    #[command(flatten)]
+    deployment: DeploymentArg,
+}
+
+/// Arguments of `join approve`.
+#[derive(Debug, Args)]
+pub(crate) struct ApproveArgs {
+    #[command(flatten)]
+    draft: DraftArgs,
+    /// An operator's key; repeat it for as many operators as an amendment needs
+    #[arg(long = "key", value_name = "FILE", required = true)]
+    keys: Vec<PathBuf>,
+    /// Issue no certificates; the newcomers get theirs from your own authority
+    #[arg(long)]
+    own_ca: bool,
+    #[command(flatten)]
+    submission: Submission,
+}
+
+/// Arguments of `join grant`.
+#[derive(Debug, Args)]
+pub(crate) struct GrantArgs {
+    /// Requests whose keys the charter lists
+    #[arg(required = true, value_name = "REQUEST")]
+    requests: Vec<PathBuf>,
+    #[command(flatten)]
+    deployment: DeploymentArg,
+    /// Signed notes of the first charter, from `join found`; no coordinator is asked
+    #[arg(long = "note", value_name = "FILE")]
+    notes: Vec<PathBuf>,
+    /// The key that enrols new agents' journals [default: key.pem of the identity]
+    #[arg(long, value_name = "FILE", conflicts_with = "notes")]
+    key: Option<PathBuf>,
+    /// Issue no certificates; the newcomers get theirs from your own authority
+    #[arg(long)]
+    own_ca: bool,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct GrantsView {
+    charter: String,
+    epoch: u64,
+    grants: Vec<GrantView>,
+    warnings: Vec<String>,
+    next_steps: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct GrantView {
+    file: PathBuf,
+    fingerprint: String,
+    names: Vec<String>,
+}
+
+impl View for GrantsView {
+    fn draw(&self, paper: &mut Paper) {
+        let mut facts = vec![("charter", self.charter.clone()), ("epoch", self.epoch.to_string())];
+        let grant =
+            |one: &GrantView| format!("{} for {}", one.file.display(), one.names.join(", "));
+        facts.extend(self.grants.iter().map(|one| ("grant", grant(one))));
+        paper.facts(&facts);
+        if !self.grants.is_empty() {
+            draw_advice(paper, &self.warnings, "Next, on each new host", &self.next_steps);
+        }
+    }
+}
+
+/// Reads the requests, and prints what each asks for.
+pub(super) fn read_requests(paths: &[PathBuf], env: &Env) -> Result<Vec<Request>, Failure> {
+    let (mut requests, mut grants) = (Vec::new(), BTreeSet::new());
+    for path in paths {
+        let request = Request::read_file(path)?;
+        let grant = path.with_extension("grant");
+        if grant == *path || !grants.insert(grant.clone()) || requests.contains(&request) {
+            return Err(Failure::usage(format!(
+                "{}: repeats a request, or its name",
+                path.display()
+            ))
+            .help("give each request once, in a file NAME.request of its own"));
+        }
+        let (roles, fingerprint) = (request.roles().join(", "), request.fingerprint());
+        env.printer.say(format!("{}: {roles}; fingerprint {fingerprint}", path.display()));
+        requests.push(request);
+    }
+    Ok(requests)
+}
+
+/// Prints the next charter.
+pub(super) async fn draft(args: &DraftArgs, env: &Env) -> Done {
+    let requests = read_requests(&args.requests, env)?;
+    let session = env.session()?;
+    let standing = join::standing(&session, session.charter().await?).await?;
+    let next = amend(args, &standing, &requests, env)?;
+    charter::explain(&standing.charter, &next, env);
+    env.printer.raw(next.text().as_bytes())?;
+    env.printer.say("Next: `quorate charter sign` by each operator, then `quorate charter amend`.");
+    if !requests.is_empty() {
+        env.printer.say("Then `quorate join grant` with the same requests writes the grants.");
+    }
+    Ok(Exit::Ok)
+}
+
+fn amend(
+    args: &DraftArgs,
+    standing: &Standing,
+    requests: &[Request],
+    env: &Env,
+) -> Result<Charter, Failure> {
+    let describe = |query: &Query| args.deployment.describe(query, env);
+    let draft = Draft::amendment(standing, requests, &args.removals, &describe)?;
+    for warning in &draft.warnings {
+        env.printer.explain(format!("warning: {warning}"));
+    }
+    Ok(draft.charter)
+}
+
+/// Amends the charter unless it lists the requests already, and writes the grants.
+pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> Done {
+    let DraftArgs { requests: paths, deployment, .. } = &args.draft;
+    let requests = read_requests(paths, env)?;
+    let session = env.session()?;
+    let in_force = join::signed_charter(&session, 0).await?;
+    let standing = join::standing(&session, in_force.statement.clone()).await?;
+    let is_approved = !requests.is_empty() && standing.lists(&requests);
+    let signed = if is_approved {
+        env.printer.say("The charter lists these keys already, and is left unchanged.");
+        in_force
+    } else {
+        charter::signed_by(amend(&args.draft, &standing, &requests, env)?, &args.keys)?
+    };
+    // Issue first: a failure after the amendment would leave coordinators that cannot start.
+    let granting = Granting { deployment, own_ca: args.own_ca, signed: &signed, env };
+    let grants = granting.issue(&requests, &standing.coordinators, Some(&session))?;
+    let is_dry_run = args.submission.mutation.dry_run;
+    if !is_approved {
+        let answer = charter::send(&signed, &args.submission, None, env).await?;
+        if is_dry_run {
+            env.printer.print(&answer)?;
+        }
+    }
+    if is_dry_run {
+        return Ok(Exit::Ok);
+    }
+    let view = granting.write(paths, grants)?;
+    let key = args.keys.first().map(PathBuf::as_path);
+    enrol(&session, &signed.statement, &requests, key).await?;
+    env.printer.print(&view)?;
+    Ok(Exit::Ok)
+}
+
+/// Writes the grants of approved requests.
+pub(super) async fn grant(args: &GrantArgs, env: &Env) -> Done {
+    let requests = read_requests(&args.requests, env)?;
+    let session = args.notes.is_empty().then(|| env.session()).transpose()?;
+    let (signed, coordinators) = match &session {
+        Some(session) => {
+            let signed = join::signed_charter(session, 0).await?;
+            let standing = join::standing(session, signed.statement.clone()).await?;
+            (signed, standing.coordinators)
+        }
+        None => (founding(&args.notes)?, BTreeMap::new()),
+    };
+    let granting =
+        Granting { deployment: &args.deployment, own_ca: args.own_ca, signed: &signed, env };
+    let grants = granting.issue(&requests, &coordinators, session.as_ref())?;
+    let view = granting.write(&args.requests, grants)?;
+    if let Some(session) = &session {
+        enrol(session, &signed.statement, &requests, args.key.as_deref()).await?;
+    }
+    env.printer.print(&view)?;
+    Ok(Exit::Ok)
+}
+
+/// Combines the notes of a first charter, and verifies that enough operators signed it.
+fn founding(notes: &[PathBuf]) -> Result<Signed<Charter>, Failure> {
+    let signed = charter::combine(notes)?;
+    if signed.statement.previous.is_some() {
+        return Err(Failure::usage("--note takes only the first charter of a deployment")
+            .help("submit an amendment with `quorate charter amend`, then leave out --note"));
+    }
+    History::found(&Leaf::Charter(signed.clone()), Signatures::Verify).map_err(|error| {
+        Failure::unverified(format!("the first charter is refused: {}", chain(&error)))
+            .help("add a --note from `quorate charter sign` for each operator")
+    })?;
+    Ok(signed)
+}
+
+async fn enrol(
+    session: &Session,
+    charter: &Charter,
+    requests: &[Request],
+    key: Option<&Path>,
+) -> Result<(), Failure> {
+    let again = |failure: Failure| {
+        failure.help("the grants are written, but a journal is not enrolled; run `quorate join grant` with the same requests")
+    };
+    for request in requests.iter().filter(|request| request.has_agent()) {
+        let signer = Signer::of(key, &session.context).map_err(again)?;
+        join::enrol(session, charter, request, &signer).await.map_err(again)?;
+    }
+    Ok(())
+}
+
+/// The inputs of the grants under one charter.
+struct Granting<'a> {
+    deployment: &'a DeploymentArg,
+    own_ca: bool,
+    signed: &'a Signed<Charter>,
+    env: &'a Env,
+}
+
+impl Granting<'_> {
+    fn issue(
+        &self,
+        requests: &[Request],
+        coordinators: &BTreeMap<u64, CoordinatorAddress>,
+        session: Option<&Session>,
+    ) -> Result<Vec<(Grant, Vec<String>)>, Failure> {
+        let open = || {
+            tls::authority(&self.deployment.directory(self.env)?).map_err(|failure| {
+                failure.help("name the directory with ca.key with --deployment, or add --own-ca")
+            })
+        };
+        let authority = (!self.own_ca && !requests.is_empty()).then(open).transpose()?;
+        // While the authority is being replaced, the operator trusts both.
+        let identity = session.and_then(|session| session.context.identity.as_ref());
+        let trusted = identity.map(|folder| files::read_edited(&folder.join(tls::AUTHORITIES)));
+        let trusted = trusted.transpose()?.unwrap_or_default();
+        let issuer = Issuer {
+            charter: self.signed,
+            coordinators,
+            authority: authority.as_ref(),
+            trusted: &trusted,
+            describe: &|query| self.deployment.describe(query, self.env),
+        };
+        requests.iter().map(|request| Grant::issue(&issuer, request)).collect()
+    }
+
+    fn write(
+        &self,
+        requests: &[PathBuf],
+        grants: Vec<(Grant, Vec<String>)>,
+    ) -> Result<GrantsView, Failure> {
+        let charter = &self.signed.statement;
+        let mut view = GrantsView {
+            charter: charter.id().to_string(),
+            epoch: charter.epoch.get(),
+            grants: Vec::new(),
+            warnings: Vec::new(),
+            next_steps: Vec::new(),
+        };
+        for (request, (grant, warnings)) in requests.iter().zip(grants) {
+            let (file, fingerprint) = (request.with_extension("grant"), grant.fingerprint());
+            grant.write(&file).map_err(|failure| {
+                failure.help("correct that, then run `quorate join grant` with the same requests")
+            })?;
+            let name = Path::new(file.file_name().unwrap_or_default()).display();
+            let accept = shell::quorate("join accept").argument("DIR").argument(name);
+            view.next_steps.push(accept.option("--fingerprint", fingerprint).into());
+            view.warnings.extend(warnings);
+            let fingerprint = fingerprint.to_string();
+            view.grants.push(GrantView { file, fingerprint, names: grant.names() });
+        }
+        Ok(view)
+    }
+}

@@ -1,0 +1,142 @@
+//! `join cluster` and `join found`, which take the description of a guarded cluster.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use quorate_attest::text::Statement as _;
+use quorate_ops::deployment::{PORT_DEFAULT, warning_lines};
+use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::join::{Draft, Query};
+use quorate_ops::{files, tls};
+use quorate_proto::shell;
+use serde::Serialize;
+
+use super::approve::{DeploymentArg, read_requests};
+use super::draw_advice;
+use crate::command::init::cluster::ClusterArgs;
+use crate::command::init::record::Record;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
+use crate::output::{Paper, View};
+
+/// The first agent's port after a coordinator's two default ports.
+const AGENT_PORT_DEFAULT: u16 = PORT_DEFAULT + 2;
+
+/// Arguments of `join cluster`.
+#[derive(Debug, Args)]
+pub(crate) struct DescribeArgs {
+    #[command(flatten)]
+    deployment: DeploymentArg,
+    /// The first agent's port for the other agents; the rest count up [default: after those of the
+    /// other clusters, or 7702]
+    #[arg(long, value_name = "PORT")]
+    agent_port: Option<u16>,
+    #[command(flatten)]
+    guarded: ClusterArgs,
+}
+
+/// Arguments of `join found`.
+#[derive(Debug, Args)]
+pub(crate) struct FoundArgs {
+    /// The directory to create, for the authority, the cluster's description and the draft
+    dir: PathBuf,
+    /// The requests of all coordinators, agents and operators; coordinators get ids in this order
+    #[arg(required = true, value_name = "REQUEST")]
+    requests: Vec<PathBuf>,
+    /// Number of Byzantine coordinators to tolerate [default: 0 of 3, 1 of 4, 0 of 5, 2 of 7]
+    #[arg(long, value_name = "F")]
+    faults: Option<u32>,
+    /// The first agent's port for the other agents; the rest count up
+    #[arg(long, default_value_t = AGENT_PORT_DEFAULT, value_name = "PORT")]
+    agent_port: u16,
+    #[command(flatten)]
+    guarded: ClusterArgs,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct WrittenView {
+    file: PathBuf,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    charter: Option<String>,
+    warnings: Vec<String>,
+    next_steps: Vec<String>,
+}
+
+impl View for WrittenView {
+    fn draw(&self, paper: &mut Paper) {
+        let mut facts = vec![("file", self.file.display().to_string())];
+        facts.extend(self.charter.clone().map(|id| ("charter", id)));
+        paper.facts(&facts);
+        draw_advice(paper, &self.warnings, "Next", &self.next_steps);
+    }
+}
+
+/// Writes the description of a cluster.
+pub(super) fn cluster(args: &DescribeArgs, env: &Env) -> Done {
+    let directory = args.deployment.directory(env)?;
+    let port = args.agent_port.unwrap_or_else(|| next_agent_port(&directory));
+    let (record, warnings) = Record::checked(&args.guarded, port)?;
+    let cluster = &args.guarded.cluster;
+    let next_steps = vec![
+        format!(
+            "quorate join request DIR --network NAME --agent {cluster}/MEMBER  # on each new agent's host"
+        ),
+        "quorate join approve REQUEST... --key KEY --key KEY".to_owned(),
+    ];
+    let file = record.write(&directory)?;
+    env.printer.print(&WrittenView { file, charter: None, warnings, next_steps })?;
+    Ok(Exit::Ok)
+}
+
+/// Returns the port after those of the described clusters, whose agents may share hosts.
+fn next_agent_port(directory: &Path) -> u16 {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let ports = entries.filter_map(|entry| {
+        let name = entry.file_name().into_string().ok()?;
+        let cluster = name.strip_prefix("cluster-")?.strip_suffix(".toml")?.parse().ok()?;
+        Record::read(directory, &cluster).ok()?.last_agent_port()?.checked_add(1)
+    });
+    ports.max().unwrap_or(AGENT_PORT_DEFAULT)
+}
+
+/// Drafts the first charter, and creates the deployment's directory.
+pub(super) fn found(args: &FoundArgs, env: &Env) -> Done {
+    if args.dir.exists() {
+        let message = format!("{}: already exists and is left unchanged", args.dir.display());
+        return Err(
+            Failure::local(LocalReason::FileExists, message).help("choose another directory")
+        );
+    }
+    let requests = read_requests(&args.requests, env)?;
+    let network = requests.first().ok_or_else(|| Failure::usage("no request"))?.network();
+    let (record, mut warnings) = Record::checked(&args.guarded, args.agent_port)?;
+    let cluster = &args.guarded.cluster;
+    let describe = |query: &Query| {
+        if query.cluster == *cluster {
+            return record.describe(query);
+        }
+        Err(Failure::usage(format!("a request names the cluster {}, not {cluster}", query.cluster))
+            .help("add further clusters later, with `quorate join cluster`"))
+    };
+    let draft = Draft::founding(network, cluster, &requests, args.faults, &describe)?;
+    warnings.extend(warning_lines(&draft.charter.warnings()));
+    warnings.extend(draft.warnings);
+    tls::create_authority(&args.dir, network)?;
+    record.write(&args.dir)?;
+    let file = args.dir.join("first.charter");
+    files::create(&file, draft.charter.text().as_bytes())?;
+    let sign = shell::quorate("charter sign").argument(file.display());
+    let grant = args
+        .requests
+        .iter()
+        .fold(shell::quorate("join grant"), |it, one| it.argument(one.display()));
+    let next_steps = vec![
+        format!("{sign} --key DIR/operator/key.pem > NAME.note  # each operator"),
+        format!("{} --note NOTE --note NOTE", grant.option("--deployment", args.dir.display())),
+    ];
+    let charter = Some(draft.charter.id().to_string());
+    env.printer.print(&WrittenView { file, charter, warnings, next_steps })?;
+    Ok(Exit::Ok)
+}

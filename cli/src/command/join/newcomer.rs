@@ -1,0 +1,219 @@
+//! `join request` and `join accept`, which run on the newcomer's host.
+
+use std::path::{Path, PathBuf};
+
+use clap::{ArgGroup, Args};
+use quorate_attest::id::{Digest, MemberId, NetworkName};
+use quorate_ops::deployment::{HostPort, PORT_DEFAULT, parse_host};
+use quorate_ops::failure::Failure;
+use quorate_ops::join::{self, AgentRole, CoordinatorRole, Grant, Joined, MemberName, Roles};
+use quorate_proto::identity::Role;
+use quorate_proto::{file, shell};
+use serde::Serialize;
+
+use super::draw_advice;
+use crate::env::Env;
+use crate::exit::{Done, Exit};
+use crate::output::{Paper, View};
+
+/// Arguments of `join request`.
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("roles").required(true).multiple(true)))]
+pub(crate) struct RequestArgs {
+    /// The directory for the folders `coordinator`, `agent` and `operator`
+    dir: PathBuf,
+    /// The deployment's network, such as example.org/prod
+    #[arg(long, value_name = "NAME")]
+    network: NetworkName,
+    /// Join as a coordinator at this address; its peer port is the next one [default port: 7700]
+    #[arg(long, group = "roles", value_name = "HOST[:PORT]", value_parser = parse_coordinator)]
+    coordinator: Option<HostPort>,
+    /// The member on the coordinator's host [default: that of --agent]
+    #[arg(long, requires = "coordinator", value_name = "[CLUSTER/]MEMBER")]
+    beside: Option<MemberName>,
+    /// Join as this member's agent; give the member's client address if it is new or has changed
+    #[arg(long, group = "roles", value_name = "[CLUSTER/]MEMBER[=HOST:PORT]",
+        value_parser = parse_agent)]
+    agent: Option<(MemberName, Option<HostPort>)>,
+    /// The agent's port for the other agents, with a new address [default: unchanged, or the next]
+    #[arg(long, requires = "agent", value_name = "PORT",
+        value_parser = clap::value_parser!(u16).range(1..))]
+    agent_port: Option<u16>,
+    /// Join as an operator: a person, or an external validator program that votes through the API
+    #[arg(long, visible_alias = "validator", group = "roles", value_name = "NAME")]
+    operator: Option<MemberId>,
+    /// Use this OpenSSH Ed25519 public key for the operator; ssh-agent must hold its private key
+    #[arg(long, requires = "operator", value_name = "FILE")]
+    ssh_key: Option<PathBuf>,
+    /// Rename existing folders of these roles; stop their daemons and members first
+    #[arg(long)]
+    move_aside: bool,
+    /// The request to write [default: DIR/join.request]
+    #[arg(long, value_name = "FILE")]
+    out: Option<PathBuf>,
+}
+
+/// Arguments of `join accept`.
+#[derive(Debug, Args)]
+pub(crate) struct AcceptArgs {
+    /// The directory of `join request`
+    dir: PathBuf,
+    /// The grant
+    grant: PathBuf,
+    /// Refuse a grant with another fingerprint than this one, which the operator saw
+    #[arg(long, value_name = "DIGEST")]
+    fingerprint: Option<Digest>,
+}
+
+fn parse_coordinator(text: &str) -> Result<HostPort, String> {
+    let address = match parse_host(text) {
+        Ok(host) => HostPort { host, port: PORT_DEFAULT },
+        Err(_) => text.parse()?,
+    };
+    if matches!(address.host.as_str(), "0.0.0.0" | "::") {
+        return Err("give the address at which the other hosts reach this one".to_owned());
+    }
+    Ok(address)
+}
+
+fn parse_agent(text: &str) -> Result<(MemberName, Option<HostPort>), String> {
+    let (name, address) = text.split_once('=').map_or((text, None), |(a, b)| (a, Some(b)));
+    let name = name.parse::<MemberName>().map_err(|error| error.to_string())?;
+    Ok((name, address.map(str::parse).transpose()?))
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct RequestView {
+    request: PathBuf,
+    fingerprint: String,
+    roles: Vec<String>,
+    moved_aside: Vec<PathBuf>,
+    next_steps: Vec<String>,
+}
+
+impl View for RequestView {
+    fn draw(&self, paper: &mut Paper) {
+        let mut facts = vec![
+            ("request", self.request.display().to_string()),
+            ("fingerprint", self.fingerprint.clone()),
+        ];
+        facts.extend(self.roles.iter().map(|role| ("role", role.clone())));
+        facts.extend(self.moved_aside.iter().map(|it| ("moved aside", it.display().to_string())));
+        paper.facts(&facts);
+        draw_advice(
+            paper,
+            &[],
+            "Next, send the request to an operator, who runs",
+            &self.next_steps,
+        );
+    }
+}
+
+/// Generates the keys and writes the request.
+pub(super) fn request(args: RequestArgs, env: &Env) -> Done {
+    let mut roles = Roles::default();
+    if let Some(client) = args.coordinator {
+        let port = client.port.checked_add(1);
+        let port =
+            port.ok_or_else(|| Failure::usage("--coordinator: the peer port would exceed 65535"))?;
+        let beside = args.beside.or_else(|| args.agent.as_ref().map(|(name, _)| name.clone()));
+        let peer = HostPort { host: client.host.clone(), port };
+        roles.coordinator = Some(CoordinatorRole { client, peer, beside });
+    }
+    if let Some((member, address)) = args.agent {
+        if args.agent_port.is_some() && address.is_none() {
+            return Err(Failure::usage("--agent-port needs the member's address")
+                .help(format!("write --agent {member}=HOST:PORT")));
+        }
+        let program =
+            std::env::current_exe().ok().and_then(|path| path.to_str().map(str::to_owned));
+        roles.agent = Some(AgentRole { member, address, port: args.agent_port, program });
+    }
+    (roles.operator, roles.ssh_key, roles.move_aside) =
+        (args.operator, args.ssh_key, args.move_aside);
+    let out = args.out.unwrap_or_else(|| args.dir.join("join.request"));
+    let (request, moved_aside) = join::request(&args.dir, &args.network, &roles, &out)?;
+    let name = Path::new(out.file_name().unwrap_or_default()).display();
+    let approve = shell::quorate("join approve").argument(name);
+    env.printer.print(&RequestView {
+        fingerprint: request.fingerprint().to_string(),
+        roles: request.roles(),
+        moved_aside,
+        next_steps: vec![format!(
+            "{approve} --key KEY --key KEY  # and --replace ROLE/ID, if it replaces one"
+        )],
+        request: out,
+    })?;
+    Ok(Exit::Ok)
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct AcceptView {
+    fingerprint: String,
+    charter: String,
+    joined: Vec<JoinedView>,
+    warnings: Vec<String>,
+    next_steps: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct JoinedView {
+    name: String,
+    config: PathBuf,
+}
+
+impl View for AcceptView {
+    fn draw(&self, paper: &mut Paper) {
+        let mut facts =
+            vec![("fingerprint", self.fingerprint.clone()), ("charter", self.charter.clone())];
+        facts.extend(self.joined.iter().map(|one| ("joined as", one.name.clone())));
+        paper.facts(&facts);
+        draw_advice(paper, &self.warnings, "Next", &self.next_steps);
+    }
+}
+
+/// Completes the folders.
+pub(super) fn accept(args: &AcceptArgs, env: &Env) -> Done {
+    let grant = Grant::read(&args.grant)?;
+    let fingerprint = grant.fingerprint();
+    if let Some(expected) = args.fingerprint.filter(|expected| *expected != fingerprint) {
+        let path = args.grant.display();
+        return Err(Failure::unverified(format!(
+            "{path}: its fingerprint is {fingerprint}, not {expected}"
+        ))
+        .help("copy the grant again; each run of `quorate join grant` writes a new one"));
+    }
+    let accepted = join::accept(&args.dir, &grant)?;
+    let joined = |one: &Joined| JoinedView {
+        name: one.identity.key_name().to_string(),
+        config: one.config.clone(),
+    };
+    env.printer.print(&AcceptView {
+        fingerprint: fingerprint.to_string(),
+        charter: accepted.charter.to_string(),
+        joined: accepted.roles.iter().map(joined).collect(),
+        next_steps: accepted.roles.iter().flat_map(next_steps).collect(),
+        warnings: accepted.warnings,
+    })?;
+    Ok(Exit::Ok)
+}
+
+fn next_steps(joined: &Joined) -> Vec<String> {
+    let (config, folder) = (joined.config.display(), file::parent(&joined.config));
+    let mut steps = Vec::new();
+    if !joined.is_certified {
+        let install = shell::quorate("tls install").argument(folder.display());
+        let request = folder.join("tls.csr");
+        steps.push(format!("{install} CERTIFICATE --ca CA  # signed from {}", request.display()));
+    }
+    steps.push(match joined.identity.role() {
+        Role::Coordinator => shell::quorate("coordinator run").option("--config", config).into(),
+        Role::Agent => shell::quorate("agent run").option("--config", config).into(),
+        Role::Operator | Role::Reader | Role::Alertmanager => {
+            format!("export QUORATE_CONFIG={}", shell::command([config.to_string()]))
+        }
+    });
+    steps
+}
