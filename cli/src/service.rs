@@ -164,12 +164,16 @@ impl Server {
 
     /// Builds the failure for a lost store. An older or empty store could make the coordinator vote
     /// or sign twice.
-    fn data_lost(&self, id: u64, error: &dyn std::error::Error) -> Failure {
-        let remove = quorate_proto::shell::quorate("quorum remove").argument(id);
+    fn data_lost(
+        &self,
+        config: &quorate_coordinator::Config,
+        error: &dyn std::error::Error,
+    ) -> Failure {
         self.failed(&format!("a store is missing, empty or damaged: {}", chain(error))).help(format!(
-            "if the volume is only unmounted, mount it. Otherwise keep this coordinator stopped, and \
-             never restore or copy a store: it could sign twice. The others continue while they have \
-             a majority. With four or five coordinators, `{remove}` retires it"
+            "if the volume is only unmounted, mount it. Otherwise never restore or copy a store: it \
+             could sign twice. While the others have a majority, {}. Without one, see `quorate \
+             recover --help`",
+            quorate_ops::join::replacement_steps(config)
         ))
     }
 
@@ -255,7 +259,9 @@ async fn serve(
         Some(Ok(running)) => running,
         None => return Ok(None),
         Some(Err(_)) if quorate_ops::recover::is_suspended(&loaded.data_dir) => return Ok(None),
-        Some(Err(error)) if error.is_data_lost() => return Err(server.data_lost(loaded.id, &error)),
+        Some(Err(error)) if error.is_data_lost() || !loaded.data_dir.exists() => {
+            return Err(server.data_lost(loaded, &error));
+        }
         Some(Err(error)) if error.is_in_use() => return Err(server.in_use()),
         Some(Err(error)) => return Err(server.not_started(&error)),
     };

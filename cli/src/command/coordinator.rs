@@ -1,4 +1,4 @@
-//! `quorate coordinator run`.
+//! `quorate coordinator`: runs a coordinator, or creates its stores.
 
 use std::path::PathBuf;
 
@@ -22,6 +22,14 @@ Examples:
 SIGHUP reloads log_level and the TLS files. Other settings need a restart.
 QUORATE_LOG overrides log_level, for example QUORATE_LOG=debug.")]
     Run(RunArgs),
+    /// Create the empty stores of a coordinator that you configured by hand, for a key that is new
+    #[command(after_help = "\
+Examples:
+  quorate coordinator init --config /etc/quorate/coordinator/coordinator.toml
+
+The key must come from `key generate --purpose cosign`, and gets stores only once. The configured
+charter must list it. `quorate join` does all of this for you.")]
+    Init(InitArgs),
 }
 
 /// Arguments of `coordinator run`.
@@ -38,9 +46,21 @@ pub(crate) struct RunArgs {
     check: bool,
 }
 
+/// Arguments of `coordinator init`.
+#[derive(Debug, Args)]
+pub(crate) struct InitArgs {
+    /// Configuration file
+    #[arg(long, value_name = "FILE", default_value = COORDINATOR_CONFIG)]
+    config: PathBuf,
+}
+
 /// Runs the subcommand.
 pub(crate) fn run(verb: Verb, env: &Env) -> Done {
     match verb {
+        Verb::Init(args) => {
+            quorate_ops::join::create_store(&args.config)?;
+            service::check::coordinator(&args.config, env.printer)
+        }
         Verb::Run(args) if args.check => service::check::coordinator(&args.config, env.printer),
         Verb::Run(args) => {
             service::coordinator(&args.config, args.log_format, service::Purpose::Real)

@@ -35,10 +35,10 @@ pub(crate) fn coordinator(config: &Path, printer: Printer) -> Done {
     check_purpose(&loaded.charter, Purpose::Real)?;
     let server = Server::coordinator(&loaded);
     Coordinator::check(&loaded).map_err(|error| {
-        match (matches!(error, CheckError::Store(_)), loaded.data_dir.exists()) {
-            (true, true) => server.data_lost(loaded.id, &error),
-            (true, false) => server.not_started(&error),
-            (false, _) => invalid(config, &error),
+        if matches!(error, CheckError::Store(_)) {
+            server.data_lost(&loaded, &error)
+        } else {
+            invalid(config, &error)
         }
     })?;
     printer.print(&Checked { config, daemon: server.name, warnings: Vec::new() })?;

@@ -429,6 +429,9 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Records the client address, `host:port`, at which the charter now has another member.
+    fn note_address(&self, _member: &MemberId, _address: &str) {}
+
     /// Records that the member has just answered this agent's probe, which ends its startup.
     fn note_answer(&self) {}
 

@@ -112,6 +112,11 @@ impl Adapters {
         self
     }
 
+    /// Tells every adapter the new client address of another member.
+    pub(crate) fn note_address(&self, member: &MemberId, address: &str) {
+        self.by_kind.values().for_each(|listed| listed.adapter.note_address(member, address));
+    }
+
     /// Has the cluster's own adapter verify each `restart`, if it can.
     #[must_use]
     pub(crate) fn judging_restarts(mut self) -> Self {

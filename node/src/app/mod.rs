@@ -11,6 +11,7 @@ mod coordinators;
 mod inspect;
 mod offline;
 mod parts;
+mod probes;
 mod reload;
 mod shared;
 
@@ -33,6 +34,7 @@ use tokio_util::sync::CancellationToken;
 use self::coordinators::Coordinators;
 use self::offline::OfflineTasks;
 use self::parts::{can_hold, fresh_nonce, identify, pinned_charter, shelf, stopper, tell_gaps};
+use self::probes::Probes;
 pub use self::reload::{CheckError, Reloader};
 use self::shared::{Shared, kept_trust};
 use crate::action::Permits;
@@ -52,8 +54,6 @@ use crate::log::link::Link;
 use crate::log::tail::TrustKeeper;
 use crate::log::trust::View;
 use crate::playbook::PlaybookRefused;
-use crate::probe::{Examination, Probe};
-use crate::voter::monitor::Seen;
 
 /// The reason why an agent did not start, or stopped.
 #[derive(Debug, Error)]
@@ -242,7 +242,8 @@ impl Agent {
         let stop = running.stop.clone();
         running.spawn("gate", async move { gate.run(stop).await.map_err(text) });
         running.spawn("tail", coordinators.run(inbox, view.clone(), running.stop.clone()));
-        let readings = running.probe(&config, &clock);
+        let (probes, readings) = Probes::new(&config, adapters.clone(), clock.clone());
+        running.spawn("probe", probes.run(view.clone(), running.stop.clone()));
         let records = Records::new(&config.data_dir);
         let shared = Shared { signer, journal, adapters, quorum, view, clock, permits, records };
         running.answer_inspections(&config, &shared, link.clone());
@@ -306,37 +307,6 @@ impl Running {
                 () = after(stop) => Ok(()),
             }
         });
-    }
-
-    /// One probe per member, each on its own, so that one that hangs delays no other.
-    fn probe(&mut self, config: &Config, clock: &Clock) -> mpsc::Receiver<Seen> {
-        let (seen, readings) = mpsc::channel(64);
-        let process = config.member_process.as_ref().map(|p| Probe::Process(p.pid_file.clone()));
-        let own = config.probe.own.clone().or(process);
-        let own = own.map(|probe| (config.member.clone(), probe));
-        for (member, probe) in own.into_iter().chain(config.probe.peers.iter().cloned()) {
-            let (seen, interval, timeout) =
-                (seen.clone(), config.probe.interval, config.probe.timeout);
-            let clock = clock.clone();
-            self.spawn("probe", async move {
-                let mut tick = tokio::time::interval(interval);
-                tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-                let mut warned = None;
-                loop {
-                    tick.tick().await;
-                    let Examination { reading, warning } = probe.examine(timeout).await;
-                    if let Some(why) = warning.as_ref().filter(|_| warning != warned) {
-                        tracing::warn!(%member, %why, "the member is alive, but its health cannot be checked");
-                    }
-                    warned = warning;
-                    let found = Seen { member: member.clone(), reading, at: clock.now() };
-                    if seen.send(found).await.is_err() {
-                        return Ok(());
-                    }
-                }
-            });
-        }
-        readings
     }
 
     /// One task per fencing device. An answer counts until the next one, and only while it is given.

@@ -118,7 +118,7 @@ impl Offline {
         let decision = history.cluster(&who.cluster).and_then(|cluster| cluster.number);
         let decision = decision.map_or(0, |number| number.get());
         let request = StatementRequest { nonce: nonce.to_string(), decision };
-        let mut replies = peers.ask(&names, &request).into_iter();
+        let mut replies = peers.ask_under(history.charter(), &names, &request).into_iter();
         let mut missing = Missing::new();
         for giver in &givers {
             let counted = match replies.next().unwrap_or_else(|| Err("no reply".to_owned())) {

@@ -7,6 +7,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, mpsc};
 use std::time::Instant;
 
+use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_proto::hosts::Wait;
 use quorate_proto::identity::Identity;
@@ -29,7 +30,7 @@ use zeroize::Zeroizing;
 use super::wire::{EXCHANGE, HostsRequest, LINE_BYTES_MAX};
 use super::{StatementReply, StatementRequest};
 use crate::config::peer_statements::agent_id;
-use crate::config::{Config, PeerStatementsConfig, TlsFiles};
+use crate::config::{Config, PeerAgent, PeerStatementsConfig, TlsFiles};
 
 /// A way to reach the other members' agents.
 pub trait PeerAgents: fmt::Debug + Send + Sync {
@@ -39,6 +40,16 @@ pub trait PeerAgents: fmt::Debug + Send + Sync {
         agents: &[KeyName],
         request: &StatementRequest,
     ) -> Vec<Result<StatementReply, String>>;
+
+    /// Like [`Self::ask`], but prefers the addresses that `charter` records.
+    fn ask_under(
+        &self,
+        _charter: &Charter,
+        agents: &[KeyName],
+        request: &StatementRequest,
+    ) -> Vec<Result<StatementReply, String>> {
+        self.ask(agents, request)
+    }
 }
 
 /// The other agents, reached over mutual TLS.
@@ -56,6 +67,15 @@ impl PeerAgents for TlsPeers {
     ) -> Vec<Result<StatementReply, String>> {
         self.ask_each(agents, request)
     }
+
+    fn ask_under(
+        &self,
+        charter: &Charter,
+        agents: &[KeyName],
+        request: &StatementRequest,
+    ) -> Vec<Result<StatementReply, String>> {
+        self.under(charter).ask_each(agents, request)
+    }
 }
 
 impl TlsPeers {
@@ -70,13 +90,31 @@ impl TlsPeers {
         let agents = charter.node_ids().flat_map(|id| charter.agents_on_host(id));
         let agents: Vec<KeyName> =
             agents.map(|line| line.key.name().clone()).filter(|name| name != own).collect();
-        let replies = self.ask_each::<HostReport>(&agents, &HostsRequest { hosts: wait.report() });
+        let replies = self
+            .under(&charter)
+            .ask_each::<HostReport>(&agents, &HostsRequest { hosts: wait.report() });
         for (agent, reply) in agents.iter().zip(replies) {
             match reply {
                 Ok(reply) => drop(wait.answer(agent, &reply)),
                 Err(why) => tracing::debug!(%agent, %why, "no confirmation arrived"),
             }
         }
+    }
+
+    /// Returns these peers with the agents that `charter` records as added or moved.
+    fn under(&self, charter: &Charter) -> Self {
+        let mut config = self.config.clone();
+        for cluster in charter.cluster.iter().map(|line| &line.name) {
+            for (member, address) in charter.member_addresses(cluster) {
+                let line = charter.agents(cluster).find(|line| line.member == member);
+                let agent = line.map(|line| agent_id(line.key.name()).to_owned());
+                // The first entry for an agent counts.
+                config
+                    .peers
+                    .splice(..0, agent.map(|agent| PeerAgent { agent, address: address.agent }));
+            }
+        }
+        Self { config, files: self.files.clone() }
     }
 
     fn ask_each<R: DeserializeOwned + Send + 'static>(

@@ -247,6 +247,16 @@ impl Probe {
         }
     }
 
+    /// Returns its TLS settings and credentials, if it has a use for them.
+    pub(crate) fn access(&self) -> Option<&Access> {
+        match self {
+            Self::Http(address) | Self::JsonRpc(address, _) => Some(address.server().access()),
+            Self::Remote(remote) => Some(remote.server.access()),
+            Self::All(all) => all.iter().find_map(Self::access),
+            Self::Grpc(..) | Self::Tcp(_) | Self::Process(_) | Self::Command(_) => None,
+        }
+    }
+
     /// Returns whether the probe connects over TLS.
     #[must_use]
     pub fn uses_tls(&self) -> bool {

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::id::{MemberId, NetworkName};
 use quorate_attest::key::{KeyType, NoteSigner, VerifierKey};
+use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_proto::file::{self, Replace};
@@ -75,6 +76,31 @@ pub fn request(
         folders.iter().for_each(|folder| drop(fs::remove_dir_all(folder)));
     }
     made
+}
+
+/// Returns the commands that replace the coordinator of `config` on its own host, as a sentence.
+pub fn replacement_steps(config: &quorate_coordinator::Config) -> String {
+    let charter = files::read_charter(&config.charter).ok();
+    let network = charter.as_ref().map_or("NETWORK", |charter| charter.origin.network.as_str());
+    let address = config.clients.get(&config.id).map_or("HOST", String::as_str);
+    let folder = file::parent(&config.cosign_key);
+    let directory = file::parent(folder).display();
+    let mut request = shell::quorate("join request").argument(&directory);
+    request = request.option("--network", network).option("--coordinator", address);
+    let beside = charter.as_ref().map(|charter| charter.agents_on_host(config.id));
+    if let Some(agent) = beside.as_ref().and_then(|agents| agents.first()) {
+        request = request.option("--beside", format!("{}/{}", agent.cluster, agent.member));
+    }
+    if folder.ends_with(Role::Coordinator.as_str()) {
+        request = request.flag("--move-aside");
+    }
+    let approve = shell::quorate("join approve").argument("join.request");
+    let approve = approve.option("--replace", format!("coordinator/{}", config.id));
+    let accept = shell::quorate("join accept").argument(directory).argument("join.grant");
+    format!(
+        "replace it under a new id and key: run `{request}` here, have the operators run `{approve} \
+         --key KEY --key KEY`, then run `{accept}` here"
+    )
 }
 
 /// Refuses or renames those of `folders` that hold files.

@@ -17,6 +17,6 @@ pub use accept::{Accepted, Joined, accept, create_store};
 pub use cluster::{Cluster, Describe, Place, Query};
 pub use draft::{Draft, Removal, Standing};
 pub use grant::{Grant, Issuer};
-pub use keys::{Roles, request};
+pub use keys::{Roles, replacement_steps, request};
 pub use remote::{enrol, signed_charter, standing};
 pub use request::{AgentRole, CoordinatorRole, MemberName, Request};

@@ -73,7 +73,7 @@ fn chosen<'a>(now: &'a Measured, witness: &Witness, name: &str) -> Option<&'a Me
 
 impl EtcdAdapter {
     fn roster(&self) -> Roster<'_> {
-        Roster { etcd: self, contacts: vec![&self.own] }
+        Roster { etcd: self, contacts: vec![self.own.clone()] }
     }
 
     async fn witnessed(&self, each: Duration) -> Result<Measured, PrepareRefused> {

@@ -38,6 +38,7 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::MemberId;
 use quorate_attest::id::ProposalId;
 use quorate_attest::remediation::Kind;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use self::act::Act;
@@ -76,7 +77,8 @@ const POSITION: Duration = Duration::from_secs(1);
 pub struct EtcdAdapter {
     member: String,
     own: Client,
-    peers: BTreeMap<String, Client>,
+    /// Shared by all clones, because amendments add and move members.
+    peers: Arc<watch::Sender<BTreeMap<String, Client>>>,
     copies: Copies,
     store: Store,
     service: Option<Service>,
@@ -122,7 +124,7 @@ impl EtcdAdapter {
         Ok(Self {
             member: member.to_owned(),
             own: client("url", &config.url)?,
-            peers: peers.collect::<Result<_, _>>()?,
+            peers: Arc::new(watch::Sender::new(peers.collect::<Result<_, _>>()?)),
             store: Store::new(&config.data_dir),
             copies: Copies::new(config.data_dir, config.forensic_dir),
             service,
@@ -133,8 +135,17 @@ impl EtcdAdapter {
     }
 
     /// The member of a name, if it is known how to ask it.
-    fn client(&self, name: &str) -> Option<&Client> {
-        if name == self.member { Some(&self.own) } else { self.peers.get(name) }
+    fn client(&self, name: &str) -> Option<Client> {
+        if name == self.member {
+            Some(self.own.clone())
+        } else {
+            self.peers.borrow().get(name).cloned()
+        }
+    }
+
+    /// Returns the other members by name.
+    fn peers(&self) -> BTreeMap<String, Client> {
+        self.peers.borrow().clone()
     }
 
     /// Asks these members at once for a sign of life. An error or an accepted connection is one.
@@ -147,7 +158,7 @@ impl EtcdAdapter {
         let mut asked = JoinSet::new();
         for name in names {
             found.insert(name.clone(), Answering::Unknown);
-            if let Some(client) = self.client(name).cloned() {
+            if let Some(client) = self.client(name) {
                 let name = name.clone();
                 asked.spawn(async move { (name, client.has_leader(deadline).await) });
             }
@@ -210,6 +221,14 @@ enum Answering {
 
 #[async_trait]
 impl Adapter for EtcdAdapter {
+    fn note_address(&self, member: &MemberId, address: &str) {
+        let like = self.client(member.as_str()).unwrap_or_else(|| self.own.clone()).server;
+        let scheme = if like.is_secure() { "https" } else { "http" };
+        if let Ok(client) = Client::new(&format!("{scheme}://{address}"), like.access()) {
+            self.peers.send_modify(|peers| drop(peers.insert(member.to_string(), client)));
+        }
+    }
+
     fn describe(&self) -> Description {
         Description {
             system: "etcd".into(),

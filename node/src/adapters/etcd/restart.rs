@@ -24,7 +24,7 @@ impl EtcdAdapter {
         let mut voters: Vec<String> =
             stored.into_iter().filter(|it| !it.is_learner).map(|it| it.name).collect();
         if voters.is_empty() {
-            voters = self.peers.keys().chain([&self.member]).cloned().collect();
+            voters = self.peers().into_keys().chain([self.member.clone()]).collect();
         }
         let others: Vec<&String> = voters.iter().filter(|name| **name != self.member).collect();
         let answering = self.answering(others, each).await;
@@ -44,8 +44,7 @@ impl EtcdAdapter {
             return None;
         }
         let mut asked = JoinSet::new();
-        for client in self.peers.values() {
-            let client = client.clone();
+        for client in self.peers().into_values() {
             asked.spawn(async move { client.members(each).await.unwrap_or_default() });
         }
         let (lists, member) = (asked.join_all().await, &self.member);

@@ -31,7 +31,7 @@ fn silent(why: &str) -> CallFailed {
 pub(super) struct Roster<'a> {
     pub(super) etcd: &'a EtcdAdapter,
     /// The members to ask, in order of preference.
-    pub(super) contacts: Vec<&'a Client>,
+    pub(super) contacts: Vec<Client>,
 }
 
 impl Roster<'_> {

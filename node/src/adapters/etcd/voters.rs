@@ -30,7 +30,7 @@ impl EtcdAdapter {
             let Some(name) = name.ok().filter(|name| !members.contains(name)) else { continue };
             // `has_leader` never logs in, so no password goes to an address that is not configured.
             let advertised = |url: &String| Client::new(url, self.own.server.access()).ok();
-            let client = self.peers.get(&voter.name).cloned();
+            let client = self.peers().remove(&voter.name);
             let client = client.or_else(|| voter.client_urls.iter().find_map(advertised));
             asked.spawn(async move {
                 let Some(client) = client else { return (name, false) };

@@ -84,9 +84,9 @@ impl Joiner {
     /// Asks all peers at once. `each` limits one call, and each peer gets two.
     pub(super) async fn survey(&self, each: Duration) -> Cluster {
         let mut asked = JoinSet::new();
-        for (name, client) in self.etcd.peers.iter().filter(|(name, _)| **name != self.etcd.member)
+        for (name, client) in
+            self.etcd.peers().into_iter().filter(|(name, _)| *name != self.etcd.member)
         {
-            let (name, client) = (name.clone(), client.clone());
             asked.spawn(async move {
                 let text = |failure: CallFailed| failure.to_string();
                 let living = async {

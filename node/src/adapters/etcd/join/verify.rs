@@ -74,7 +74,7 @@ impl Joiner {
         let (name, other) = members
             .iter()
             .filter(|it| !it.is_learner && it.id != header.member_id)
-            .find_map(|voter| Some((&voter.name, self.etcd.peers.get(&voter.name)?)))
+            .find_map(|voter| Some((&voter.name, self.etcd.peers().remove(&voter.name)?)))
             .ok_or_else(|| format!("{member} lists no other voter of [adapter.etcd] peers"))?;
         let theirs = |failure: CallFailed| format!("cannot compare with {name}: {failure}");
         let listed = other.members(ASK).await.map_err(theirs)?;

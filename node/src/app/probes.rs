@@ -1,0 +1,136 @@
+//! Probes the members, at the addresses of the charter where it records newer ones.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_attest::charter::MemberAddress;
+use quorate_attest::id::{ClusterId, MemberId};
+use tokio::sync::{mpsc, watch};
+use tokio::task::{AbortHandle, JoinSet};
+use tokio_util::sync::CancellationToken;
+
+use crate::adapters::Adapters;
+use crate::config::Config;
+use crate::host::clock::Clock;
+use crate::log::trust::View;
+use crate::probe::{Examination, Probe};
+use crate::voter::monitor::Seen;
+
+/// The agent's probes. Each member has its own task, so that one that hangs delays no other.
+pub(super) struct Probes {
+    cluster: ClusterId,
+    own: MemberId,
+    configured: Vec<(MemberId, Probe)>,
+    adapters: Adapters,
+    prober: Prober,
+}
+
+#[derive(Clone)]
+struct Prober {
+    interval: Duration,
+    timeout: Duration,
+    clock: Clock,
+    seen: mpsc::Sender<Seen>,
+}
+
+impl Probes {
+    /// Prepares the probes of `config`, and returns the channel of their readings.
+    pub(super) fn new(
+        config: &Config,
+        adapters: Adapters,
+        clock: Clock,
+    ) -> (Self, mpsc::Receiver<Seen>) {
+        let (seen, readings) = mpsc::channel(64);
+        let process = config.member_process.as_ref().map(|p| Probe::Process(p.pid_file.clone()));
+        let own = config.probe.own.clone().or(process).map(|probe| (config.member.clone(), probe));
+        let (interval, timeout) = (config.probe.interval, config.probe.timeout);
+        let probes = Self {
+            cluster: config.cluster.clone(),
+            own: config.member.clone(),
+            configured: own.into_iter().chain(config.probe.peers.iter().cloned()).collect(),
+            adapters,
+            prober: Prober { interval, timeout, clock, seen },
+        };
+        (probes, readings)
+    }
+
+    /// Probes until `stop`, and follows the members that amendments add or move.
+    pub(super) async fn run(
+        self,
+        mut view: watch::Receiver<View>,
+        stop: CancellationToken,
+    ) -> Result<(), String> {
+        let mut tasks = JoinSet::new();
+        let mut running: Vec<(MemberId, AbortHandle)> = Vec::new();
+        for (member, probe) in &self.configured {
+            let probing = self.prober.clone().run(member.clone(), probe.clone());
+            running.push((member.clone(), tasks.spawn(probing)));
+        }
+        let (mut epoch, mut known) = (None, BTreeMap::new());
+        loop {
+            let recorded = view.borrow_and_update().history().and_then(|history| {
+                let is_new = epoch.replace(history.epoch()) != Some(history.epoch());
+                is_new.then(|| history.charter().member_addresses(&self.cluster))
+            });
+            for (member, address) in recorded.into_iter().flatten() {
+                if member == self.own || known.get(&member) == Some(&address) {
+                    continue;
+                }
+                tracing::info!(%member, address = address.client, "learned a member's address from the charter");
+                self.adapters.note_address(&member, &address.client);
+                if let Some(probe) = self.probe_at(&member, &address) {
+                    running
+                        .extract_if(.., |(of, _)| *of == member)
+                        .for_each(|(_, old)| old.abort());
+                    let probing = self.prober.clone().run(member.clone(), probe);
+                    running.push((member.clone(), tasks.spawn(probing)));
+                }
+                known.insert(member, address);
+            }
+            tokio::select! {
+                () = stop.cancelled() => return Ok(()),
+                changed = view.changed() => if changed.is_err() { return Ok(()) },
+                Some(Err(error)) = tasks.join_next() => if error.is_panic() { return Err(error.to_string()) },
+            }
+        }
+    }
+
+    /// Builds the charter's probes of `member`, with the TLS settings and credentials configured for
+    /// it, or else for this agent's own member. A charter can name only network probes.
+    fn probe_at(&self, member: &MemberId, address: &MemberAddress) -> Option<Probe> {
+        let parse = |text: &String| {
+            text.parse::<Probe>().ok().filter(|probe| probe.authorities().next().is_some())
+        };
+        let probes: Vec<Probe> = address.probes.iter().map(parse).collect::<Option<_>>()?;
+        let probe = match <[Probe; 1]>::try_from(probes) {
+            Ok([one]) => one,
+            Err(none) if none.is_empty() => return None,
+            Err(several) => Probe::All(several),
+        };
+        let like = self.configured.iter().find(|(of, _)| of == member).or(self.configured.first());
+        Some(match like.and_then(|(_, like)| like.access()) {
+            Some(access) => probe.with(access),
+            None => probe,
+        })
+    }
+}
+
+impl Prober {
+    async fn run(self, member: MemberId, probe: Probe) {
+        let mut tick = tokio::time::interval(self.interval);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut warned = None;
+        loop {
+            tick.tick().await;
+            let Examination { reading, warning } = probe.examine(self.timeout).await;
+            if let Some(why) = warning.as_ref().filter(|_| warning != warned) {
+                tracing::warn!(%member, %why, "the member is alive, but its health cannot be checked");
+            }
+            warned = warning;
+            let found = Seen { member: member.clone(), reading, at: self.clock.now() };
+            if self.seen.send(found).await.is_err() {
+                return;
+            }
+        }
+    }
+}
