@@ -81,7 +81,7 @@ impl Joiner {
         if !listed.iter().any(|it| it.id == header.member_id && !it.is_learner) {
             return Err(format!("{name} does not list {member} as a voter"));
         }
-        let (here, there) = tokio::join!(held(own, revision, scan), held(other, revision, scan));
+        let (here, there) = tokio::join!(held(own, revision, scan), held(&other, revision, scan));
         let (here, there) = (here.map_err(failed)?, there.map_err(theirs)?);
         if here != there {
             return Err(format!(
