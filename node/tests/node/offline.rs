@@ -10,8 +10,8 @@ use std::time::Duration;
 use quorate_attest::agent_statement::{Answer, Effect, Report};
 use quorate_attest::charter::{Charter, Version};
 use quorate_attest::history::History;
-use quorate_attest::id::{Digest, KeyName, MemberId, Nonce, Sentence};
-use quorate_attest::leaf::{Decision, Leaf, Void, VoidCause};
+use quorate_attest::id::{Digest, KeyName, MemberId, Nonce};
+use quorate_attest::leaf::{Decision, Leaf};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::merkle::MemoryHashes;
 use quorate_attest::number::LeafIndex;
@@ -198,21 +198,6 @@ impl Site {
         self.world.proposal(Kind::DeclareDead, &format!("cluster:{CLUSTER}"), &["n1"], &params)
     }
 
-    fn end_undecided(&mut self, proposal: &Proposal) {
-        self.world.append(&Leaf::Void(Void {
-            origin: self.world.origin(),
-            epoch: proposal.epoch,
-            time: self.world.now,
-            cluster: proposal.cluster.clone(),
-            cause: VoidCause::Superseded,
-            detail: Sentence::none(),
-            proposal: proposal.clone(),
-            approve: None,
-            reject: None,
-            veto: None,
-        }));
-    }
-
     fn report_effective(&mut self, by: &str, index: LeafIndex) {
         let (decision, _) = decision_at(&self.world, index);
         self.world.now = self.world.now.max(decision.not_before);
@@ -378,12 +363,12 @@ fn a_preflight_waits_for_given_statements_and_only_a_leaf_ends_the_suspension() 
     assert_missing(site.start("n2", &[]), "has preflighted the declaration");
     assert_eq!(suspend(&site, &first), Duration::ZERO, "a refusal is no statement");
     site.world.now = opened;
-    site.end_undecided(&first);
+    site.world.end_undecided(&first);
     site.learn(&["n1"]);
     site.world.advance(Span::from_secs(86_400));
     assert_missing(site.start("n2", &[]), &second.id().to_string());
     let before = site.views["n1"].clone();
-    site.end_undecided(&second);
+    site.world.end_undecided(&second);
     site.learn(&["n1"]);
     site.start("n2", &[]).expect("both have ended");
     // The agent loses its journal and reads an older log.
@@ -539,7 +524,7 @@ fn a_guard_refuses_a_permit_until_the_gate_knows_how_the_approved_declaration_en
     site.guard().sign_vote_on(&ana, &vetoed, Verdict::Approve).expect("a vote");
     assert!(sign(&site, "n1", None), "the survivor is not listed");
     assert!(!sign(&site, "n2", None) && !sign(&site, "n2", Some("n1")));
-    site.end_undecided(&vetoed);
+    site.world.end_undecided(&vetoed);
     site.learn(&["n1", "n3"]);
     assert!(sign(&site, "n3", None));
     assert!(!sign(&site, "n2", None) && sign(&site, "n2", Some("n1")));

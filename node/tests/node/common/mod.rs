@@ -28,7 +28,7 @@ pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) 
 }
 
 pub(crate) fn time(ms: u64) -> LogTime {
-    LogTime::new(1_790_000_000_000 + ms).expect("a time")
+    LogTime::new(world::START_MS + ms).expect("a time")
 }
 
 pub(crate) fn name(id: &str) -> KeyName {
@@ -101,4 +101,5 @@ pub(crate) mod program;
 pub(crate) mod scene;
 pub(crate) mod stageplay;
 pub(crate) mod stand_in;
-pub(crate) mod world;
+
+pub(crate) use quorate_world as world;

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect, Report};
-use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
-use quorate_attest::number::{DecisionNumber, LeafIndex};
+use quorate_attest::number::LeafIndex;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_node::adapters::Adapters;
@@ -19,7 +18,7 @@ use quorate_node::playbook::{Due, Playbook};
 use super::scene::{Play, Stage};
 use super::stand_in::StandIn;
 use super::token;
-use super::world::{CLUSTER, World, note_signer};
+use super::world::{CLUSTER, World};
 
 pub(crate) struct Stageplay {
     pub(crate) directory: tempfile::TempDir,
@@ -174,27 +173,6 @@ impl Stageplay {
     pub(crate) fn at(&mut self, span: Span) {
         self.world.advance(span);
         self.believe();
-    }
-}
-
-/// What comes after a decision.
-impl World {
-    /// Puts the next charter into force: the same one, in the next epoch.
-    pub(crate) fn amend(&mut self) {
-        let mut charter = self.history.charter().clone();
-        charter.epoch = charter.epoch.next().expect("an epoch");
-        charter.previous = Some(self.history.charter_id());
-        let operators = ["ana", "ben", "chen"].map(|id| note_signer("operator", id));
-        let lines = operators.iter().map(|operator| operator.sign(&charter)).collect();
-        self.append(&Leaf::Charter(Signed::new(charter, lines)));
-    }
-
-    /// Re-issues the decision in leaf 1 after `number`.
-    pub(crate) fn reissue(&mut self, number: u64) -> LeafIndex {
-        let Leaf::Decision(decided) = Leaf::parse(&self.leaves[1]).expect("a leaf") else {
-            panic!("leaf 1 is the decision")
-        };
-        self.decide(&decided.proposal, Some(DecisionNumber::new(number).expect("a number")))
     }
 }
 

@@ -1,8 +1,7 @@
 //! One offence bans once. Each question goes to a new monitor, so only the file remembers.
 
 use quorate_attest::charter::Version;
-use quorate_attest::id::{Digest, Sentence};
-use quorate_attest::leaf::{Leaf, Void, VoidCause};
+use quorate_attest::id::Digest;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
@@ -64,26 +63,11 @@ impl Observer {
         assert!(why.contains(reason), "expected {reason:?}, got {why:?}");
     }
 
-    fn end_undecided(&mut self, proposal: &Proposal) {
-        self.world.append(&Leaf::Void(Void {
-            origin: self.world.origin(),
-            epoch: proposal.epoch,
-            time: self.world.now,
-            cluster: proposal.cluster.clone(),
-            cause: VoidCause::Superseded,
-            detail: Sentence::none(),
-            proposal: proposal.clone(),
-            approve: None,
-            reject: None,
-            veto: None,
-        }));
-    }
-
     /// Advances the log until it has forgotten how today's proposals ended.
     fn pass_a_day(&mut self) {
         self.world.advance(Span::from_secs(24 * 60 * 60));
         let unrelated = self.world.proposal(Kind::Quiesce, "service:a", &["n1"], &[]);
-        self.end_undecided(&unrelated);
+        self.world.end_undecided(&unrelated);
     }
 }
 
@@ -110,7 +94,7 @@ async fn a_proposal_that_ends_undecided_frees_its_offence() {
     for forgotten in [false, true, false] {
         let ban = observer.ban("member:n4", "a b");
         assert_eq!(observer.judge(&ban).await, Ok(()));
-        observer.end_undecided(&ban);
+        observer.world.end_undecided(&ban);
         if forgotten {
             observer.pass_a_day();
         }

@@ -11,8 +11,7 @@ use quorate_tests::binary;
 use quorate_tests::process::{Process, Spec, code_of};
 use quorate_tests::robustness::orders::{Deed, Order, Orders};
 
-use super::world::World;
-use super::{Agent, time};
+use super::{Agent, time, world_of_today};
 
 const WITHIN: Duration = Duration::from_secs(30);
 const ALONE: &str = "--force-new-cluster";
@@ -40,7 +39,7 @@ async fn a_gate_that_is_killed_on_its_way_starts_nothing_and_uses_the_permission
         return eprintln!("gate: LEFT OUT, an optimised build has no failpoints");
     }
     for point in [Failpoint::PermissionTaken, Failpoint::PermissionUsed, Failpoint::MemberToStart] {
-        let mut world = World::new();
+        let mut world = world_of_today();
         // So long ago that it may start now.
         world.now = world.now.saturating_sub(Span::from_secs(620));
         let index = world.declare_dead("n1");

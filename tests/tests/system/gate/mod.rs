@@ -3,7 +3,6 @@
 mod killed;
 mod offline;
 mod settings;
-mod world;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -25,7 +24,7 @@ use quorate_tests::process::write_executable;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use world::{CLUSTER, World};
+use quorate_world::{CLUSTER, NETWORK, World};
 
 /// The result of one run.
 struct Ran {
@@ -69,8 +68,14 @@ fn time(ms: u64) -> LogTime {
     LogTime::new(Clock::system().now().get() + ms).expect("a time")
 }
 
+fn world_of_today() -> World {
+    let mut world = World::new();
+    world.now = time(0);
+    world
+}
+
 fn agent_name(member: &str) -> KeyName {
-    format!("{}/agent/{member}", world::NETWORK).parse().expect("a key name")
+    format!("{NETWORK}/agent/{member}").parse().expect("a key name")
 }
 
 /// One member's agent, of which only the gatekeeper and the journal run.
@@ -187,7 +192,7 @@ impl Agent {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_gate_answers_by_its_exit_code_and_becomes_the_command() {
-    let world = World::new();
+    let world = world_of_today();
     let agent = Agent::new(&world, "n1").serve().await;
     let answer = agent.gate(&["-o", "json"], &[]).await.good();
     let answer: serde_json::Value = serde_json::from_str(&answer).expect("JSON");
@@ -207,7 +212,7 @@ async fn the_gate_answers_by_its_exit_code_and_becomes_the_command() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fenced_member_is_refused_with_code_7_and_told_what_readmits_it() {
-    let mut world = World::new();
+    let mut world = world_of_today();
     world.declare_dead("n1");
     let agent = Agent::new(&world, "n2").serve().await;
     let ran = agent.gate(&["-o", "json"], &["touch", "started"]).await;
@@ -221,7 +226,7 @@ async fn a_fenced_member_is_refused_with_code_7_and_told_what_readmits_it() {
     let blank = Agent::new(&world, "n1");
     let error = blank.gate(&["-o", "json"], &["true"]).await.refused(7, "GATE_CLOSED");
     assert_eq!(error["metadata"]["why"], "nothing-known");
-    let mut old = World::new();
+    let mut old = world_of_today();
     old.now = old.now.saturating_sub(Span::from_secs(3_600));
     let stale = Agent::new(&old, "n1").serve().await;
     let error = stale.gate(&["-o", "json"], &["true"]).await.refused(7, "GATE_CLOSED");
@@ -256,7 +261,7 @@ async fn starts(directory: &Path, count: usize) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_supervisor_sees_through_the_gate_and_the_survivor_starts_alone_once() {
-    let mut world = World::new();
+    let mut world = world_of_today();
     // So long ago that it may start now.
     world.now = world.now.saturating_sub(Span::from_secs(620));
     let index = world.declare_dead("n1");

@@ -12,7 +12,6 @@ use quorate_tests::process::Process;
 use quorate_tests::{binary, settings, wait};
 
 use super::Ran;
-use super::world::World;
 
 const WITHIN: Duration = Duration::from_secs(60);
 
@@ -125,7 +124,7 @@ async fn two_operators_permit_one_start_and_the_permit_is_logged_afterwards() {
     // The third operator has approved a declaration that lists n2, and that gate has not seen its end.
     let params = ["survivor n1", "dead n2 attest:off", "identity n2 -"];
     let mut declaration =
-        World::new().proposal(Kind::DeclareDead, "cluster:demo", &["n1"], &params);
+        world_of_today().proposal(Kind::DeclareDead, "cluster:demo", &["n1"], &params);
     declaration.origin = site.charter.statement.origin.clone();
     declaration.cluster = site.cluster.clone();
     fs::write(file("declaration"), declaration.text()).expect("a file");

@@ -7,8 +7,7 @@ use quorate_attest::log_time::Span;
 use quorate_tests::binary;
 use quorate_tests::process::write_executable;
 
-use super::world::World;
-use super::{Agent, time};
+use super::{Agent, time, world_of_today};
 
 /// A FAKE etcd that prints its arguments, its variables and its configuration file.
 fn fake_etcd(agent: &Agent) -> String {
@@ -44,7 +43,7 @@ async fn gate_with(
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_start_alone_setting_without_a_decision_is_refused_in_every_spelling() {
-    let agent = Agent::new(&World::new(), "n1").serve().await;
+    let agent = Agent::new(&world_of_today(), "n1").serve().await;
     let etcd = &*fake_etcd(&agent);
     let script = format!("exec {etcd} '--force-new-cluster'");
     let files = [
@@ -95,7 +94,7 @@ async fn a_start_alone_setting_without_a_decision_is_refused_in_every_spelling()
 
 /// Returns the agent of a declaration's survivor, with a permission on offer.
 async fn permitted() -> (Agent, impl Sized) {
-    let mut world = World::new();
+    let mut world = world_of_today();
     world.now = world.now.saturating_sub(Span::from_secs(620));
     let index = world.declare_dead("n1");
     world.now = time(0);

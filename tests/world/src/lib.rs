@@ -5,25 +5,29 @@ use quorate_attest::charter::{Charter, Version};
 use quorate_attest::checkpoint::Checkpoint;
 use quorate_attest::head::CosignedHead;
 use quorate_attest::history::History;
-use quorate_attest::id::{ClusterId, Digest, KeyName, Nonce, Origin};
+use quorate_attest::id::{ClusterId, Digest, KeyName, Nonce, Origin, Sentence};
 use quorate_attest::key::{CosignSigner, NoteSigner, SecretKey};
-use quorate_attest::leaf::{Decision, Leaf, Outcome};
+use quorate_attest::leaf::{Decision, Leaf, Outcome, Void, VoidCause};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::merkle::{MemoryHashes, prove_inclusion};
 use quorate_attest::number::{DecisionNumber, LeafIndex};
+use quorate_attest::plan::{ROLLBACK_PARAM, plan};
 use quorate_attest::proof::TlogProof;
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_node::plan::{ROLLBACK_PARAM, plan};
+use quorate_node::log::trust::{Anchor, Trust};
 use quorate_node::playbook::Playbook;
-use quorate_node::trust::{Anchor, Trust};
 use zeroize::Zeroizing;
 
-pub(crate) const NETWORK: &str = "quorate.example/testnet";
-pub(crate) const CLUSTER: &str = "demo";
+/// The time of a new world.
+pub const START_MS: u64 = 1_790_000_000_000;
+/// The prefix of all key names.
+pub const NETWORK: &str = "quorate.example/testnet";
+/// The guarded cluster, with the members `n1` to `n4`.
+pub const CLUSTER: &str = "demo";
 
 fn secret(tag: &str) -> SecretKey {
     let digest = quorate_attest::id::Digest::of(tag.as_bytes());
@@ -34,45 +38,55 @@ fn key_name(role: &str, id: &str) -> KeyName {
     format!("{NETWORK}/{role}/{id}").parse().expect("a key name")
 }
 
-pub(crate) fn agent_secret(id: &str) -> SecretKey {
+/// Returns an agent's secret key.
+pub fn agent_secret(id: &str) -> SecretKey {
     secret(&format!("agent/{id}"))
 }
 
-pub(crate) fn note_signer(role: &str, id: &str) -> NoteSigner {
+/// Returns the signer of an operator or an agent.
+pub fn note_signer(role: &str, id: &str) -> NoteSigner {
     NoteSigner::new(key_name(role, id), secret(&format!("{role}/{id}")))
 }
 
 /// The whole deployment and its log.
-pub(crate) struct World {
-    pub(crate) charter: Signed<Charter>,
-    pub(crate) history: History,
-    pub(crate) hashes: MemoryHashes,
-    pub(crate) leaves: Vec<Vec<u8>>,
-    pub(crate) coordinators: Vec<CosignSigner>,
-    pub(crate) now: LogTime,
+pub struct World {
+    /// The founding charter.
+    pub charter: Signed<Charter>,
+    /// The state derived from the leaves.
+    pub history: History,
+    /// The Merkle tree.
+    pub hashes: MemoryHashes,
+    /// The leaves.
+    pub leaves: Vec<Vec<u8>>,
+    /// The coordinators' keys.
+    pub coordinators: Vec<CosignSigner>,
+    /// The time of the next leaf.
+    pub now: LogTime,
     nonce: u8,
 }
 
 impl World {
-    pub(crate) fn new() -> Self {
+    /// Returns a deployment of three coordinators.
+    #[expect(clippy::new_without_default, reason = "it is a fixture, not a value")]
+    pub fn new() -> Self {
         Self::following(&[])
     }
 
     /// A deployment whose charter pins these playbooks.
-    pub(crate) fn following(playbooks: &[&Playbook]) -> Self {
+    pub fn following(playbooks: &[&Playbook]) -> Self {
         Self::of(&["1", "2", "3"], "faults 0\nthreshold 2", playbooks)
     }
 
-    /// A deployment of four coordinators, one of which may lie.
-    pub(crate) fn tolerating_one_fault() -> Self {
+    /// A deployment of four coordinators, one of which may be Byzantine.
+    pub fn tolerating_one_fault() -> Self {
         Self::of(&["1", "2", "3", "4"], "faults 1\nthreshold 3", &[])
     }
 
-    fn of(coordinators: &[&str], bears: &str, playbooks: &[&Playbook]) -> Self {
+    fn of(coordinators: &[&str], faults: &str, playbooks: &[&Playbook]) -> Self {
         let signer =
             |id| CosignSigner::new(key_name("coordinator", id), secret(&format!("c/{id}")));
         let coordinators: Vec<_> = coordinators.iter().map(|id| signer(id)).collect();
-        let charter = charter(&coordinators, bears, playbooks);
+        let charter = charter(&coordinators, faults, playbooks);
         let leaf = Leaf::Charter(charter.clone());
         let (history, _) = History::found(&leaf, Signatures::Verify).expect("a founding charter");
         let mut hashes = MemoryHashes::new();
@@ -83,17 +97,18 @@ impl World {
             hashes,
             leaves: vec![leaf.to_bytes()],
             coordinators,
-            now: super::time(0),
+            now: LogTime::new(START_MS).expect("a time"),
             nonce: 0,
         }
     }
 
-    pub(crate) fn origin(&self) -> Origin {
+    /// Returns the log's origin.
+    pub fn origin(&self) -> Origin {
         self.history.origin().clone()
     }
 
     /// Appends a leaf; the log's validation must accept it.
-    pub(crate) fn append(&mut self, leaf: &Leaf) -> LeafIndex {
+    pub fn append(&mut self, leaf: &Leaf) -> LeafIndex {
         let recorded = self.history.append(leaf, Signatures::Verify).expect("a lawful leaf");
         self.hashes.append(&leaf.to_bytes());
         self.leaves.push(leaf.to_bytes());
@@ -101,7 +116,7 @@ impl World {
     }
 
     /// A head of the whole log, cosigned by the first `k` coordinators at `at`.
-    pub(crate) fn head(&self, k: usize, at: LogTime) -> Vec<u8> {
+    pub fn head(&self, k: usize, at: LogTime) -> Vec<u8> {
         let checkpoint = Checkpoint::new(self.origin(), self.history.head());
         let sign =
             |signer: &CosignSigner| signer.cosign(&checkpoint, at.to_cosign_time()).to_line();
@@ -115,8 +130,8 @@ impl World {
         usize::try_from(self.history.charter().threshold).expect("a few")
     }
 
-    /// The certificate of the leaf at `index`, as it was first to be had: under a head of then.
-    pub(crate) fn certificate(&self, index: LeafIndex) -> Vec<u8> {
+    /// The certificate of the leaf at `index`, under a head of the leaf's time.
+    pub fn certificate(&self, index: LeafIndex) -> Vec<u8> {
         let at = usize::try_from(index.get()).expect("small");
         let first = match Leaf::parse(&self.leaves[at]) {
             Ok(Leaf::Decision(decision)) => decision.time,
@@ -126,7 +141,7 @@ impl World {
     }
 
     /// The same, if its head was cosigned only then.
-    pub(crate) fn certificate_since(&self, index: LeafIndex, cosigned: LogTime) -> Vec<u8> {
+    pub fn certificate_since(&self, index: LeafIndex, cosigned: LogTime) -> Vec<u8> {
         let head = CosignedHead::parse(&self.head(self.threshold(), cosigned)).expect("a head");
         let path = prove_inclusion(&self.hashes, index, self.history.size()).expect("a path");
         let at = usize::try_from(index.get()).expect("small");
@@ -134,7 +149,7 @@ impl World {
     }
 
     /// A trust that has tailed the whole log.
-    pub(crate) fn trust(&self) -> Trust {
+    pub fn trust(&self) -> Trust {
         let mut trust = Trust::new(Anchor::of(&self.charter));
         for (index, leaf) in self.leaves.iter().enumerate() {
             trust.leaf(1, index as u64, leaf, self.now).expect("a leaf");
@@ -146,8 +161,8 @@ impl World {
         trust
     }
 
-    /// A proposal with everything right about it.
-    pub(crate) fn proposal(
+    /// Returns a valid proposal.
+    pub fn proposal(
         &mut self,
         kind: Kind,
         target: &str,
@@ -183,8 +198,8 @@ impl World {
         proposal
     }
 
-    /// Everybody who has a voice approves.
-    pub(crate) fn votes(&self, proposal: &Proposal) -> Signed<Vote> {
+    /// Returns the approvals of all voters.
+    pub fn votes(&self, proposal: &Proposal) -> Signed<Vote> {
         let own = proposal.target_member().map(|member| member.to_string());
         let local = proposal.kind == Kind::Restart;
         let observers = ["n1", "n2", "n3", "n4"]
@@ -198,11 +213,7 @@ impl World {
     }
 
     /// Decides `proposal` now; `continues` re-issues a decision.
-    pub(crate) fn decide(
-        &mut self,
-        proposal: &Proposal,
-        continues: Option<DecisionNumber>,
-    ) -> LeafIndex {
+    pub fn decide(&mut self, proposal: &Proposal, continues: Option<DecisionNumber>) -> LeafIndex {
         if continues.is_some() {
             self.wait_for_continuation();
         }
@@ -210,7 +221,7 @@ impl World {
         self.decide_from(proposal, continues, not_before)
     }
 
-    /// A rollback that is due comes at once, a re-issue when nobody can start the former one (R8).
+    /// A rollback that is due comes at once, a re-issue once the former one has expired (R8).
     fn wait_for_continuation(&mut self) {
         let cluster: ClusterId = CLUSTER.parse().expect("a cluster");
         let slot = self.history.cluster(&cluster).and_then(|known| known.slot());
@@ -247,13 +258,13 @@ impl World {
         self.append(&Leaf::Decision(decision))
     }
 
-    /// Decides that `survivor` goes on alone, and that everybody else is fenced.
-    pub(crate) fn declare_dead(&mut self, survivor: &str) -> LeafIndex {
+    /// Decides that `survivor` survives and all other members are fenced.
+    pub fn declare_dead(&mut self, survivor: &str) -> LeafIndex {
         self.declare(survivor, survivor, &[])
     }
 
-    /// The same, executed by the agent of `executor`, with what some disks say of themselves.
-    pub(crate) fn declare(
+    /// The same, executed by the agent of `executor`, with some disks' identities.
+    pub fn declare(
         &mut self,
         survivor: &str,
         executor: &str,
@@ -271,8 +282,8 @@ impl World {
         self.declare_as(&[executor], &params)
     }
 
-    /// A declaration in these words.
-    pub(crate) fn declare_as(&mut self, executors: &[&str], params: &[&str]) -> LeafIndex {
+    /// Decides a declaration with these parameters.
+    pub fn declare_as(&mut self, executors: &[&str], params: &[&str]) -> LeafIndex {
         let target = format!("cluster:{CLUSTER}");
         let mut proposal = self.proposal(Kind::DeclareDead, &target, executors, params);
         proposal.expires = proposal.expires.saturating_add(Span::from_secs(3_600));
@@ -281,7 +292,7 @@ impl World {
     }
 
     /// Appends the outcome leaf of a report an agent has signed.
-    pub(crate) fn outcome(&mut self, report: &Signed<Report>) -> LeafIndex {
+    pub fn outcome(&mut self, report: &Signed<Report>) -> LeafIndex {
         let statement = &report.statement;
         let outcome = Outcome {
             origin: self.origin(),
@@ -296,7 +307,7 @@ impl World {
     }
 
     /// Puts the next charter in force, unchanged but for its rules version.
-    pub(crate) fn amend_to(&mut self, version: Version) {
+    pub fn amend_to(&mut self, version: Version) {
         let former = self.history.charter();
         let epoch = former.epoch.next().expect("an epoch");
         let mut next = Charter { epoch, previous: Some(former.id()), ..former.clone() };
@@ -307,15 +318,54 @@ impl World {
         self.append(&Leaf::Charter(Signed::new(next, lines)));
     }
 
-    pub(crate) fn advance(&mut self, span: Span) {
+    /// Puts the next charter into force: the same one, in the next epoch.
+    pub fn amend(&mut self) {
+        let mut charter = self.history.charter().clone();
+        charter.epoch = charter.epoch.next().expect("an epoch");
+        charter.previous = Some(self.history.charter_id());
+        let operators = ["ana", "ben", "chen"].map(|id| note_signer("operator", id));
+        let lines = operators.iter().map(|operator| operator.sign(&charter)).collect();
+        self.append(&Leaf::Charter(Signed::new(charter, lines)));
+    }
+
+    /// Re-issues the decision in leaf 1 after `number`.
+    pub fn reissue(&mut self, number: u64) -> LeafIndex {
+        let Leaf::Decision(decided) = Leaf::parse(&self.leaves[1]).expect("a leaf") else {
+            panic!("leaf 1 is the decision")
+        };
+        self.decide(&decided.proposal, Some(DecisionNumber::new(number).expect("a number")))
+    }
+
+    /// Ends a proposal as superseded.
+    pub fn end_undecided(&mut self, proposal: &Proposal) {
+        self.append(&Leaf::Void(Void {
+            origin: self.origin(),
+            epoch: proposal.epoch,
+            time: self.now,
+            cluster: proposal.cluster.clone(),
+            cause: VoidCause::Superseded,
+            detail: Sentence::none(),
+            proposal: proposal.clone(),
+            approve: None,
+            reject: None,
+            veto: None,
+        }));
+    }
+
+    /// Lets time pass.
+    pub fn advance(&mut self, span: Span) {
         self.now = self.now.saturating_add(span);
     }
 }
 
-fn charter(coordinators: &[CosignSigner], bears: &str, playbooks: &[&Playbook]) -> Signed<Charter> {
+fn charter(
+    coordinators: &[CosignSigner],
+    faults: &str,
+    playbooks: &[&Playbook],
+) -> Signed<Charter> {
     let mut text = format!(
         "quorate-charter/v1\norigin {NETWORK}/1-0f0e0d0c0b0a09080706050403020100\nepoch 1\n\
-         previous none\n{bears}\nskew 2000\nmax-age 600000\n"
+         previous none\n{faults}\nskew 2000\nmax-age 600000\n"
     );
     for coordinator in coordinators {
         text.push_str(&format!("coordinator {}\n", coordinator.vkey()));
