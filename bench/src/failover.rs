@@ -172,5 +172,5 @@ async fn next_write<W: Writer>(writer: &Arc<W>, survivors: &[usize]) -> Result<(
             }
         }
     };
-    timeout(WITHIN, written).await.context("nobody writes any more")
+    timeout(WITHIN, written).await.context("no write succeeds")
 }

@@ -24,7 +24,7 @@ pub async fn leader(client: &Client) -> Result<u64> {
                 return Ok(endpoint.id);
             }
         }
-        ensure!(begun.elapsed() < WITHIN, "nobody leads");
+        ensure!(begun.elapsed() < WITHIN, "there is no leader");
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }

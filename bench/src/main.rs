@@ -222,7 +222,7 @@ fn report(args: &ReportArgs) -> Result<()> {
     let beside = args.file.parent().unwrap_or(Path::new(""));
     draw(&results, args.plots.as_deref().unwrap_or(beside), &stem)?;
     if let Some(document) = &args.write {
-        ensure!(results.machine.is_optimised, "a book needs figures of an optimised build");
+        ensure!(results.machine.is_optimised, "the manual needs figures of an optimised build");
         let stem = document.file_stem().context("a document")?.to_string_lossy().into_owned();
         let plots = draw(&results, document.parent().unwrap_or(Path::new("")), &stem)?;
         summary::write_into(document, &results, &plots)?;

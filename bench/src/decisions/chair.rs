@@ -138,7 +138,7 @@ impl Chair {
         let agent = &self.world.agents[0];
         let note = agent.signer.signed(claim(agent, proposal, *number, 1)?).to_bytes();
         let claimed = self.executor.claim(ClaimRequest { note, ..Default::default() }).await?;
-        ensure!(claimed.fresh, "somebody else has claimed decision {number}");
+        ensure!(claimed.fresh, "another process has claimed decision {number}");
         let now = now()?;
         let note = agent.signer.signed(report(agent, proposal, *number, (now, now))).to_bytes();
         let reported = self.executor.report(ReportRequest { note, ..Default::default() }).await?;

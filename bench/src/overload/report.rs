@@ -168,7 +168,7 @@ impl Report {
             }
         }
         if self.steps.last().is_none_or(|most| most.refused.samples == 0) {
-            broken.push("nobody was refused: there was no overload".to_owned());
+            broken.push("no call was refused: there was no overload".to_owned());
         }
         broken.extend(memory_broken(self.memory()));
         if self.recovery_ms > RECOVERY_MS_MAX {

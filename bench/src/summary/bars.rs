@@ -227,7 +227,7 @@ fn idle(idle: Option<&Idle>, bars: &mut Vec<Bar>) {
         Some((middle(&idle.coordinators, figure)?, middle(idle.etcd.as_ref()?, figure)?))
     };
     let is_less = idle.is_some_and(|idle| idle.seconds < IDLE_SECONDS);
-    let bar = Bar::new("idle processor time of a coordinator ÷ etcd's", Bound::AtMost(0.6));
+    let bar = Bar::new("idle CPU time of a coordinator ÷ etcd's", Bound::AtMost(0.6));
     let bar = bar.less(is_less);
     bars.push(bar.seen(both(|cost| cost.processor_percent).map(|(ours, theirs)| {
         (ours / theirs, format!("{} % ÷ {} % of a core", short(ours), short(theirs)))
@@ -307,7 +307,7 @@ mod tests {
             bars[1].raw,
             "2990 (2990 to 2990)/s ÷ 1000 (1000 to 1000)/s; ratios 2.99 to 2.99"
         );
-        assert_eq!(bars[2].holds(), None, "nobody handed votes in together");
+        assert_eq!(bars[2].holds(), None, "no batched votes were measured");
     }
     #[test]
     fn too_little_can_break_a_bound_and_not_keep_it() {

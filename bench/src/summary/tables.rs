@@ -44,8 +44,8 @@ fn votes(votes: &Votes) -> Section {
         ["clients", "what", "writes/s, median (range)", "call ms (p50 / p99 / p99.9)", "failed"];
     let note = format!(
         "Three members each on one machine and one disk, mutual TLS and fsync on both sides, rounds in \
-         turn. A vote is {} bytes, and so is each value put to etcd{}. Terms of ours that began although \
-         nobody was stopped: {}.",
+         turn. A vote is {} bytes, and so is each value put to etcd{}. Unnecessary elections \
+         of coordinators: {}.",
         votes.note_bytes,
         votes
             .etcd
@@ -149,7 +149,7 @@ fn failover(failover: &Failover) -> Section {
 }
 
 fn idle(idle: &Idle) -> Section {
-    let header = ["process", "processor time, % of a core", "resident MiB"];
+    let header = ["process", "CPU time, % of a core", "resident MiB"];
     let note = format!("Over {:.0} seconds in which nothing happens.", idle.seconds);
     let mut section = Section::new("Idle cost", &header, note);
     let sides: [(&str, &[Cost]); 3] = [

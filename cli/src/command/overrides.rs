@@ -206,7 +206,7 @@ async fn begin(args: &SignArgs, session: &Session, env: &Env) -> Result<Override
             ));
         }
         if !(shown.approve_note.is_empty() && shown.reject_note.is_empty()) {
-            let again = "open the proposal again, and sign the override before anybody votes";
+            let again = "open the proposal again, and sign the override before the first vote";
             return Err(refused("the proposal has votes, and an override must come first", again));
         }
     }

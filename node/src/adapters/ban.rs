@@ -398,7 +398,7 @@ impl<L: BanList> Adapter for BanAdapter<L> {
             Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
         };
         if prepared.action.kind != Kind::BanPeer {
-            let why = "an unban has no way back: to ban again is another decision";
+            let why = "an unban has no rollback; propose a new ban instead";
             return Execution::new(Answer::RefusedPrecondition, why);
         }
         let Some(before) = Lists::of(&prepared.witness) else {

@@ -146,7 +146,9 @@ fn forged_by(event: &Value, id: &str, pubkey: &str) -> Result<String, String> {
         return Err("its text does not have that id".into());
     }
     if !is_signed(pubkey, &hash, event["sig"].as_str().unwrap_or("")) {
-        return Err("the signature is not the key's: whoever wrote it, its owner did not".into());
+        return Err(
+            "the signature is not the key's, so the event proves nothing about its owner".into()
+        );
     }
     let tags = event["tags"].as_array().map(Vec::as_slice).unwrap_or_default();
     let forged = tags.iter().find_map(|tag| forged_delegation(tag, pubkey));

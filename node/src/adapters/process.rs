@@ -320,7 +320,7 @@ impl Adapter for ProcessAdapter {
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "a restart has no way back")
+        Execution::new(Answer::RefusedPrecondition, "a restart has no rollback")
     }
 }
 

@@ -294,7 +294,7 @@ impl Adapter for ReadmitAdapter {
     }
 
     async fn rollback(&self, _: &Prepared, _: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "a re-admission has no way back")
+        Execution::new(Answer::RefusedPrecondition, "a re-admission has no rollback")
     }
 }
 

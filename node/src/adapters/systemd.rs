@@ -413,6 +413,6 @@ impl Adapter for SystemdAdapter {
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "a restart has no way back")
+        Execution::new(Answer::RefusedPrecondition, "a restart has no rollback")
     }
 }

@@ -217,7 +217,7 @@ impl Executor {
         let declares = order.orders == Orders::Action && measured.action.kind == Kind::DeclareDead;
         let alone = declares && adapter.starts_alone();
         if alone && verdict.effect == Effect::Effective && !self.was_permitted(order).await {
-            let why = "no gate here took the permission to start alone: somebody else started it";
+            let why = "no gate here took the permission to start alone: the member was started in another way";
             return Verdict { effect: Effect::Inconclusive, difference: why.into(), ..verdict };
         }
         verdict

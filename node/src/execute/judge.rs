@@ -153,7 +153,10 @@ impl Executor {
         }
         let whole = first.any(|name| slot.effective.contains(name));
         (!whole).then(|| {
-            let why = format!("{} was not kept whole: nobody joins it", declaration.survivor);
+            let why = format!(
+                "{} was not verified as complete, so no member joins it",
+                declaration.survivor
+            );
             May::Never(Answer::RefusedPrecondition, why)
         })
     }

@@ -49,7 +49,7 @@ pub enum PlanDiffers {
         theirs: Digest,
     },
     /// The rollback differs, is missing, or is named for a kind that has none.
-    #[error("the way back computed here is {here}, the proposal's is {theirs}")]
+    #[error("the rollback computed here is {here}, the proposal's is {theirs}")]
     Rollback {
         /// Computed here, `none` if the kind has none.
         here: String,

@@ -298,7 +298,7 @@ impl EtcdAdapter {
         }
         let leader = now.members.iter().find(|member| member.id == now.leader);
         let Some(client) = leader.and_then(|leader| self.client(&leader.name)) else {
-            return refused(format!("nobody knows where leader {:x} serves clients", now.leader));
+            return refused(format!("the client address of leader {:x} is unknown", now.leader));
         };
         match client.move_leader(id, order.deadline).await {
             Ok(()) => Execution::new(Answer::Applied, format!("leadership went to {id:x}")),

@@ -377,9 +377,10 @@ impl Adapter for EtcdAdapter {
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
         match Act::of(&prepared.action) {
             Ok(Act::Declare(_)) => put_back(self.service.as_ref(), &self.copies, order).await,
-            Ok(Act::Add { .. } | Act::Remove { .. } | Act::Lead { .. }) => {
-                Execution::new(Answer::RefusedPrecondition, "the way back is another decision")
-            }
+            Ok(Act::Add { .. } | Act::Remove { .. } | Act::Lead { .. }) => Execution::new(
+                Answer::RefusedPrecondition,
+                "this action has no rollback; propose a new decision",
+            ),
             Err(refused) => Execution::new(Answer::RefusedPrecondition, refused.to_string()),
         }
     }

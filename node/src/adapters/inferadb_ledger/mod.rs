@@ -411,7 +411,7 @@ impl Adapter for LedgerAdapter {
         if let (Kind::DeclareDead, Some(declare)) = (prepared.action.kind, &self.declare) {
             return self.back(declare, prepared, order).await;
         }
-        let why = "the way back is another decision: add-member, or the forensic copy";
+        let why = "this action has no rollback; propose add-member, or restore the forensic copy";
         Execution::new(Answer::RefusedPrecondition, why)
     }
 

@@ -41,7 +41,9 @@ fn alone(chain: &Chain<'_>, member: &str) -> Vec<Precondition> {
         condition(
             "others-go-on",
             highest > Some(height),
-            format!("its height {height}, highest {highest:?}; if nobody's grows it is a stall"),
+            format!(
+                "its height {height}, highest {highest:?}; if no node's height grows it is a stall"
+            ),
         ),
     ]
 }

@@ -443,6 +443,6 @@ impl Adapter for NeoAdapter {
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "a restarted consensus has no way back")
+        Execution::new(Answer::RefusedPrecondition, "a restarted consensus has no rollback")
     }
 }

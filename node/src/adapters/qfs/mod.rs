@@ -328,7 +328,7 @@ impl Adapter for QfsAdapter {
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
         if prepared.action.kind != Kind::IsolateMember {
-            let why = "an epoch is never taken back, and nothing else has a way back";
+            let why = "an epoch cannot be rolled back, and the other actions have no rollback";
             return Execution::new(Answer::RefusedPrecondition, why);
         }
         // This only restores: a node that operators revoked meanwhile stays revoked.

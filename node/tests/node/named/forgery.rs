@@ -93,7 +93,7 @@ async fn a_framed_honest_key_stays() {
     let site = site().await;
     let claims = event(&public(HONEST), LIAR, &delegation(ADMIN, HONEST, LIAR), "I am a forger");
     let (held, fact) = site.shows(HONEST, &claims).await;
-    assert_eq!((held, fact.contains("its owner did not")), (Held::No, true), "{fact}");
+    assert_eq!((held, fact.contains("proves nothing about its owner")), (Held::No, true), "{fact}");
     assert_eq!(site.shows(LIAR, &claims).await.0, Held::No, "and it does not say who wrote it");
 
     let honest = event(&public(HONEST), HONEST, &json!([]), "good morning");

@@ -11,7 +11,7 @@ use quorate_tests::deployment::{Deployment, Holds, Options};
 use quorate_tests::process::Process;
 use quorate_tests::{binary, settings, wait};
 
-use super::Ran;
+use super::{Ran, world_of_today};
 
 const WITHIN: Duration = Duration::from_secs(60);
 
