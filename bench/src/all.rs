@@ -32,10 +32,10 @@ pub enum Item {
     Instructions,
 }
 
-/// How much of each.
+/// The size of each benchmark.
 #[derive(Debug, Clone)]
 pub struct Sizes {
-    /// How long a round lasts.
+    /// The duration of a round.
     pub round: Duration,
     /// Rounds of votes and puts.
     pub rounds: usize,
@@ -45,11 +45,11 @@ pub struct Sizes {
     pub agents: Vec<usize>,
     /// Decisions that they watch.
     pub decisions: usize,
-    /// How often each fault happens under each tuning.
+    /// The number of times that each fault is injected under each tuning.
     pub failovers: usize,
-    /// How long a busy machine is watched.
+    /// The duration of the false-election run.
     pub steady: Duration,
-    /// How long an idle one is.
+    /// The duration of the idle run.
     pub idle: Duration,
     /// Decisions in the logs.
     pub growth: Vec<u64>,
@@ -98,12 +98,12 @@ pub struct Plan {
     pub directory: PathBuf,
     /// In this order.
     pub items: Vec<Item>,
-    /// How much.
+    /// The size of each benchmark.
     pub sizes: Sizes,
 }
 
-/// Measures everything of `plan` and hands over the results after each item. One that fails does not
-/// take the others with it: why it did stands beside the results.
+/// Runs every item of `plan`, and passes on the results after each. A failed item does not stop the others; its error
+/// is returned with the results.
 pub async fn run(
     plan: &Plan,
     mut results: Results,

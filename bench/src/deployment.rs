@@ -190,7 +190,7 @@ impl Deployment {
         Ok(())
     }
 
-    /// Waits until coordinator `id` answers 200 on `/readyz`; how long after its start.
+    /// Waits until coordinator `id` responds 200 on `/readyz`, and returns the time since its start.
     pub async fn ready(&mut self, id: u64, within: Duration) -> Result<Duration> {
         let connector = self.http()?;
         let address = self.endpoint(id)?.address;
@@ -270,7 +270,7 @@ impl Deployment {
         self.running.remove(&id).map(drop).with_context(|| format!("{id} does not run"))
     }
 
-    /// Exports the whole log from coordinator `id` to `file`; how long it took.
+    /// Exports the whole log from coordinator `id` to `file`, and returns the time that took.
     pub async fn export(&self, id: u64, file: &Path) -> Result<Duration> {
         let endpoint = format!("{id}={}", self.endpoint(id)?.address);
         self.quorate(&["--endpoints", &endpoint, "--stale", "log", "export"], file).await

@@ -64,7 +64,7 @@ pub struct Plan {
     pub binary: PathBuf,
     /// The directory for the clusters.
     pub directory: PathBuf,
-    /// How often each fault happens.
+    /// The number of times that each fault is injected.
     pub times: usize,
 }
 

@@ -12,10 +12,10 @@ use crate::report::{Times, short};
 pub const QUANTILES: &[f64] =
     &[0.0, 0.1, 0.25, 0.5, 0.75, 0.9, 0.95, 0.98, 0.99, 0.995, 0.998, 0.999, 0.9999, 1.0];
 
-/// How long calls took, at [`QUANTILES`].
+/// The latency of calls at [`QUANTILES`].
 #[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Distribution {
-    /// How many there were.
+    /// The number of calls.
     pub samples: u64,
     /// Share of them, and milliseconds.
     pub ms: Vec<(f64, f64)>,
@@ -78,7 +78,7 @@ impl Measured {
     }
 }
 
-/// The middle of some figures, and how far apart they lie.
+/// The median and range of some figures.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Middle {
     /// The median.

@@ -31,7 +31,7 @@ pub struct Pace {
     pub start: LogTime,
     /// Between two decisions.
     pub step: Span,
-    /// How long each proposal may be open: how long the log remembers that it has ended.
+    /// The lifetime of each proposal, which is also how long the log remembers its end.
     pub open_for: Span,
 }
 
@@ -95,7 +95,7 @@ impl<'a> History<'a> {
         Self { world, pace, decided: 0, observed, requests: 0 }
     }
 
-    /// The founding, and every agent's first look: everything is up.
+    /// Returns the first charter and each agent's first observation, in which all members are up.
     pub fn begin(&mut self) -> Result<Vec<Command>> {
         let start = self.pace.start;
         let mut commands = vec![Command::internal(start, Body::Found(self.world.charter.clone()))];

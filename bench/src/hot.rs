@@ -26,7 +26,7 @@ const LEAVES: u64 = 4_096;
 /// How often what needs no history is done.
 const TIMES: usize = 200;
 
-/// Something prepared, to be done so many times.
+/// A prepared operation and its repetitions.
 pub struct Work {
     /// How many times.
     pub times: usize,

@@ -29,7 +29,7 @@ pub async fn leader(client: &Client) -> Result<u64> {
     }
 }
 
-/// Waits until coordinator `id` holds a certified head of `size`; answers the size it holds.
+/// Waits until coordinator `id` holds a certified head of at least `size`, and returns its size.
 pub async fn certified(client: &Client, id: u64, size: u64) -> Result<u64> {
     let begun = Instant::now();
     loop {

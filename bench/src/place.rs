@@ -11,7 +11,7 @@ const TMPFS: u64 = 0x0102_1994;
 /// The other one of Linux.
 const RAMFS: u64 = 0x8584_58f6;
 
-/// Refuses a directory in memory: an fsync costs nothing there, and every ratio would be a lie.
+/// Refuses a directory in memory, where fsync is free and every ratio would be misleading.
 pub fn on_a_disk(directory: &Path) -> Result<()> {
     let found = statfs(directory).with_context(|| directory.display().to_string())?;
     let kind = u64::try_from(found.f_type).unwrap_or_default();

@@ -142,7 +142,7 @@ impl Machine {
         }
     }
 
-    /// Whether figures of both can stand in one table.
+    /// Returns whether figures of both machines are comparable.
     #[must_use]
     pub fn is_like(&self, other: &Self) -> bool {
         let what =

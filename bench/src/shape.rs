@@ -11,7 +11,7 @@ use crate::world::{MEMBERS, OPERATORS};
 pub struct Timing {
     /// Between two heartbeats of the leader.
     pub heartbeat_ms: u64,
-    /// A follower stands for election after so much silence at the earliest.
+    /// The shortest silence after which a follower starts an election.
     pub silence_ms: u64,
 }
 

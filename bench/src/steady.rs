@@ -27,14 +27,14 @@ pub struct Plan {
     pub binary: PathBuf,
     /// The directory for the deployment.
     pub directory: PathBuf,
-    /// How long.
+    /// The duration of the run.
     pub lasts: Duration,
 }
 
 /// The results.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Steady {
-    /// How long.
+    /// The duration of the run.
     pub minutes: f64,
     /// Signed texts that were written meanwhile.
     pub writes: u64,

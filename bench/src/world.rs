@@ -74,7 +74,7 @@ impl World {
         Self::changed(root, |_| Ok(()))
     }
 
-    /// The same, and `change` has the last word on the charter.
+    /// The same, with `change` applied to the charter last.
     pub fn changed(root: &Path, change: impl FnOnce(&mut Charter) -> Result<()>) -> Result<Self> {
         let path = root.join("charter.leaf");
         let bytes = std::fs::read(&path).with_context(|| path.display().to_string())?;

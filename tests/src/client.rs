@@ -139,7 +139,7 @@ impl Party {
         Ok(self.client.get_decision(request).await?.decision.unwrap_or_default())
     }
 
-    /// Waits until a proposal has become a decision, and answers its number.
+    /// Waits until a proposal has become a decision, and returns its number.
     pub async fn decided(&self, id: &ProposalId, limit: Duration) -> u64 {
         let mut last = None;
         let found = wait::until_or(limit, async || {

@@ -100,13 +100,13 @@ impl Deployment {
         self.coordinators.values().map(|one| one.endpoint.clone()).collect()
     }
 
-    /// A person of this deployment.
+    /// Returns an operator of this deployment.
     #[must_use]
     pub fn operator(&self, id: &str) -> Party {
         self.operator_who_asks(id, 0)
     }
 
-    /// The same, who turns to the coordinator at this place in the order of their ids, as long as it answers.
+    /// Returns an operator that calls the coordinator at position `first` of the ids while it responds.
     #[must_use]
     pub fn operator_who_asks(&self, id: &str, first: usize) -> Party {
         let folder = self.root.join("operators").join(id);
@@ -115,7 +115,7 @@ impl Deployment {
         Party::open(&folder, &folder.join("key.pem"), endpoints)
     }
 
-    /// An agent's identity and key in the hands of the test: what a thief of them could do.
+    /// Returns an agent's identity and key, as a thief would have them.
     #[must_use]
     pub fn agent_party(&self, member: &str) -> Party {
         let folder = self.root.join(format!("agent-{member}"));

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-/// One act, in the target's own words.
+/// One execution, as the target recorded it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Effect {
     /// Which agent's target; the member's name.

@@ -18,7 +18,7 @@ use tonic::transport::{Channel, Endpoint};
 /// How long one call may take.
 const CALL: Duration = Duration::from_secs(1);
 
-/// Whether etcd is installed; says what is left out if it is not.
+/// Returns whether etcd is installed, and otherwise prints that `test` is skipped.
 #[must_use]
 pub fn is_installed(test: &str) -> bool {
     let version = Command::new("etcd").arg("--version").stderr(Stdio::null()).output();
@@ -200,7 +200,7 @@ impl Load {
         self.acknowledged.load(Ordering::Relaxed)
     }
 
-    /// Waits until `more` writes were acknowledged from now on, and says how long that took.
+    /// Waits until `more` further writes are acknowledged, and returns the time that took.
     pub async fn goes_on(&self, more: u64, limit: Duration) -> Duration {
         let (begin, from) = (Instant::now(), self.acknowledged());
         crate::wait::until_true("the load goes on", limit, || self.acknowledged() >= from + more)

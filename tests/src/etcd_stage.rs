@@ -105,7 +105,7 @@ impl Stage {
         self.deployment.coordinators.get_mut(&leader).expect("it").process.start();
     }
 
-    /// The words of a declaration that survives with one and ends the others by attestation.
+    /// Returns the arguments of a declaration with one survivor, whose dead members are attested.
     #[must_use]
     pub fn declaration(&self, survivor: &str, dead: &[&str]) -> Vec<String> {
         let attested = |member: &&str| ((*member).to_owned(), "attest:powered-off".to_owned());
@@ -132,7 +132,7 @@ impl Stage {
         words
     }
 
-    /// Has a member's own agent hold it, and answers what it signs.
+    /// Has a member's agent hold it, and returns the signed stop.
     pub async fn hold(&self, name: &str) -> String {
         let config = self.deployment.agents[name].folder.join("agent.toml");
         let config = config.display().to_string();
@@ -189,7 +189,7 @@ impl Stage {
         serde_json::from_slice(&stdout).expect("JSON")
     }
 
-    /// Opens a proposal and answers its id.
+    /// Opens a proposal and returns its id.
     pub async fn open(&self, words: &[String]) -> String {
         let answered = self.until_ok("o1", words).await;
         answered["proposal"]["id"].as_str().expect("an id").to_owned()
@@ -212,7 +212,7 @@ impl Stage {
         assert!(done.await.is_some(), "{operator} approves {id}: {last}");
     }
 
-    /// Waits until a proposal has become a decision, and answers its number.
+    /// Waits until a proposal has become a decision, and returns its number.
     pub async fn decided(&self, id: &str) -> u64 {
         let id: ProposalId = id.parse().expect("an id");
         let first = self.deployment.operator("o1");
@@ -296,8 +296,8 @@ impl Stage {
         drop(self.effective(number).await);
     }
 
-    /// How many permissions to start alone were consumed, by the agents' own journals, and how often
-    /// gates have started a member alone, by the members' logs. Stops the agents.
+    /// Stops the agents. Returns the number of single-node permissions in their journals, and of single-node starts in
+    /// the members' logs.
     pub fn started_alone(&mut self) -> (usize, usize) {
         let cluster = self.deployment.cluster.clone();
         let mut consumed = 0;

@@ -64,7 +64,7 @@ pub fn answer_of<T>(answered: &Result<T, CallError>) -> Answer {
     }
 }
 
-/// Everything that clients asked for, in the order in which answers came.
+/// All clients' requests, in the order of their responses.
 #[derive(Debug, Default)]
 pub struct History {
     entries: Vec<(Act, Answer)>,
@@ -102,7 +102,7 @@ impl History {
         self.entries.iter().filter(|(_, answer)| *answer == Answer::Ok).map(|(act, _)| act)
     }
 
-    /// How many ended so.
+    /// Counts the requests with this result.
     #[must_use]
     pub fn count(&self, answer: Answer) -> usize {
         self.entries.iter().filter(|(_, found)| *found == answer).count()

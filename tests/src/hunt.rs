@@ -26,8 +26,8 @@ pub struct Caught {
 }
 
 impl Mutant {
-    /// Hunts it with at most `seeds` seeds from `first` on. `seen` runs one seed, with this bug or with
-    /// none, and answers the violations. A catch counts only if they are gone without the bug.
+    /// Tries at most `seeds` seeds from `first`. `seen` runs one seed with or without the mutant and returns the
+    /// violations. A catch counts only if they are absent without it.
     pub fn hunt(
         &self,
         first: u64,

@@ -31,7 +31,7 @@ impl Impostor {
         Self { socket, answers: Some(answers) }
     }
 
-    /// Leaves, and tells how many gates were handed the certificate.
+    /// Stops serving, and returns how many gates got the certificate.
     #[must_use]
     pub fn leaves(mut self) -> usize {
         // An empty connection ends it.

@@ -151,7 +151,7 @@ impl Heads {
         self.seen += 1;
     }
 
-    /// All kept heads lie on one log: so every two of them are consistent.
+    /// Asserts that all kept heads belong to `log`, so that any two are consistent.
     pub fn all_on(&self, log: &WholeLog) {
         let roots = log.roots();
         for (size, root) in &self.by_size {

@@ -21,7 +21,7 @@ pub fn halt(deployment: &Deployment, proposer: &Party, target: &str, member: &st
     proposer.draft(&deployment.charter.statement, &deployment.cluster, &draft)
 }
 
-/// Has every operator approve `halt` of `target` by `member`'s agent, and answers the decision.
+/// Has every operator approve `halt` of `target` by `member`'s agent, and returns the decision.
 pub async fn decide(deployment: &Deployment, target: &str, member: &str) -> (Proposal, u64) {
     let first = deployment.operator(&deployment.operators[0]);
     let proposal = halt(deployment, &first, target, member);

@@ -5,7 +5,7 @@
 pub struct Seed(u64);
 
 impl Seed {
-    /// The seed of this run: `QUORATE_TEST_SEED`, or a fresh one; says which.
+    /// Prints and returns this run's seed: `QUORATE_TEST_SEED`, or a fresh one.
     #[must_use]
     pub fn of_this_run(test: &str) -> Self {
         let given = std::env::var("QUORATE_TEST_SEED").ok().and_then(|text| text.parse().ok());

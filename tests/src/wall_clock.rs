@@ -48,12 +48,12 @@ impl WallClock {
         clock
     }
 
-    /// It jumps: so much ahead of the machine's.
+    /// Sets the clock ahead of the machine's.
     pub fn ahead(&self, by: Span) {
         self.set(&format!("+{}", by.get() / 1_000));
     }
 
-    /// It jumps: so much behind the machine's.
+    /// Sets the clock behind the machine's.
     pub fn behind(&self, by: Span) {
         self.set(&format!("-{}", by.get() / 1_000));
     }

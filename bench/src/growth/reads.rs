@@ -46,7 +46,7 @@ pub struct Reads {
 }
 
 impl Reads {
-    /// How much longer a commit takes than with the shortest log, in turn with it.
+    /// Returns the commit time as a multiple of that with the shortest log.
     #[must_use]
     pub fn slower(&self) -> f64 {
         self.commit_beside.map_or(1.0, |beside| self.commit.p50_ms / beside.spread.p50_ms)

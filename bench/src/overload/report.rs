@@ -26,17 +26,17 @@ const RECOVERY_MS_MAX: f64 = 5_000.0;
 pub struct Step {
     /// The multiple.
     pub factor: f64,
-    /// So many callers.
+    /// The number of callers.
     pub callers: usize,
     /// Calls a second that were made.
     pub offered_per_second: f64,
     /// Of them, answered well, turn by turn.
     pub accepted_per_second: Vec<f64>,
-    /// How long these took.
+    /// The latency of accepted calls.
     pub accepted: Spread,
-    /// How long it took to say no.
+    /// The latency of refusals.
     pub refused: Spread,
-    /// Refusals that do not say when to ask again.
+    /// The number of refusals without a retry delay.
     pub refused_without_a_time: u64,
     /// Calls that ended in any other way, by reason.
     pub other_answers: BTreeMap<String, u64>,
@@ -59,7 +59,7 @@ pub struct Report {
     pub calm: Step,
     /// From little load to far too much.
     pub steps: Vec<Step>,
-    /// How long after the last step calls were answered as quickly as in the first one.
+    /// The time after the last step until calls were as fast as in the first one.
     pub recovery_ms: f64,
 }
 

@@ -27,7 +27,7 @@ const OBSERVERS: usize = 2;
 /// The result of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum Standing {
+pub enum CheckStatus {
     /// Fresh signed facts confirm it.
     Passed,
     /// The facts contradict it, or there are too few.
@@ -44,7 +44,7 @@ pub struct Checked {
     /// The name of the check.
     pub check: String,
     /// Its result.
-    pub standing: Standing,
+    pub standing: CheckStatus,
     /// The measured value.
     pub value: String,
     /// The agents that reported it.
@@ -113,7 +113,7 @@ impl Seen<'_> {
             "rpc-answers" => self.target_answers(check),
             _ => Checked {
                 check: check.to_owned(),
-                standing: Standing::NotMeasured,
+                standing: CheckStatus::NotMeasured,
                 value: String::new(),
                 by: Vec::new(),
                 at: None,
@@ -194,7 +194,7 @@ impl Seen<'_> {
         let by: BTreeSet<_> = on.iter().map(|said| said.agent.to_string()).collect();
         Checked {
             check: check.to_owned(),
-            standing: if passed { Standing::Passed } else { Standing::Failed },
+            standing: if passed { CheckStatus::Passed } else { CheckStatus::Failed },
             value,
             by: by.into_iter().collect(),
             at: on.iter().map(|said| said.observed).min().map(Into::into),
@@ -217,7 +217,7 @@ mod tests {
     }
 
     /// Returns the first member's incident, all facts, and the status of the checks.
-    fn standing(change: impl Fn(&mut Vec<Said>, &mut BTreeSet<MemberId>)) -> Vec<Standing> {
+    fn standing(change: impl Fn(&mut Vec<Said>, &mut BTreeSet<MemberId>)) -> Vec<CheckStatus> {
         let charter = charter();
         let first = charter.agent.first().unwrap();
         let cluster = &first.cluster;
@@ -246,7 +246,7 @@ mod tests {
 
     #[test]
     fn a_check_passes_by_fresh_signed_facts_and_never_by_silence() {
-        use Standing::{Failed, NotMeasured, Passed};
+        use CheckStatus::{Failed, NotMeasured, Passed};
         assert_eq!(standing(|_, _| ()), [Passed, Passed, Passed, NotMeasured]);
         assert_eq!(standing(|facts, _| facts.clear()), [Failed, Failed, Failed, NotMeasured]);
         let down = |facts: &mut Vec<Said>, _: &mut BTreeSet<MemberId>| {

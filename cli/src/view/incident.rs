@@ -1,6 +1,6 @@
 //! Views of incidents.
 
-use quorate_ops::checklist::{Checked, Standing};
+use quorate_ops::checklist::{CheckStatus, Checked};
 use quorate_proto::pb::v1::{Incident, ListIncidentsResponse};
 use quorate_proto::wkt::Timestamp;
 
@@ -95,9 +95,9 @@ pub(crate) fn draw_checklist(paper: &mut Paper, checks: &[Checked]) {
     paper.heading("Closing");
     let rows = checks.iter().map(|one| {
         let standing = match one.standing {
-            Standing::Passed => paper.tone(Tone::Good, "passed"),
-            Standing::Failed => paper.tone(Tone::Bad, "NOT PASSED"),
-            Standing::NotMeasured => "needs an operator's sign-off".to_owned(),
+            CheckStatus::Passed => paper.tone(Tone::Good, "passed"),
+            CheckStatus::Failed => paper.tone(Tone::Bad, "NOT PASSED"),
+            CheckStatus::NotMeasured => "needs an operator's sign-off".to_owned(),
         };
         let by: Vec<_> = one.by.iter().map(|name| last(name)).collect();
         vec![

@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::common::fake::Fake;
 use crate::common::scene::journal_owner;
@@ -64,15 +64,8 @@ fn started(directory: &Path) -> Option<i32> {
     text.split_whitespace().next()?.parse().ok()
 }
 
-async fn until<T>(what: &str, mut ask: impl AsyncFnMut() -> Option<T>) -> T {
-    let end = Instant::now() + Duration::from_secs(20);
-    loop {
-        if let Some(answer) = ask().await {
-            return answer;
-        }
-        assert!(Instant::now() < end, "it never happened: {what}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+async fn until<T>(what: &str, ask: impl AsyncFnMut() -> Option<T>) -> T {
+    quorate_harness::wait::until(what, Duration::from_secs(20), ask).await
 }
 
 async fn stop(running: Running) {

@@ -130,14 +130,8 @@ impl Watch {
         what: &str,
         ask: impl Fn(&crate::common::stand_in::Told) -> Option<T>,
     ) -> T {
-        let end = std::time::Instant::now() + Duration::from_secs(10);
-        loop {
-            if let Some(answer) = ask(&*self.stand_in.0.lock().await) {
-                return answer;
-            }
-            assert!(std::time::Instant::now() < end, "it never happened: {what}");
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
+        let look = async || ask(&*self.stand_in.0.lock().await);
+        quorate_harness::wait::until(what, Duration::from_secs(10), look).await
     }
 
     async fn end(self) {

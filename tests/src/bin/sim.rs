@@ -10,6 +10,7 @@ use std::process::{ExitCode, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use clap::{ArgGroup, Parser};
 use quorate_attest::charter::Version;
 use quorate_tests::client::random;
 use quorate_tests::hunt::Caught;
@@ -23,121 +24,70 @@ use quorate_tests::sim::verdict::Verdict;
 /// Names the mutant that a process runs with.
 const MUTANT: &str = "QUORATE_MUTANT";
 
-/// How long one seed may take: some fifty times what it needs.
-const WITHIN: Duration = Duration::from_secs(900);
-
-const USAGE: &str = "usage: sim --seeds N | --minutes N [--simulated-hours N] [--from SEED] [--jobs N] [--json]
-       sim --reproduce SEED [--json]
-       sim --scene NAME --reproduce SEED [--json]
-       sim --mutants [--seeds N] [--from SEED] [--json]
-
---seeds N        so many seeds, fresh ones unless --from names the first
---minutes N      as many seeds as begin within so many minutes
---simulated-hours N
-                 with --minutes: and until that long has passed inside, unless something broke by then
---within SECONDS how long one seed may take before its process is killed: 900 if not given
---reproduce SEED one seed, with its trace
---scene NAME     a short course of events instead of the simulation
---mutants        every mutant, each with at most N seeds: 100 if --seeds does not say
---jobs N         processes at once; as many as there are processors if not given
---storm SECONDS  for how long faults come and go: 40 if not given
---honest         without lying coordinators, agents' old disks and declarations of death
---rules N        the version of the charter's rules: 1 if not given
---recovery       the charter of `quorate init`, automation on, and all hosts but one lost; two operators recover
---json           the verdict as one line of JSON
---log FILTER     with --reproduce: what everybody logs, as RUST_LOG would choose it, on the standard error
-";
-
-/// The command-line options.
-#[derive(Debug, Default)]
-struct Asked {
+/// Runs the simulation over many seeds, or reproduces one
+#[derive(Debug, Parser)]
+#[command(name = "sim", args_override_self = true)]
+#[command(group = ArgGroup::new("mode").required(true).multiple(true))]
+struct Options {
+    /// Run N seeds; with --mutants, at most N for each [default there: 100]
+    #[arg(long, group = "mode", value_name = "N")]
     seeds: Option<u64>,
+    /// Start seeds for N minutes
+    #[arg(long, group = "mode", value_name = "N")]
     minutes: Option<u64>,
-    simulated_hours: Option<u64>,
-    within: Option<u64>,
-    from: Option<u64>,
-    jobs: Option<u64>,
+    /// Run one seed and print its trace
+    #[arg(long, group = "mode", conflicts_with = "seeds", value_name = "SEED")]
     reproduce: Option<u64>,
-    storm: Option<u64>,
-    log: Option<String>,
-    scene: Option<Scene>,
+    /// Try every mutant until it is caught
+    #[arg(long, group = "mode")]
     mutants: bool,
+    /// Run this scene instead of the simulation
+    #[arg(long, requires = "reproduce", value_name = "NAME")]
+    #[arg(value_parser = |name: &str| Scene::named(name).ok_or("see docs/reference/mutants.md"))]
+    scene: Option<Scene>,
+    /// With --minutes: continue until N hours are simulated or a guarantee is violated
+    #[arg(long, value_name = "N")]
+    simulated_hours: Option<u64>,
+    /// Kill a seed's process after this time; the default is about fifty times its need
+    #[arg(long, default_value_t = 900, value_name = "SECONDS")]
+    within: u64,
+    /// The first seed [default: random]
+    #[arg(long, value_name = "SEED")]
+    from: Option<u64>,
+    /// Concurrent processes [default: the number of CPUs]
+    #[arg(long, value_name = "N")]
+    jobs: Option<u64>,
+    /// The duration of the faults [default: 40]
+    #[arg(long, value_name = "SECONDS")]
+    storm: Option<u64>,
+    /// Omit Byzantine coordinators, restored disks and declarations
+    #[arg(long)]
     honest: bool,
+    /// The version of the charter's rules [default: 1]
+    #[arg(long, value_name = "N")]
+    #[arg(value_parser = |n: &str| n.parse().ok().and_then(Version::from_number).ok_or("unknown"))]
     rules: Option<Version>,
+    /// Lose all hosts but one under the charter of `quorate init`, and have two operators recover
+    #[arg(long)]
     recovery: bool,
+    /// Print the result as one line of JSON
+    #[arg(long)]
     json: bool,
+    /// With --reproduce: log to standard error, filtered like RUST_LOG
+    #[arg(long, value_name = "FILTER")]
+    log: Option<String>,
 }
 
 fn main() -> ExitCode {
-    let Some(asked) = read(std::env::args().skip(1)) else {
-        eprint!("{USAGE}");
-        return ExitCode::from(2);
-    };
-    match (asked.reproduce, asked.seeds) {
-        // A scene of many seeds is what the test of the scenes plays.
-        (None, _) if asked.scene.is_some() => {
-            eprint!("--scene wants --reproduce SEED\n{USAGE}");
-            ExitCode::from(2)
-        }
-        (None, _) if asked.mutants => hunt(&asked),
-        (Some(seed), None) => reproduce(seed, &asked),
-        (None, Some(seeds)) => many(seeds, &asked),
-        (None, None) if asked.minutes.is_some() => many(u64::MAX, &asked),
-        _ => {
-            eprint!("{USAGE}");
-            ExitCode::from(2)
-        }
+    let options = Options::parse();
+    match options.reproduce {
+        Some(seed) => reproduce(seed, &options),
+        None if options.mutants => hunt(&options),
+        None => many(options.seeds.unwrap_or(u64::MAX), &options),
     }
 }
 
-fn read(mut args: impl Iterator<Item = String>) -> Option<Asked> {
-    let mut asked = Asked::default();
-    while let Some(arg) = args.next() {
-        let place = match arg.as_str() {
-            "--json" => {
-                asked.json = true;
-                continue;
-            }
-            "--honest" => {
-                asked.honest = true;
-                continue;
-            }
-            "--recovery" => {
-                asked.recovery = true;
-                continue;
-            }
-            "--rules" => {
-                asked.rules = Some(Version::from_number(args.next()?.parse().ok()?)?);
-                continue;
-            }
-            "--log" => {
-                asked.log = Some(args.next()?);
-                continue;
-            }
-            "--mutants" => {
-                asked.mutants = true;
-                continue;
-            }
-            "--scene" => {
-                asked.scene = Some(Scene::named(&args.next()?)?);
-                continue;
-            }
-            "--seeds" => &mut asked.seeds,
-            "--minutes" => &mut asked.minutes,
-            "--simulated-hours" => &mut asked.simulated_hours,
-            "--within" => &mut asked.within,
-            "--from" => &mut asked.from,
-            "--jobs" => &mut asked.jobs,
-            "--reproduce" => &mut asked.reproduce,
-            "--storm" => &mut asked.storm,
-            _ => return None,
-        };
-        *place = Some(args.next()?.parse().ok()?);
-    }
-    Some(asked)
-}
-
-impl Asked {
+impl Options {
     fn course(&self) -> Course {
         let usual = Course::default();
         let storm = self.storm.map_or(usual.storm, Duration::from_secs);
@@ -151,7 +101,7 @@ impl Asked {
     }
 
     fn within(&self) -> Duration {
-        self.within.map_or(WITHIN, Duration::from_secs)
+        Duration::from_secs(self.within)
     }
 
     fn jobs(&self) -> u64 {
@@ -164,7 +114,7 @@ impl Asked {
     }
 }
 
-fn reproduce(seed: u64, asked: &Asked) -> ExitCode {
+fn reproduce(seed: u64, options: &Options) -> ExitCode {
     if let Ok(name) = std::env::var(MUTANT) {
         if !ALL.iter().any(|mutant| mutant.name == name) {
             eprintln!(
@@ -178,19 +128,19 @@ fn reproduce(seed: u64, asked: &Asked) -> ExitCode {
         }
         quorate_attest::mutant::choose(&name);
     }
-    if let Some(filter) = &asked.log {
+    if let Some(filter) = &options.log {
         // Real time says nothing here, and would make two logs of one seed differ.
         let log = tracing_subscriber::fmt().without_time().with_ansi(false);
         log.with_env_filter(filter).with_writer(std::io::stderr).init();
     }
-    let (verdict, trace) = match asked.scene {
+    let (verdict, trace) = match options.scene {
         Some(scene) => {
             let (course, violations) = (format!("--scene {}", scene.name), scene.play(seed));
             (Verdict { seed, course, violations, ..Verdict::default() }, scene.plot.to_owned())
         }
-        None => run(seed, asked.course()),
+        None => run(seed, options.course()),
     };
-    if asked.json {
+    if options.json {
         println!("{}", verdict.to_json());
     } else {
         println!("{trace}\n{verdict}");
@@ -200,12 +150,12 @@ fn reproduce(seed: u64, asked: &Asked) -> ExitCode {
 
 const HOUR_MS: u64 = 3_600_000;
 
-fn many(seeds: u64, asked: &Asked) -> ExitCode {
-    let first = asked.first();
-    let jobs = asked.jobs();
+fn many(seeds: u64, options: &Options) -> ExitCode {
+    let first = options.first();
+    let jobs = options.jobs();
     eprintln!("seeds from {first} on, {jobs} at once");
-    let limit = asked.minutes.map_or(Duration::MAX, |minutes| Duration::from_secs(minutes * 60));
-    let least = Duration::from_secs(asked.simulated_hours.unwrap_or_default() * 3_600);
+    let limit = options.minutes.map_or(Duration::MAX, |minutes| Duration::from_secs(minutes * 60));
+    let least = Duration::from_secs(options.simulated_hours.unwrap_or_default() * 3_600);
     let begun = Instant::now();
     let (next, simulated_ms, is_broken) =
         (AtomicU64::new(0), AtomicU64::new(0), AtomicBool::new(false));
@@ -214,7 +164,7 @@ fn many(seeds: u64, asked: &Asked) -> ExitCode {
         let simulated = Duration::from_millis(simulated_ms.load(Ordering::Relaxed));
         begun.elapsed() >= limit && (simulated >= least || is_broken.load(Ordering::Relaxed))
     };
-    let course = asked.course().to_string();
+    let course = options.course().to_string();
     let work = || {
         let mut verdicts = Vec::new();
         loop {
@@ -222,7 +172,7 @@ fn many(seeds: u64, asked: &Asked) -> ExitCode {
             if offset >= seeds || is_enough() {
                 return verdicts;
             }
-            let verdict = in_a_process(first + offset, &course, None, asked.within());
+            let verdict = in_a_process(first + offset, &course, None, options.within());
             let before = simulated_ms.fetch_add(verdict.simulated_ms, Ordering::Relaxed);
             let hours = (before + verdict.simulated_ms) / HOUR_MS;
             if hours > before / HOUR_MS {
@@ -241,24 +191,24 @@ fn many(seeds: u64, asked: &Asked) -> ExitCode {
         workers.into_iter().flat_map(|worker| worker.join().expect("a worker")).collect()
     });
     let summary = Summary::of(first, &verdicts, begun.elapsed(), least);
-    if asked.json {
+    if options.json {
         println!("{}", summary.to_json())
     } else {
         println!("{summary}");
         // A long run's result is stored beside that of CI's short runs.
-        let name = if asked.simulated_hours > Some(1) { "simulation-long" } else { "simulation" };
+        let name = if options.simulated_hours > Some(1) { "simulation-long" } else { "simulation" };
         println!("evidence {name}: {}", summary.in_short());
     }
     ExitCode::from(u8::from(!summary.is_good()))
 }
 
 /// Every mutant, until it is caught.
-fn hunt(asked: &Asked) -> ExitCode {
-    let (first, seeds) = (asked.first(), asked.seeds.unwrap_or(100));
+fn hunt(options: &Options) -> ExitCode {
+    let (first, seeds) = (options.first(), options.seeds.unwrap_or(100));
     eprintln!("seeds from {first} on, at most {seeds} for each of {} mutants", ALL.len());
     let place = |mutant: &Mutant| match mutant.scene {
         Some(scene) => format!("--scene {scene}"),
-        None => asked.course().to_string(),
+        None => options.course().to_string(),
     };
     let next = AtomicUsize::new(0);
     let work = || {
@@ -266,7 +216,7 @@ fn hunt(asked: &Asked) -> ExitCode {
         while let Some(mutant) = ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
             let place = place(mutant);
             let caught = mutant.hunt(first, seeds, |name, seed| {
-                in_a_process(seed, &place, name, asked.within()).violations
+                in_a_process(seed, &place, name, options.within()).violations
             });
             eprintln!("{caught}");
             found.push(caught);
@@ -274,11 +224,11 @@ fn hunt(asked: &Asked) -> ExitCode {
         found
     };
     let found: Vec<Caught> = std::thread::scope(|scope| {
-        let workers: Vec<_> = (0..asked.jobs()).map(|_| scope.spawn(work)).collect();
+        let workers: Vec<_> = (0..options.jobs()).map(|_| scope.spawn(work)).collect();
         workers.into_iter().flat_map(|worker| worker.join().expect("a worker")).collect()
     });
     let caught = found.iter().filter(|caught| caught.after_seeds.is_some()).count();
-    if asked.json {
+    if options.json {
         println!("{}", serde_json::json!({ "caught": caught, "of": ALL.len(), "mutants": found }));
     } else {
         print_by_guarantee(&found);

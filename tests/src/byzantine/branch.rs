@@ -66,7 +66,7 @@ impl Branch {
         applied.outcome.unwrap_or_else(|rejection| panic!("the machine rejects: {rejection}"))
     }
 
-    /// Appends any command, whatever the machine makes of it.
+    /// Appends any command, even one that the state machine rejects.
     pub fn push(&mut self, command: Command) -> Applied {
         let at = LogId { term: self.term, index: self.entries.len() as u64 };
         let applied = self.machine.apply(at, command.clone());

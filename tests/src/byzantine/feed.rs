@@ -82,7 +82,7 @@ impl Feed {
         assert!(taken.is_some(), "waited in vain: {}", what());
     }
 
-    /// Waits until the follower has answered so many heartbeats more.
+    /// Waits until the follower has acknowledged `count` more heartbeats.
     pub async fn beats(&self, count: u64) {
         let before = self.progress().answers;
         let what = format!("coordinator {} answers {count} heartbeats", self.to);
@@ -92,7 +92,7 @@ impl Feed {
         .await;
     }
 
-    /// Waits until the follower refuses what was given, and says with which words.
+    /// Waits until the follower refuses its entries, and returns the refusal.
     pub async fn refused(&self) -> (tonic::Code, String) {
         let what = format!("coordinator {} refuses", self.to);
         wait::until(&what, TAKEN_WITHIN, || async { self.progress().refused }).await

@@ -89,7 +89,7 @@ impl Byzantine {
         }
     }
 
-    /// The coordinators that do not lie.
+    /// Returns the honest coordinators' ids.
     pub fn honest(&self) -> impl Iterator<Item = u64> + '_ {
         self.peers.keys().copied()
     }
@@ -174,7 +174,7 @@ impl Byzantine {
         self.own.push(head);
     }
 
-    /// Hands a head to one coordinator. That one may be away.
+    /// Sends a head to one coordinator, if it is reachable.
     pub async fn offers(&self, to: u64, head: &CosignedHead) {
         let heads = vec![Bytes::from(head.to_bytes())];
         let request =
@@ -194,7 +194,7 @@ impl Byzantine {
         RaftClient::new(self.peers[&to].clone()).propose(request).await.map(drop)
     }
 
-    /// From now on it refuses every command that is forwarded to it, as if its machine said so.
+    /// Makes it reject every forwarded command with `rejection`.
     pub fn rejects(&self, rejection: Rejection) {
         let reply = (Err::<Outcome, _>(rejection), 0_u64, 0_u64);
         let reply = Bytes::from(borsh::to_vec(&reply).expect("a reply"));
@@ -247,7 +247,7 @@ impl Byzantine {
         policy.expect("the charter's coordinators")
     }
 
-    /// The refusals the honest ones have told.
+    /// Returns the refusals received from honest coordinators.
     #[must_use]
     pub fn refusals(&self) -> Vec<Signed<Refusal>> {
         self.stand.heard().refusals
@@ -276,7 +276,7 @@ impl Byzantine {
 }
 
 impl Byzantine {
-    /// Shows an agent the leaf at `index` under signatures of these keys: all coordinators lie.
+    /// Verifies, as an agent would, the leaf at `index` under cosignatures of these keys.
     pub fn shows_with(
         &self,
         branch: &Branch,

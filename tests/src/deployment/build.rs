@@ -44,7 +44,7 @@ pub enum Holds {
     },
 }
 
-/// How often agents look around.
+/// The agents' probe interval.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Pace {
     /// Five times a second: a dead member is noticed at once.
@@ -68,15 +68,15 @@ pub struct Options {
     pub freshness: Option<Span>,
     /// The adapter that executes decisions.
     pub adapter: Adapter,
-    /// How much may be done.
+    /// The budgets.
     pub budgets: Budgets,
     /// How long a decision may be started; as `quorate init` wrote it if `None`.
     pub start: Option<Span>,
-    /// How often agents look around.
+    /// The agents' probe interval.
     pub pace: Pace,
     /// The playbooks that the charter pins.
     pub playbooks: Vec<PathBuf>,
-    /// How long what cannot be undone is held up.
+    /// The waits before an irreversible action.
     pub holds: Holds,
     /// Whether the members' gates fail open or closed.
     pub gate: Gate,

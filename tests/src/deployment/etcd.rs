@@ -128,7 +128,7 @@ impl Deployment {
         }
     }
 
-    /// A fresh member, which joins the cluster that `seats` and it make up; no gate stands before it.
+    /// Returns a new member without a gate, which joins the cluster of `seats` and itself.
     #[must_use]
     pub fn fresh_etcd(&self, name: &str, seats: &[&Seat]) -> Process {
         let command = self.seat(name).command(seats, "existing");

@@ -8,7 +8,7 @@ use super::{Deployment, Member};
 use crate::wait;
 
 impl Member {
-    /// How often it was really started, in its own words.
+    /// Returns the number of starts that the member itself recorded.
     #[must_use]
     pub fn starts(&self) -> usize {
         std::fs::read_to_string(self.data.join("starts")).unwrap_or_default().lines().count()

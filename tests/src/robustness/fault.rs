@@ -74,7 +74,7 @@ pub fn probe() -> Result<(), String> {
     Ok(())
 }
 
-/// Lets a fault strike, last and end. Answers whether it really happened.
+/// Injects a fault, waits and ends it. Returns whether it took effect.
 pub async fn strike(fault: Fault, tool: &Tool, stage: &mut Stage) -> bool {
     match (fault, tool) {
         (Fault::AtPoint(order), _) => {

@@ -25,7 +25,7 @@ pub struct Order {
     pub point: Failpoint,
     /// What.
     pub deed: Deed,
-    /// When a process is there for the n-th time.
+    /// The visit of the failpoint on which the order applies.
     pub time: u64,
 }
 
@@ -78,7 +78,7 @@ impl Orders {
         drop(std::fs::remove_file(self.0.join("order")));
     }
 
-    /// Forgets that a place was reached, so that it can be seen again. No process tells of one twice.
+    /// Forgets that a failpoint was reached. Each process reports a failpoint only once.
     pub fn forget(&self, point: Failpoint) {
         // The file exists only if a process reached the failpoint.
         drop(std::fs::remove_file(self.0.join(format!("{point:?}"))));

@@ -101,7 +101,7 @@ impl Plan {
         Self { seed, coordinators, faults }
     }
 
-    /// Whether no agent's clock is wrong, so that what one says of the time can be held against another.
+    /// Returns whether all agents' clocks are right, so that their times are comparable.
     #[must_use]
     pub fn agents_know_the_time(&self) -> bool {
         !self.faults.iter().any(|fault| matches!(fault, Fault::Clock { of: Victim::Agent, .. }))

@@ -26,9 +26,9 @@ pub enum What {
 /// One operation of one client.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Operation {
-    /// When it was asked for.
+    /// The time of the request.
     pub begun: Duration,
-    /// When the answer was there.
+    /// The time of the response.
     pub ended: Duration,
     /// What.
     pub what: What,

@@ -33,9 +33,9 @@ pub struct Summary {
 }
 
 impl Summary {
-    /// Runs the `wanted` seeds from `first` on. For one that proves nothing another one with the same fault is run
-    /// behind the others, so that no failpoint is passed over, until half as many more runs were made.
-    /// [`probe`](super::fault::probe) says before whether this system can: here nothing may be missing.
+    /// Runs `wanted` seeds from `first`. An invalid run is repeated with another seed and the same fault, so that no
+    /// failpoint is skipped, up to half as many extra runs. Call [`probe`](super::fault::probe) first: a missing tool
+    /// is an error here.
     #[must_use]
     pub fn of(first: u64, wanted: usize) -> Self {
         let begun = Instant::now();

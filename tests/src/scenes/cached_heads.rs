@@ -6,14 +6,12 @@ use quorate_attest::charter::{Charter, Version};
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::Span;
 use quorate_attest::number::Sequence;
-use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_core::Body;
 
 use super::council::Council;
-use super::gates::{learn, start, start_alone};
+use super::gates::{learn, propose, start, start_alone};
 use crate::seed::Seed;
-use crate::sim::draft::Draft;
 use crate::sim::founding::{MEMBERS, OPERATORS, cluster};
 
 /// The member whose gate does not learn of the declaration.
@@ -94,21 +92,7 @@ fn learn_late(council: &mut Council) {
 
 /// Declares the first member the survivor; `how` says how n2 was stopped.
 fn declare(council: &mut Council, how: &str) {
-    let mut params = vec![format!("survivor {}", MEMBERS[0])];
-    for member in &MEMBERS[1..] {
-        let how = if *member == "n2" { how } else { "attest:power-off" };
-        params.extend([format!("fenced {member} {how}"), format!("identity {member} -")]);
-    }
-    let params: Vec<&str> = params.iter().map(String::as_str).collect();
-    let draft = Draft {
-        by: "ana",
-        kind: Kind::DeclareDead,
-        target: "cluster:east",
-        executors: &MEMBERS[..1],
-        params: &params,
-    };
-    let declaration = council.draft(&draft, Span::from_secs(120));
-    council.put_to_vote(&declaration, &[&OPERATORS[..], &MEMBERS[..1]].concat());
+    propose(council, how, &MEMBERS[..1]);
 }
 
 fn race(mut council: Council) -> Vec<String> {

@@ -47,7 +47,7 @@ pub struct Council {
     pub cosigning: BTreeSet<u64>,
     /// Members that do not work, and since when.
     pub down: BTreeMap<String, LogTime>,
-    /// Members whose whole machine is off: their agents say nothing.
+    /// The members whose host is off, so that their agents are silent.
     pub dark: BTreeSet<String>,
     /// Voters that the charter does not list. None of them works.
     pub outside: BTreeSet<String>,
@@ -73,7 +73,7 @@ impl Council {
         Self::begin(Founding::new(3, 0, None), chance, change)
     }
 
-    /// The same with four coordinators, one of which may lie.
+    /// The same with four coordinators and f = 1.
     #[must_use]
     pub fn with_one_byzantine(chance: Seed) -> Self {
         Self::begin(Founding::new(4, 1, None), chance, |_| {})
@@ -111,7 +111,7 @@ impl Council {
         council
     }
 
-    /// The machine that leads; all others say the same.
+    /// Returns the leader's state machine, which all others equal.
     #[must_use]
     pub fn machine(&self) -> &Machine {
         &self.machines[&1]
@@ -251,7 +251,7 @@ impl Council {
         self.deeds.0.clone()
     }
 
-    /// Looks at what agents have done since the last time.
+    /// Checks the agents' actions since the last call.
     pub fn look(&mut self) {
         while let Ok(Deed { agent, number, proposal, what }) = self.deeds.1.try_recv() {
             let (at_ms, signed) = (self.now.get(), self.signed.clone());

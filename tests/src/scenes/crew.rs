@@ -81,7 +81,7 @@ impl Crew {
         })
     }
 
-    /// Another life, in which it takes back whatever has had its time.
+    /// Runs the process once more, to execute the undos that are due.
     pub fn undo_what_is_due(&self) {
         let undone = runtime()
             .block_on(async { run_due(&self.executor().await, &mut Retries::default()).await });

@@ -59,12 +59,14 @@ pub(super) fn start_alone(council: &mut Council, decision: &Decision) -> bool {
     alone
 }
 
-/// The first member lives on, all others are switched off.
-pub(super) fn declare(council: &mut Council) -> Decision {
-    let fenced = MEMBERS[1..].iter().map(|member| format!("fenced {member} attest:power-off"));
-    let identities = MEMBERS[1..].iter().map(|member| format!("identity {member} -"));
-    let survivor = format!("survivor {}", MEMBERS[0]);
-    let params: Vec<String> = fenced.chain(identities).chain([survivor]).collect();
+/// Puts to the vote of all operators and `observers` that the first member survives. `how` is the
+/// evidence for n2, and the other members are attested.
+pub(super) fn propose(council: &mut Council, how: &str, observers: &[&str]) {
+    let mut params = vec![format!("survivor {}", MEMBERS[0])];
+    for member in &MEMBERS[1..] {
+        let how = if *member == "n2" { how } else { "attest:power-off" };
+        params.extend([format!("fenced {member} {how}"), format!("identity {member} -")]);
+    }
     let params: Vec<&str> = params.iter().map(String::as_str).collect();
     let draft = Draft {
         by: "ana",
@@ -74,7 +76,12 @@ pub(super) fn declare(council: &mut Council) -> Decision {
         params: &params,
     };
     let declaration = council.draft(&draft, Span::from_secs(120));
-    council.put_to_vote(&declaration, &[&OPERATORS[..], &MEMBERS[..]].concat());
+    council.put_to_vote(&declaration, &[&OPERATORS[..], observers].concat());
+}
+
+/// Decides that the first member survives and all others are attested to be off.
+pub(super) fn declare(council: &mut Council) -> Decision {
+    propose(council, "attest:power-off", &MEMBERS);
     council.decisions.last().expect("everybody approved").1.clone()
 }
 

@@ -182,7 +182,7 @@ impl Scene {
         ALL.into_iter().find(|scene| scene.name == name)
     }
 
-    /// Plays it with this seed, and answers which guarantees were broken.
+    /// Runs it with this seed, and returns the violations.
     #[must_use]
     pub fn play(&self, seed: u64) -> Vec<String> {
         (self.play)(Seed::fixed(seed))

@@ -31,7 +31,7 @@ impl Council {
         nonce
     }
 
-    /// A proposal that expires so much later. It is not opened.
+    /// Returns an unopened proposal that expires after `lasts`.
     pub fn draft(&mut self, draft: &Draft<'_>, lasts: Span) -> Proposal {
         let nonce = self.nonce();
         draft.write(&self.founding, &self.founding.charter, self.now.saturating_add(lasts), nonce)
@@ -43,7 +43,7 @@ impl Council {
         self.apply(Body::Vote(vote))
     }
 
-    /// Opens a proposal, and has all of `voters` approve it. Answers whether it was decided.
+    /// Opens a proposal and has all `voters` approve it. Returns whether it was decided.
     pub fn put_to_vote(&mut self, proposal: &Proposal, voters: &[&str]) -> bool {
         // A voter without a voice is refused, and a decision may come before the last vote.
         drop(self.apply(Body::Open(proposal.clone())));
@@ -89,7 +89,7 @@ impl Council {
         }
     }
 
-    /// Every agent whose machine works says how it finds the members.
+    /// Submits an observation of each agent whose host is on.
     pub fn observe(&mut self) {
         let word = |by: &str, member: &str| match self.down.contains_key(member) {
             false => "up",
@@ -133,7 +133,7 @@ impl Council {
         }
     }
 
-    /// Time passes, and the agents say every four seconds what they see.
+    /// Lets time pass, with observations every four seconds.
     pub fn live(&mut self, span: Span) {
         let end = self.now.saturating_add(span);
         while self.now < end {

@@ -13,7 +13,7 @@ use quorate_store::torn_disk::TornDisk;
 use tokio::sync::watch;
 use turmoil::net::{TcpListener, TcpStream};
 
-/// When every simulation begins: the same for all, or two runs of one seed would differ.
+/// The start time of every simulation. It is fixed, so that runs of one seed are equal.
 pub const EPOCH: Duration = Duration::from_secs(1_800_000_000);
 
 /// Returns one coordinator's environment. It can detect a change of `step_ms`, but not of `shift_ms`.
@@ -33,7 +33,7 @@ pub fn environment(
     }
 }
 
-/// True time, as far as there is one here.
+/// Returns the simulation's true time.
 #[must_use]
 pub fn since_1970() -> Duration {
     turmoil::since_epoch().unwrap_or(EPOCH)

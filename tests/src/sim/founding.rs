@@ -50,8 +50,8 @@ pub struct Founding {
 }
 
 impl Founding {
-    /// Founds a deployment of so many coordinators, `faults` of which may lie. `replaced` will leave to
-    /// a newcomer, whose id follows the others'.
+    /// Creates a deployment of `coordinators` that tolerates `faults` Byzantine ones. `replaced` will give way to a
+    /// newcomer with the next id.
     #[must_use]
     pub fn new(coordinators: u64, faults: u32, replaced: Option<u64>) -> Self {
         Self::with_charter(coordinators, faults, replaced, |_| {})

@@ -41,7 +41,7 @@ impl OldDisks {
         Self { stage, chance, next, off, counts }
     }
 
-    /// How often which kind of disk came.
+    /// Returns how often each kind of disk was used.
     #[must_use]
     pub fn counts(&self) -> &BTreeMap<&'static str, u64> {
         &self.counts

@@ -29,7 +29,7 @@ use crate::seed::Seed;
 /// How long a caller tries.
 const CALL_WITHIN: Duration = Duration::from_secs(4);
 
-/// A person, or the process that signs for an agent.
+/// An operator, or the process that signs for an agent.
 #[derive(Clone)]
 pub struct Party {
     /// Its label in the charter.
@@ -142,7 +142,7 @@ impl Party {
         }
     }
 
-    /// Votes. True once there is nothing more to say on it.
+    /// Votes, and returns true if no retry is needed.
     pub async fn vote(&self, proposal: &Proposal, verdict: Verdict) -> bool {
         let id = proposal.id();
         let note = self.signer().signed(Vote::on(proposal, verdict)).to_bytes();

@@ -61,7 +61,7 @@ pub struct Stage {
     pub said: RefCell<Vec<Said>>,
     /// Of how many leaves each coordinator has signed a head.
     pub signed: RefCell<BTreeMap<u64, u64>>,
-    /// The coordinators that lie.
+    /// The Byzantine coordinators.
     pub faulty: RefCell<BTreeSet<u64>>,
     /// Members of the guarded cluster that do not work, and since when.
     pub down: RefCell<BTreeMap<String, Duration>>,
@@ -131,7 +131,7 @@ impl Stage {
         !known.iter().any(|charter| roster(&charter.statement).contains_key(&id))
     }
 
-    /// The coordinators of that charter whose word counts.
+    /// Returns the honest coordinators of that charter.
     pub fn coordinators(&self) -> Vec<u64> {
         let faulty = self.faulty.borrow();
         roster(&self.charter().statement).into_keys().filter(|id| !faulty.contains(id)).collect()

@@ -16,13 +16,13 @@ const INVALID_ONE_IN: u64 = 10;
 pub struct Summary {
     /// The first seed; the others follow it.
     pub first_seed: u64,
-    /// How many.
+    /// The number of seeds.
     pub seeds: u64,
     /// Of them, those with enough traffic and a fault that took effect.
     pub valid: u64,
     /// Simulated time of all of them.
     pub simulated_seconds: u64,
-    /// How much of it was asked for at least.
+    /// The minimum simulated time that was requested.
     pub least_simulated_seconds: u64,
     /// Real time.
     pub wall_seconds: u64,

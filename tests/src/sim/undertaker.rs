@@ -13,7 +13,7 @@ use super::party::Party;
 use super::stage::{Phase, Stage};
 use crate::seed::Seed;
 
-/// Of all runs, one in so many has a declaration: few members are left to do anything after it.
+/// One in this many runs has a declaration, after which few members are left to act.
 pub const RUNS_ONE_IN: u64 = 3;
 
 /// Declares, and has all operators approve.

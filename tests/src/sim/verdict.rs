@@ -17,7 +17,7 @@ pub struct Verdict {
     pub course: String,
     /// How many coordinators it had.
     pub coordinators: u64,
-    /// How long it lasted for those inside.
+    /// Its simulated duration.
     pub simulated_ms: u64,
     /// Faults that took effect, by kind.
     pub faults: BTreeMap<String, u64>,

@@ -120,9 +120,9 @@ fn redis(port: u16, words: &[&str]) -> String {
 }
 
 /// Guards three members: the service, the replica and a Sentinel. Actions on them are counted.
-fn guarding(redis: &Redis) -> Deployment {
+async fn guarding(redis: &Redis) -> Deployment {
     let options = Options { adapter: Adapter::Counted, ..Options::of(3) };
-    let deployment = options.build();
+    let mut deployment = options.build();
     let check = format!("command://{}", redis.check(&deployment.root).display());
     let tcp = |at: u16| format!("tcp://127.0.0.1:{}", redis.port + at);
     let probe = |member: &str| match member {
@@ -145,6 +145,11 @@ fn guarding(redis: &Redis) -> Deployment {
             }
         });
     }
+    // Only operators vote, so that the Sentinels are quicker.
+    effects::unready(&deployment.root, deployment.agents.keys());
+    deployment.start_coordinators();
+    deployment.start_agents();
+    deployment.certified(1).await;
     deployment
 }
 
@@ -188,12 +193,7 @@ async fn what_sentinel_has_healed_is_superseded_with_no_effect() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut redis = Redis::new(directory.path());
     redis.start().await;
-    let mut deployment = guarding(&redis);
-    // Votes are the operators' alone, so that the Sentinels are quicker.
-    effects::unready(&deployment.root, deployment.agents.keys());
-    deployment.start_coordinators();
-    deployment.start_agents();
-    deployment.certified(1).await;
+    let deployment = guarding(&redis).await;
     let before = budgets(&deployment).await;
     let proposal = half_approved(&deployment, &mut redis).await;
 
@@ -237,11 +237,7 @@ async fn with_the_sentinels_stopped_the_same_votes_have_it_carried_out_once() {
     let directory = tempfile::tempdir().expect("a directory");
     let mut redis = Redis::new(directory.path());
     redis.start().await;
-    let mut deployment = guarding(&redis);
-    effects::unready(&deployment.root, deployment.agents.keys());
-    deployment.start_coordinators();
-    deployment.start_agents();
-    deployment.certified(1).await;
+    let deployment = guarding(&redis).await;
     service_is(&deployment, MemberState::Up).await;
     for sentinel in &redis.sentinels[1..] {
         sentinel.signal(Signal::STOP);

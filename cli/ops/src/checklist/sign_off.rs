@@ -3,7 +3,7 @@
 use quorate_attest::id::Sentence;
 use quorate_attest::shell;
 
-use super::{Checked, Standing};
+use super::{CheckStatus, Checked};
 use crate::failure::{Failure, LocalReason};
 
 /// `--sign-off all`.
@@ -27,7 +27,7 @@ pub fn sign_off(
         return Err(Failure::usage(why));
     }
     let is_signed = |one: &&Checked| signed.iter().any(|name| name == ALL || *name == one.check);
-    let open = checks.iter().filter(|one| one.standing != Standing::Passed);
+    let open = checks.iter().filter(|one| one.standing != CheckStatus::Passed);
     let (by_person, left): (Vec<_>, Vec<_>) = open.partition(is_signed);
     let names =
         |some: &[&Checked]| some.iter().map(|one| one.check.as_str()).collect::<Vec<_>>().join(" ");
@@ -47,7 +47,7 @@ pub fn sign_off(
     if Sentence::from_text(&whole).is_ok_and(|it| it.as_str().len() <= bytes_max) {
         return Ok(whole);
     }
-    let passed: Vec<_> = checks.iter().filter(|one| one.standing == Standing::Passed).collect();
+    let passed: Vec<_> = checks.iter().filter(|one| one.standing == CheckStatus::Passed).collect();
     Ok(match passed.as_slice() {
         [] => format!("{reason} (signed off: all {} checks)", checks.len()),
         passed => format!("{reason} (signed off: all but {})", names(passed)),
@@ -60,15 +60,15 @@ mod tests {
     use crate::failure::FailureKind;
 
     fn list(open: &[&str]) -> Vec<Checked> {
-        let one = |(check, standing): (&str, Standing)| Checked {
+        let one = |(check, standing): (&str, CheckStatus)| Checked {
             check: check.to_owned(),
             standing,
             value: String::new(),
             by: Vec::new(),
             at: None,
         };
-        let open = open.iter().map(|check| (*check, Standing::NotMeasured));
-        open.chain([("members-healthy", Standing::Passed)]).map(one).collect()
+        let open = open.iter().map(|check| (*check, CheckStatus::NotMeasured));
+        open.chain([("members-healthy", CheckStatus::Passed)]).map(one).collect()
     }
 
     fn names(names: &[&str]) -> Vec<String> {

@@ -46,7 +46,7 @@ pub(crate) struct ReleaseArgs {
 
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
-struct Standing {
+struct HoldStatus {
     member: String,
     progress: Progress,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -57,7 +57,7 @@ struct Standing {
     reason: Option<String>,
 }
 
-impl View for Standing {
+impl View for HoldStatus {
     fn draw(&self, paper: &mut Paper) {
         let or_none = |word: &Option<String>| word.clone().unwrap_or_else(|| "-".to_owned());
         let says = match self.progress {
@@ -132,9 +132,9 @@ fn settle(
     Ok(Exit::Ok)
 }
 
-fn standing(config: &Config, answered: &Answered) -> Standing {
+fn standing(config: &Config, answered: &Answered) -> HoldStatus {
     let hold = answered.hold.as_ref();
-    Standing {
+    HoldStatus {
         member: config.member.to_string(),
         progress: answered.progress,
         digest: hold.map(|hold| hold.digest().to_string()),

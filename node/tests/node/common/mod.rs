@@ -1,6 +1,6 @@
 //! Helpers of the agent's tests.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_attest::history::Orders;
 use quorate_attest::id::{Digest, JournalInstance, KeyName, Nonce, ProposalId};
@@ -19,12 +19,8 @@ use zeroize::Zeroizing;
 pub(crate) const PROCESS: Nonce = Nonce::from_bytes([1; 16]);
 
 /// Waits until `condition` holds, at most ten seconds.
-pub(crate) async fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    let end = Instant::now() + Duration::from_secs(10);
-    while !condition() {
-        assert!(Instant::now() < end, "it never happened: {what}");
-        tokio::time::sleep(Duration::from_millis(10)).await;
-    }
+pub(crate) async fn eventually(what: &str, condition: impl FnMut() -> bool) {
+    quorate_harness::wait::until_true(what, Duration::from_secs(10), condition).await;
 }
 
 pub(crate) fn time(ms: u64) -> LogTime {

@@ -55,7 +55,7 @@ pub enum Agents {
 pub struct Remediation {
     /// The executors.
     pub agents: Agents,
-    /// How often a process may begin, over all disks.
+    /// The most process starts, over all disks.
     pub lives: u8,
     /// The guard that is missing, if any.
     pub without: Option<Guard>,

@@ -73,7 +73,7 @@ pub struct Tongue {
 }
 
 impl Tongue {
-    /// It says what `lie` says at that moment.
+    /// Returns one that follows the current value of `lie`.
     #[must_use]
     pub fn new(
         lie: watch::Receiver<Option<Lie>>,

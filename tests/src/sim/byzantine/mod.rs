@@ -38,8 +38,8 @@ pub struct Faulty {
 }
 
 impl Faulty {
-    /// Chooses them among the first `coordinators`, as many as the charter `bears`. Their chance is their own: without them a seed is the same
-    /// course of events as before there were any.
+    /// Chooses up to `bears` among the first `coordinators`. They use their own generator, so that a seed without them
+    /// has the same other events.
     #[must_use]
     pub fn new(stage: &Rc<Stage>, coordinators: u64, bears: u64, mut chance: Seed) -> Self {
         let most = if chance.below(HONEST_ONE_IN) == 0 { 0 } else { bears };
@@ -62,7 +62,7 @@ impl Faulty {
         Some(Mouth::new(id, founding.everybody(), tongue))
     }
 
-    /// How often each lie began.
+    /// Returns how often each misbehaviour began.
     #[must_use]
     pub fn counts(&self) -> &BTreeMap<&'static str, u64> {
         &self.counts

@@ -10,7 +10,7 @@ use quorate_tests::etcd::{self, Seat};
 use quorate_tests::etcd_stage::{Stage, WITHIN};
 use quorate_tests::impostor::Impostor;
 use quorate_tests::namespaces::Namespaces;
-use quorate_tests::process::{Process, Spec, code_of};
+use quorate_tests::process::{Process, code_of};
 use quorate_tests::scenario::copy_folder;
 use quorate_tests::{binary, wait};
 
@@ -121,14 +121,8 @@ pub(crate) async fn cloned(stage: &Stage, disks: &Disks, machines: &Namespaces, 
         stage.deployment.seats.iter().take(stage.deployment.members.len()).collect();
     let mut command = machines.on(machine);
     command.extend(seat.command(&voters, "new"));
-    let mut command = gate_command(&config, &command);
-    let mut member = Process::new(Spec {
-        name: format!("clone of {name}"),
-        program: PathBuf::from(command.remove(0)),
-        arguments: command,
-        environment: Vec::new(),
-        log: root.join("clone.log"),
-    });
+    let command = gate_command(&config, &command);
+    let mut member = Process::of(format!("clone of {name}"), &command, root.join("clone.log"));
     member.start();
     let url = seat.client_url();
     // A member without a quorum does not respond, so its log shows what it tries.

@@ -5,7 +5,6 @@
 
 mod foreign_hands;
 
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -14,7 +13,7 @@ use quorate_tests::deployment::{Adapter, Holds, Options};
 use quorate_tests::etcd::{self, Seat};
 use quorate_tests::etcd_stage::{Stage, WITHIN};
 use quorate_tests::namespaces::Namespaces;
-use quorate_tests::process::{Process, Spec, code_of};
+use quorate_tests::process::{Process, code_of};
 use quorate_tests::{ports, wait};
 
 use self::foreign_hands::Disks;
@@ -161,13 +160,7 @@ async fn without_quorate_both_survivors_lead_with_one_cluster_id() {
         let mut arguments = machines.on(at);
         arguments.extend(seat.command(&all, "new"));
         arguments.extend(more.iter().map(|word| (*word).to_owned()));
-        Process::new(Spec {
-            name: seat.name.clone(),
-            program: PathBuf::from(arguments.remove(0)),
-            arguments,
-            environment: Vec::new(),
-            log: seat.data.with_extension("log"),
-        })
+        Process::of(seat.name.clone(), &arguments, seat.data.with_extension("log"))
     };
     let mut members: Vec<Process> = (0..5).map(|at| process(at, &[])).collect();
     members.iter_mut().for_each(Process::start);
