@@ -51,7 +51,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "cli/ops/src",
         "failure names clock files tls session signing amendment audit evidence checklist deployment join proposal \
-         recovery recover upgrade backup doctor",
+         recovery recover hosts upgrade backup doctor",
     ),
     (
         "coordinator/src",

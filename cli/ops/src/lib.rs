@@ -5,7 +5,7 @@
 //!
 //! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`], [`tls`],
 //! [`session`], [`signing`], [`amendment`], [`audit`], [`evidence`], [`checklist`], [`deployment`], [`join`], [`proposal`],
-//! [`recovery`], [`doctor`], [`recover`], [`upgrade`], [`backup`]. Start with [`Session::open`].
+//! [`recovery`], [`doctor`], [`recover`], [`hosts`], [`upgrade`], [`backup`]. Start with [`Session::open`].
 
 pub mod amendment;
 pub mod audit;
@@ -17,6 +17,7 @@ pub mod doctor;
 pub mod evidence;
 pub mod failure;
 pub mod files;
+pub mod hosts;
 pub mod join;
 pub mod names;
 pub mod proposal;

@@ -15,9 +15,10 @@ use quorate_node::host::launch::{FORCE_NEW_CLUSTER, Launch, LaunchError};
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_proto::error_code::ErrorCode;
+use quorate_proto::hosts::WaitStatus;
 use serde::Serialize;
 
-use super::permit;
+use super::{hosts, permit};
 use crate::env::Env;
 use crate::exit::{Done, Exit};
 use crate::output::time::parse_span;
@@ -98,7 +99,9 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> Done {
         (Some(program), Some(Ok(_))) => Means::Alone { program },
         _ => Means::Ordinary,
     };
-    let decided = match (decide(&gate, means, args), args.wait_for_permit) {
+    let end = Instant::now() + PATIENCE;
+    await_hosts(&gate, args.wait_for_permit.unwrap_or(PATIENCE), &config, env)?;
+    let decided = match (decide(&gate, means, args, end), args.wait_for_permit) {
         (Err(Refusal::NoFreshHead { .. }), Some(limit)) => {
             permit::wait(&mut gate, means, limit, (&config, env))
         }
@@ -108,6 +111,8 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> Done {
         (Refusal::Alone(_), Some(Err(cause))) => refused_alone("argument", chain(cause), &config),
         _ => failure(&refusal, &config),
     })?;
+    // The host may have been suspended during the wait.
+    hosts::require_open(&gate.check_hosts(), &config)?;
     let launch = match (allowed.start, alone) {
         (Start::Alone(token), Some(Ok(alone))) => {
             env.printer.say(format!("gate: {} starts alone under decision {token}", config.member));
@@ -186,10 +191,30 @@ fn refused_alone(why: &str, words: String, config: &Config) -> Failure {
     failure.with("cluster", &config.cluster).with("member", &config.member)
 }
 
+/// Waits up to `limit` for the other shared hosts, which may be booting too.
+fn await_hosts(gate: &Gate, limit: Duration, config: &Config, env: &Env) -> Result<(), Failure> {
+    let (began, mut said) = (Instant::now(), None);
+    loop {
+        let status = gate.check_hosts();
+        if !matches!(status, WaitStatus::Waiting { .. }) || began.elapsed() >= limit {
+            return hosts::require_open(&status, config);
+        }
+        if said.as_ref() != Some(&status) {
+            env.printer.say(format!("gate: {status}"));
+            said = Some(status);
+        }
+        std::thread::sleep(POLL * 2);
+    }
+}
+
 /// Decides on the start. After a boot it waits for the agent, which starts together with the
 /// member.
-fn decide(gate: &Gate, means: Means<'_>, args: &GateArgs) -> Result<Allowed, Refusal> {
-    let end = Instant::now() + PATIENCE;
+fn decide(
+    gate: &Gate,
+    means: Means<'_>,
+    args: &GateArgs,
+    end: Instant,
+) -> Result<Allowed, Refusal> {
     loop {
         match gate.decide(means) {
             Err(Refusal::Unheard { .. }) if Instant::now() < end => std::thread::sleep(POLL),

@@ -14,7 +14,8 @@ use quorate_attest::id::NetworkName;
 use quorate_ops::deployment::system::System;
 use quorate_ops::deployment::{
     Deployment, PORT_DEFAULT, Patience, Policy, RecoveryTime, addresses, agent_addresses,
-    coordinator_threshold, faults_default, parse_host, warning_lines, write,
+    coordinator_threshold, faults_default, hosts_in_common, hosts_in_order, parse_host,
+    warning_lines, write,
 };
 use quorate_ops::failure::Failure;
 use quorate_proto::shell;
@@ -56,6 +57,13 @@ pub(crate) struct InitArgs {
     #[arg(long, value_delimiter = ',', default_value = "127.0.0.1", value_name = "HOST,…",
         value_parser = parse_host)]
     hosts: Vec<String>,
+    /// Record that the coordinators run on the members' hosts, paired in order unless their addresses
+    /// agree; after a restart each host then waits for the others [default: if the addresses agree]
+    #[arg(long)]
+    shared_hosts: bool,
+    /// Do not record shared hosts, even where a coordinator and a member have the same address
+    #[arg(long, conflicts_with = "shared_hosts")]
+    no_shared_hosts: bool,
     /// Client port of the first coordinator on a host; its peer port is the next one
     #[arg(long, default_value_t = PORT_DEFAULT, value_name = "PORT")]
     port: u16,
@@ -79,6 +87,9 @@ struct InitView {
     agents: Vec<String>,
     endpoints: Vec<String>,
     playbooks: Vec<String>,
+    /// The member on each coordinator's host, as `ID=MEMBER`.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    shared_hosts: Vec<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     recovery: Option<RecoveryTime>,
     warnings: Vec<String>,
@@ -101,6 +112,13 @@ impl View for InitView {
             ("agents", self.agents.join(" ")),
             ("playbooks", self.playbooks.join(" ")),
         ]);
+        if !self.shared_hosts.is_empty() {
+            paper.heading("Shared hosts");
+            paper.line(format_args!(
+                "  {}: nothing is certified and no member starts until all these hosts are up",
+                self.shared_hosts.join(" ")
+            ));
+        }
         if let Some(recovery) = &self.recovery {
             draw_recovery_time(recovery, paper);
         }
@@ -143,6 +161,7 @@ pub(crate) fn run(args: InitArgs, env: &Env) -> Done {
             .map(|(at, one)| format!("{}={}", at + 1, one.client()))
             .collect(),
         playbooks: deployment.playbooks.iter().map(|pinned| pinned.file.clone()).collect(),
+        shared_hosts: deployment.shared_hosts.iter().map(|(id, it)| format!("{id}={it}")).collect(),
         recovery: is_complete.then_some(written.recovery),
         warnings,
         next_steps: next_steps(&args.dir, &deployment),
@@ -166,7 +185,13 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
         )
         .help("quorate demo"));
     }
+    let shared_hosts = match (args.shared_hosts, args.no_shared_hosts) {
+        (true, _) => hosts_in_order(&coordinators, &members),
+        (false, false) => hosts_in_common(&coordinators, &members),
+        (false, true) => Vec::new(),
+    };
     Ok(Deployment {
+        shared_hosts,
         network: args.network.clone(),
         cluster: args.guarded.cluster.clone(),
         adapter: args.guarded.adapter.clone(),

@@ -13,6 +13,7 @@ mod doctor;
 mod evidence;
 mod gate;
 mod help;
+mod hosts;
 mod incident;
 mod init;
 mod join;
@@ -61,6 +62,9 @@ pub(crate) enum Command {
     /// Issue an offline start permit while the coordinators and a peer are down
     #[command(subcommand)]
     Permit(permit::Verb),
+    /// Show the wait for shared hosts after a restart, and permit going on without one
+    #[command(subcommand)]
+    Hosts(hosts::Verb),
     /// Create, inspect, withdraw and veto proposals
     #[command(subcommand)]
     Proposal(proposal::Verb),
@@ -148,6 +152,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Restore(args) => restore::run(args, &env),
         Command::Gate(args) => gate::run(&args, &env),
         Command::Permit(verb) => permit::run(verb, &env),
+        Command::Hosts(verb) => block_on(hosts::run(verb, &env)),
         Command::Proposal(verb) => block_on(proposal::run(verb, &env)),
         Command::Restart(args) => block_on(proposal::restart::run(args, &env)),
         Command::Vote(verb) => block_on(vote::run(verb, &env)),

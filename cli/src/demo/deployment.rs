@@ -124,6 +124,7 @@ pub(super) fn describe(
         policy: policy(members.len()),
         members,
         coordinators: ports.coordinators().map(coordinator).collect(),
+        shared_hosts: Vec::new(),
         faults: faults_default(ports.coordinators().count().try_into()?),
         operators: OPERATORS.map(str::to_owned).to_vec(),
         playbooks: vec![PinnedPlaybook {

@@ -7,6 +7,7 @@ mod bundle;
 mod charter;
 mod decision;
 pub(crate) mod doctor;
+pub(crate) mod hosts;
 mod incident;
 mod leaf;
 mod preflight;

@@ -110,7 +110,7 @@ pub(crate) fn first(
 ) -> Result<Charter, IdError> {
     let (class, budget, rule, skew) = numbers(&deployment.policy)?;
     let members = deployment.members.iter();
-    Ok(Charter {
+    let mut charter = Charter {
         origin,
         epoch: Epoch::MIN,
         previous: None,
@@ -151,7 +151,11 @@ pub(crate) fn first(
         budget,
         rule,
         playbook: deployment.playbooks.iter().map(|pinned| pinned.playbook.pinned_by()).collect(),
-    })
+    };
+    for (id, member) in &deployment.shared_hosts {
+        charter.set_host(*id, &deployment.cluster, member);
+    }
+    Ok(charter)
 }
 
 fn span(ms: u64) -> Span {

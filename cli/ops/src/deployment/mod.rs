@@ -15,6 +15,7 @@
 mod address;
 pub(crate) mod charter;
 pub(crate) mod config;
+mod shared_hosts;
 pub mod system;
 mod verify;
 mod warnings;
@@ -32,6 +33,7 @@ use address::is_same_host;
 pub use address::{HostPort, is_loopback, parse_host};
 pub use charter::{Budget, Policy, RecoveryTime, coordinator_threshold, faults_default};
 pub use config::{agent_addresses, member_endpoint};
+pub use shared_hosts::{hosts_in_common, hosts_in_order};
 pub use warnings::warning_lines;
 pub use write::{Written, enrol, write};
 
@@ -166,6 +168,8 @@ pub struct Deployment {
     pub members: Vec<Member>,
     /// The coordinators; their ids are 1, 2, 3, …
     pub coordinators: Vec<Addresses>,
+    /// The coordinators that run on a member's host, by id.
+    pub shared_hosts: Vec<(u64, MemberId)>,
     /// f: the number of Byzantine coordinators tolerated.
     pub faults: u32,
     /// The operators' ids.

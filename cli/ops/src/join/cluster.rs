@@ -89,6 +89,7 @@ impl Cluster {
             adapter: self.adapter.clone(),
             members: self.members.clone(),
             coordinators: Vec::new(),
+            shared_hosts: Vec::new(),
             faults: 0,
             operators: Vec::new(),
             policy: Policy::real(self.members.len()),

@@ -9,9 +9,10 @@ use quorate_node::config::Config;
 use quorate_node::gate::{Gate, Means, Refusal};
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
+use quorate_proto::hosts::WaitStatus;
 use serde::Serialize;
 
-use crate::command::{gate, permit};
+use crate::command::{gate, hosts, permit};
 use crate::env::Env;
 use crate::exit::{Done, Exit};
 use crate::output::time::parse_span;
@@ -106,6 +107,12 @@ async fn await_gate(config: &Config, args: &StartArgs) -> Result<bool, Failure> 
         .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
     let end = Instant::now() + AGENT_TIMEOUT;
     loop {
+        let status = gate.check_hosts();
+        if matches!(status, WaitStatus::Waiting { .. }) && Instant::now() < end {
+            tokio::time::sleep(POLL * 5).await;
+            continue;
+        }
+        hosts::require_open(&status, config)?;
         let Err(refusal) = gate.decide(Means::Ordinary).map(drop) else { return Ok(false) };
         let is_outdated = matches!(refusal, Refusal::NoFreshHead { .. });
         if is_outdated && args.wait_for_permit.is_some() {
