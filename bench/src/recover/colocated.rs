@@ -18,8 +18,8 @@ use crate::world::NETWORK;
 const SURVIVOR: usize = 0;
 /// The operators give up after this many commands.
 const COMMANDS_MAX: usize = 12;
-/// The time for which the old hosts are watched: several elections, probes and renewals of the head.
-const WATCHED: Duration = Duration::from_secs(30);
+/// The time for which the old hosts are watched after their gates have refused.
+const WATCHED: Duration = Duration::from_secs(20);
 /// The time that the old coordinators get to elect a leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_secs(1);
@@ -58,29 +58,26 @@ fn next_command(output: &Output) -> Option<String> {
     rest.split(['`', '\n']).next().map(str::to_owned)
 }
 
-/// Gives both lost members a new host at the old address, with an agent and a new coordinator.
+/// Gives both lost members a new host at the old address, with a new agent and coordinator.
 pub(super) async fn replace_hosts(site: &Site) -> Result<()> {
     let folder = |at: usize| site.host(at).display().to_string();
     for at in LOST {
-        site.install_host(at).await?;
+        site.replace_disk(at)?;
         site.ground.set_connected(at, true)?;
         let address = format!("{}:{COORDINATOR_PORT}", site.ground.host(at));
         let request = ["join", "request", &folder(at), "--network", NETWORK];
-        let roles = ["--coordinator", &address, "--beside", MEMBERS[at]];
+        let roles = ["--coordinator", &address, "--agent", MEMBERS[at]];
         site.succeed(Some(at), &[&request[..], &roles].concat()).await?;
-        let (name, config) = (MEMBERS[at], site.agent_config(at));
-        let enrol = ["agent", "enrol", name, "--new-journal", &config, "--reason", "new host"];
-        site.confirm(Some(at), &enrol).await?;
-        site.start_agent(at)?;
     }
     let requests = LOST.map(|at| format!("{}/join.request", folder(at)));
     let keys = ["--key", "prod/operators/ana/key.pem", "--key", "prod/operators/ben/key.pem"];
-    let approve = ["join", "approve", &requests[0], &requests[1]];
+    let approve = ["join", "approve", &requests[0], &requests[1], "--replace", "agent/n2,agent/n3"];
     site.confirm(None, &[&approve[..], &keys].concat()).await?;
     for at in LOST {
         let grant = format!("{}/join.grant", folder(at));
         site.succeed(Some(at), &["join", "accept", &folder(at), &grant]).await?;
         site.start_coordinator_beside(at)?;
+        site.start_agent(at)?;
     }
     // A new coordinator is a learner until it has caught up.
     while voters(site).await? < MEMBERS.len() {
@@ -119,8 +116,8 @@ pub(super) async fn boot_old_hosts(site: &Site) -> Result<()> {
         if !has_route {
             append_to_old_log(site).await?;
         }
-        let starts = try_join_all(LOST.map(|at| site.expect_closed_gate(at)));
-        tokio::try_join!(starts, watch_old_hosts(site, booted))?;
+        try_join_all(LOST.map(|at| site.expect_closed_gate(at))).await?;
+        watch_old_hosts(site, booted).await?;
         LOST.into_iter().for_each(|at| site.power_off(at));
     }
     Ok(())

@@ -231,14 +231,19 @@ impl Site {
         self.host(at).join("coordinator/coordinator.toml").display().to_string()
     }
 
-    /// Gives member `at` a new host that has only its agent's folder from `init`.
-    pub(super) async fn install_host(&self, at: usize) -> Result<()> {
+    /// Gives host `at` an empty disk, and keeps the old one.
+    pub(super) fn replace_disk(&self, at: usize) -> Result<()> {
         let host = self.host(at);
         if host.exists() {
             std::fs::rename(&host, host.with_extension("lost"))?;
         }
-        std::fs::create_dir(&host)?;
-        self.copy_from_init(&format!("agent-{}", MEMBERS[at]), &host.join("agent")).await
+        Ok(std::fs::create_dir(&host)?)
+    }
+
+    /// Gives member `at` a new host that has only its agent's folder from `init`.
+    pub(super) async fn install_host(&self, at: usize) -> Result<()> {
+        self.replace_disk(at)?;
+        self.copy_from_init(&format!("agent-{}", MEMBERS[at]), &self.host(at).join("agent")).await
     }
 
     /// Copies a folder that `init` wrote.

@@ -99,6 +99,16 @@ pub(super) async fn open(
         }
     }
     let status = shell::quorate("status");
-    env.printer.explain(format!("Next, for the guarded clusters' remaining steps: {status}"));
+    if limit.is_none() || exit != Exit::Ok {
+        env.printer.explain(format!("Next, for the state of the recovery: {status}"));
+        return Ok(exit);
+    }
+    env.printer.explain("Next, on each new or wiped host:");
+    let network = &plan.charter().origin.network;
+    let request = shell::quorate("join request").argument("DIR").option("--network", network);
+    let request = request.option("--coordinator", "HOST").option("--agent", "MEMBER");
+    env.printer.explain(format!("  {request}"));
+    env.printer
+        .explain(format!("Once they run, `{status}` prints the steps that rejoin the members."));
     Ok(exit)
 }

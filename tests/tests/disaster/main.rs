@@ -3,4 +3,5 @@
 
 mod backup;
 mod recover;
+mod shared_hosts;
 mod upgrade;
