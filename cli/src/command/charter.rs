@@ -1,6 +1,6 @@
 //! `quorate charter`: shows, signs and amends the charter, which is the root of trust.
 
-mod edit;
+pub(super) mod edit;
 pub(super) mod review;
 
 use std::path::{Path, PathBuf};

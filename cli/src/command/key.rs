@@ -1,4 +1,4 @@
-//! `quorate key`: generates and shows keys. Secret keys are never printed.
+//! `quorate key`: generates, imports, shows, rotates and revokes keys. Secret keys are never printed.
 
 use std::path::{Path, PathBuf};
 
@@ -6,10 +6,11 @@ use clap::{Args, Subcommand, ValueEnum};
 use quorate_attest::id::KeyName;
 use quorate_attest::key::{KeyType, VerifierKey};
 use quorate_ops::failure::Failure;
-use quorate_ops::files;
+use quorate_ops::{amendment, files};
 use serde::Serialize;
 
-use crate::env::Env;
+use super::charter::edit::Drafting;
+use crate::env::{Env, block_on};
 use crate::exit::{Done, Exit};
 use crate::output::{Paper, View};
 
@@ -33,6 +34,18 @@ Examples:
   quorate key show ana.pem
   quorate key show ana.pem.vkey -o json")]
     Show(ShowArgs),
+    /// Replace an operator's or agent's key: print a charter to sign, or with --key submit it
+    #[command(after_help = "\
+Examples:
+  quorate key rotate operator/ana --new ana-2.pem.vkey > next.charter
+  quorate key rotate agent/n1 --new vote-2.pem.vkey --key ana.pem --key ben.pem")]
+    Rotate(RotateArgs),
+    /// Remove an operator's or agent's key: print a charter to sign, or with --key submit it
+    #[command(after_help = "\
+Examples:
+  quorate key revoke operator/chen > next.charter
+  quorate key revoke operator/chen --key ana.pem --key ben.pem")]
+    Revoke(RevokeArgs),
 }
 
 /// The purpose of a key. Each key has exactly one.
@@ -87,6 +100,27 @@ pub(crate) struct ShowArgs {
     file: PathBuf,
 }
 
+/// Arguments of `key rotate`.
+#[derive(Debug, Args)]
+pub(crate) struct RotateArgs {
+    /// The key to replace: operator/ID, agent/ID or its full name
+    name: String,
+    /// The new public key
+    #[arg(long, value_name = "FILE.vkey")]
+    new: PathBuf,
+    #[command(flatten)]
+    drafting: Drafting,
+}
+
+/// Arguments of `key revoke`.
+#[derive(Debug, Args)]
+pub(crate) struct RevokeArgs {
+    /// The key to remove: operator/ID, agent/ID or its full name
+    name: String,
+    #[command(flatten)]
+    drafting: Drafting,
+}
+
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct KeyView {
@@ -135,6 +169,13 @@ pub(crate) fn run(verb: Verb, env: &Env) -> Done {
         Verb::Generate(args) => generate(&args, env),
         Verb::Import(args) => import(args, env),
         Verb::Show(args) => show(&args, env),
+        Verb::Rotate(args) => {
+            let new = public_key(&args.new)?;
+            block_on(args.drafting.run(|old| amendment::rotate_key(old, &args.name, &new), env))
+        }
+        Verb::Revoke(args) => {
+            block_on(args.drafting.run(|old| amendment::revoke_key(old, &args.name), env))
+        }
     }
 }
 
@@ -159,11 +200,15 @@ fn import(args: ImportArgs, env: &Env) -> Done {
 }
 
 fn show(args: &ShowArgs, env: &Env) -> Done {
-    let key = if args.file.extension().is_some_and(|ending| ending == "vkey") {
-        files::read_vkey(&args.file)?
-    } else {
-        files::read_public(&args.file)?
-    };
-    env.printer.print(&KeyView::of(&key, None))?;
+    env.printer.print(&KeyView::of(&public_key(&args.file)?, None))?;
     Ok(Exit::Ok)
+}
+
+/// Reads a `.vkey` file, or the one beside a key file.
+fn public_key(path: &Path) -> Result<VerifierKey, Failure> {
+    if path.extension().is_some_and(|ending| ending == "vkey") {
+        files::read_vkey(path)
+    } else {
+        files::read_public(path)
+    }
 }

@@ -89,7 +89,10 @@ pub enum AgentError {
         name: KeyName,
     },
     /// The pinned charter has no such agent with this key. It may have one in a later epoch.
-    #[error("the charter in {path} lists {name} of {cluster} beside {member} with another key")]
+    #[error(
+        "the charter in {path} lists {name} of {cluster} beside {member} with another key; \
+         after a key rotation, replace that file with the output of `quorate charter show --note`"
+    )]
     OtherKey {
         /// The charter's file.
         path: PathBuf,

@@ -4,6 +4,7 @@
 //! [`Review`] before the draft is signed.
 
 mod catalog;
+mod keys;
 mod review;
 mod risk;
 mod settings;
@@ -12,6 +13,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::quorum::coordinator_threshold;
 use quorate_attest::text::Statement;
 
+pub use keys::{revoke_key, rotate_key};
 pub use review::{Change, Review};
 pub use risk::{Risk, RiskKind, risks};
 pub(crate) use risk::{operators_to_declare, pinned_playbooks};

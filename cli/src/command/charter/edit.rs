@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use quorate_attest::charter::Charter;
 use quorate_attest::text::Statement;
 use quorate_ops::amendment::{self, Setting};
 use quorate_ops::failure::Failure;
@@ -28,6 +29,13 @@ pub(crate) struct SetArgs {
     /// The settings and their new values, such as `grace=5m`
     #[arg(value_name = "NAME=VALUE", required = true)]
     assignments: Vec<String>,
+    #[command(flatten)]
+    drafting: Drafting,
+}
+
+/// Options of the commands that print an amendment's draft, or sign and submit it.
+#[derive(Debug, Args)]
+pub(crate) struct Drafting {
     /// The charter to amend [default: the current one]
     #[arg(long, value_name = "FILE")]
     file: Option<PathBuf>,
@@ -78,22 +86,37 @@ pub(super) async fn settings(args: &SettingsArgs, env: &Env) -> Done {
 }
 
 pub(super) async fn set(args: &SetArgs, env: &Env) -> Done {
-    let old = base(args.file.as_deref(), env).await?;
-    let unchanged = amendment::next(&old)?;
-    let mut draft = unchanged.clone();
-    amendment::set(&mut draft, &args.assignments)?;
-    if draft == unchanged {
-        return Err(Failure::usage("nothing to amend: the charter already has these values"));
-    }
-    if !args.keys.is_empty() {
-        return submit(&signed_by(draft, &args.keys)?, &args.submission, None, env).await;
-    }
-    let playbooks = review::playbooks(&args.submission.playbooks, &draft)?;
-    let review = Some(review::show(&old, &draft, &playbooks, env));
-    env.printer.print(&Reviewed { result: Draft { text: draft.text() }, review })?;
-    env.printer.explain(
+    let change = |old: &Charter| {
+        let unchanged = amendment::next(old)?;
+        let mut draft = unchanged.clone();
+        amendment::set(&mut draft, &args.assignments)?;
+        if draft == unchanged {
+            return Err(Failure::usage("nothing to amend: the charter already has these values"));
+        }
+        Ok(draft)
+    };
+    args.drafting.run(change, env).await
+}
+
+impl Drafting {
+    /// Prints or submits the draft that `change` derives from the charter.
+    pub(crate) async fn run(
+        &self,
+        change: impl FnOnce(&Charter) -> Result<Charter, Failure>,
+        env: &Env,
+    ) -> Done {
+        let old = base(self.file.as_deref(), env).await?;
+        let draft = change(&old)?;
+        if !self.keys.is_empty() {
+            return submit(&signed_by(draft, &self.keys)?, &self.submission, None, env).await;
+        }
+        let playbooks = review::playbooks(&self.submission.playbooks, &draft)?;
+        let review = Some(review::show(&old, &draft, &playbooks, env));
+        env.printer.print(&Reviewed { result: Draft { text: draft.text() }, review })?;
+        env.printer.explain(
         "This draft is not in force. Save it, have operators run `quorate charter sign`, then run \
          `quorate charter amend`.",
     );
-    Ok(Exit::Ok)
+        Ok(Exit::Ok)
+    }
 }
