@@ -4,4 +4,5 @@
 mod backup;
 mod recover;
 mod shared_hosts;
+mod tls;
 mod upgrade;
