@@ -29,13 +29,17 @@ Examples:
     #[command(after_help = "\
 Examples:
   quorate quorum add cosign.pem.vkey > next.charter
-  quorate quorum add cosign.pem.vkey --faults 1 > next.charter")]
+  quorate quorum add cosign.pem.vkey --faults 1 > next.charter
+
+It records no address. `quorate join` does, and also writes the new coordinator's folder.")]
     Add(AddArgs),
     /// Print the next charter without one coordinator, for the operators to sign
     #[command(after_help = "\
 Examples:
   quorate quorum remove 3 > next.charter
-  quorate quorum remove 3 --add cosign.pem.vkey > next.charter")]
+  quorate quorum remove 3 --add cosign.pem.vkey > next.charter
+
+To replace a coordinator, prefer `quorate join`, which also writes the new one's folder.")]
     Remove(RemoveArgs),
     /// Transfer leadership to the given coordinator, or to the most up-to-date one
     #[command(after_help = "\

@@ -1,6 +1,6 @@
 //! Creates and opens a coordinator's store.
 //!
-//! Only `quorate init` creates one. `coordinator run` refuses to, because an empty replica under an
+//! Only a new key gets an empty one. `coordinator run` creates none, because an empty replica under an
 //! old id could vote twice in a term. Each file records its format, origin and coordinator; the
 //! sign-once file also records its key.
 

@@ -83,20 +83,15 @@ pub fn replacement_steps(config: &quorate_coordinator::Config) -> String {
     let charter = files::read_charter(&config.charter).ok();
     let network = charter.as_ref().map_or("NETWORK", |charter| charter.origin.network.as_str());
     let address = config.clients.get(&config.id).map_or("HOST", String::as_str);
-    let folder = file::parent(&config.cosign_key);
-    let directory = file::parent(folder).display();
-    let mut request = shell::quorate("join request").argument(&directory);
+    let mut request = shell::quorate("join request").argument("new");
     request = request.option("--network", network).option("--coordinator", address);
     let beside = charter.as_ref().map(|charter| charter.agents_on_host(config.id));
     if let Some(agent) = beside.as_ref().and_then(|agents| agents.first()) {
         request = request.option("--beside", format!("{}/{}", agent.cluster, agent.member));
     }
-    if folder.ends_with(Role::Coordinator.as_str()) {
-        request = request.flag("--move-aside");
-    }
-    let approve = shell::quorate("join approve").argument("join.request");
+    let approve = shell::quorate("join approve").argument("new/join.request");
     let approve = approve.option("--replace", format!("coordinator/{}", config.id));
-    let accept = shell::quorate("join accept").argument(directory).argument("join.grant");
+    let accept = shell::quorate("join accept").argument("new").argument("new/join.grant");
     format!(
         "replace it under a new id and key: run `{request}` here, have the operators run `{approve} \
          --key KEY --key KEY`, then run `{accept}` here"

@@ -1,0 +1,31 @@
+# shellcheck shell=bash
+# A real etcd member's host is replaced at another address, and the other agents follow it.
+
+deploy --adapter etcd
+quorate charter set grace=5s "${KEYS[@]}"
+for member in n1 n2 n3; do start "prod/agent-$member/agent.toml"; done
+for member in n1 n2 n3; do
+    eventually quorate agent start-member --config "prod/agent-$member/agent.toml"
+done
+eventually etcdctl --endpoints "$(at 20)" put before 'the loss'
+quorate automation pause --reason 'the test replaces n3 itself' --for 1h
+stop prod/agent-n3
+rm -r prod/agent-n3
+
+follow add-people-and-agents 'Replace an agent' "s/10.0.0.9:2379/$(at 26)/" '/rejoin/d'
+is_public host3.request host3.grant
+eventually reports n3 down
+quorate automation resume --reason 'n3 may rejoin'
+follow add-people-and-agents 'Replace an agent' '/rejoin/!d' 's/$/ --confirm=kv -o json > proposal.json/'
+id=$(grep -oE '"id": *"[^"]+' proposal.json | head -1)
+for operator in ben chen; do quorate vote approve "${id##*\"}" --context "$operator" --confirm=kv; done
+eventually prints 'the loss' etcdctl --endpoints "$(at 26)" get before
+eventually prints 'readmit.* effective' quorate decision list
+eventually prints '3 of 3' quorate status
+grep -q "$(at 26)" prod/agent-n1.log
+
+follow add-people-and-agents 'Add a member' "s/10.0.0.6:2379/$(at 28)/"
+eventually reports n4 down
+eventually grep -q "$(at 28)" prod/agent-n1.log
+follows_the_log host6/agent
+echo passed

@@ -1,0 +1,29 @@
+# shellcheck shell=bash
+# Three hosts and three operators found a deployment that guards a real etcd.
+
+page=bootstrap-with-separate-keys
+addresses=(
+    "s/10.0.0.([123]):7700/127.0.0.1:\$((PORT + 2 * \\1))/"
+    "s/10.0.0.([123]):2379/127.0.0.1:\$((PORT + 20 + 2 * \\1))/g"
+)
+follow "$page" '1. Request, on each host' "${addresses[@]}"
+grep -rl 'PRIVATE KEY' host[123] ana ben chen | xargs sha256sum > keys
+follow "$page" '2. Draft the first charter' "${addresses[@]}" "s/$/ --agent-port $((PORT + 10))/"
+follow "$page" '3. Sign, each operator on their own machine'
+refused 'the first charter is refused' quorate join grant ./*.request --deployment prod --note ana.note
+follow "$page" '4. Grant'
+is_public ./*.request ./*.grant ./*.note
+[ "$(grep -rl 'PRIVATE KEY' prod)" = prod/ca.key ]
+for host in host1 host2 host3; do follow "$page" '5. Accept and run, on each host' "s/host1/$host/g"; done
+follow "$page" '6. Accept, each operator'
+sha256sum --check --quiet keys
+
+eventually voters 1 2 3
+prints 'rule kv host-1 n1' quorate charter show --text
+for host in host1 host2 host3; do
+    eventually quorate agent start-member --config "$host/agent/agent.toml"
+done
+eventually etcdctl --endpoints "$(at 22)" put founded yes
+eventually prints '3 of 3' quorate status
+follows_the_log host2/agent ana/operator/key.pem chen/operator/key.pem
+echo passed

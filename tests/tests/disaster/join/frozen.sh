@@ -1,0 +1,16 @@
+# shellcheck shell=bash
+# The files in tests/fixtures/join, which this release wrote, still open.
+
+cp "$FIXTURES"/* .
+frozen=$(cat grant.fingerprint)
+refused 'no such key' quorate join accept nowhere host1.grant --fingerprint "$frozen"
+
+quorate join grant host1.request --deployment . --note first.note --own-ca
+grep -q 'initial-cluster=n1=http://10.0.0.1:2380' host1.grant
+grep -q '10.0.0.3:7704' host1.grant
+
+# The context tries the coordinator that it has learned, which is not running.
+quorate init prod --network "$NETWORK" --port "$PORT" --cluster kv --members n1,n2,n3
+sed "s/:7700/:$((PORT + 10))/" charter.coordinators > prod/charter.coordinators
+refused "$(at 10)" quorate charter show --client-config prod/config.toml --timeout 3s
+echo passed

@@ -1,0 +1,62 @@
+//! `quorate join`: coordinators, agents, operators and clusters join with keys of their own.
+//!
+//! Each test is a script in this folder, which runs the commands of the manual on real processes.
+
+use std::path::Path;
+
+use quorate_tests::{manual, ports};
+
+/// Runs the script `name` after `prelude.sh`, with a block of free ports from `$PORT` on.
+fn run(name: &str) {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let source = |name| format!("source '{}/tests/disaster/join/{name}.sh'", tests.display());
+    let settings = format!("PORT={} FIXTURES='{}/fixtures/join'", ports::block(40), tests.display());
+    let output = manual::run(&[settings, source("prelude"), source(name), "stop_all".to_owned()]);
+    assert!(manual::transcript(&output).contains("\npassed\n"), "{name} ended early");
+}
+
+#[test]
+fn bad_requests_and_grants_are_refused_and_a_used_key_gets_no_store() {
+    run("refusals");
+}
+
+#[test]
+fn the_frozen_request_grant_description_and_directory_still_open() {
+    run("frozen");
+}
+
+#[test]
+#[ignore = "a minute"]
+fn every_coordinator_is_replaced_and_nothing_else_restarts() {
+    run("coordinators");
+}
+
+#[test]
+#[ignore = "half a minute"]
+fn one_recovered_coordinator_grows_back_to_three_on_new_hosts() {
+    run("grow");
+}
+
+#[test]
+#[ignore = "half a minute"]
+fn operators_and_a_validator_join_are_replaced_and_vote() {
+    run("people");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn an_etcd_host_is_replaced_at_a_new_address_and_a_member_is_added() {
+    run("agents");
+}
+
+#[test]
+#[ignore = "half a minute"]
+fn a_second_cluster_is_added() {
+    run("cluster");
+}
+
+#[test]
+#[ignore = "half a minute; needs etcd and etcdctl"]
+fn a_deployment_is_founded_without_a_private_key_leaving_its_host() {
+    run("found");
+}

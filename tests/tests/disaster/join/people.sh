@@ -1,0 +1,26 @@
+# shellcheck shell=bash
+# Operators and an external validator join, and their votes count; a replaced key's do not.
+
+deploy
+follow add-people-and-agents 'Add an operator'
+refused 'a key joins only once' quorate join draft dana.request
+quorate join request other --network "$NETWORK" --operator ben --out other.request
+refused 'add --replace operator/ben' quorate join draft other.request
+refused 'no operator/zoe to remove' quorate join draft --remove operator/zoe
+refused 'does not list the requested operator key' quorate join grant other.request
+refused 'ca.key' quorate join approve other.request --replace operator/ben --deployment other "${KEYS[@]}"
+prints 'epoch 2 ' quorate charter show --text
+
+follow add-people-and-agents 'Replace or remove an operator'
+follow add-people-and-agents 'Add an external validator'
+is_public ./*.request ./*.grant
+
+id=$(quorate proposal create ban-peer peer:192.0.2.7 --reason test -o json | grep -oE '"id": *"[^"]+' | head -1)
+id=${id##*\"}
+refused 'key|signature|validator' quorate vote approve "$id" --context ben --confirm=kv
+refused 'not in the charter' quorate vote approve "$id" --context chen --confirm=kv
+for name in auditor ben; do
+    quorate vote approve "$id" --client-config "$name/operator/config.toml" --confirm=kv
+    prints "operator/$name" quorate proposal show "$id" -o json
+done
+echo passed
