@@ -40,7 +40,7 @@ impl Roster<'_> {
         let mut failure = silent("no member with a leader was found");
         for contact in &self.contacts {
             match contact.members(ASK).await {
-                Ok(members) => return Ok((*contact, members)),
+                Ok(members) => return Ok((contact, members)),
                 Err(failed) => failure = failed,
             }
         }

@@ -10,7 +10,8 @@ use quorate_tests::{manual, ports};
 fn run(name: &str) {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     let source = |name| format!("source '{}/tests/disaster/join/{name}.sh'", tests.display());
-    let settings = format!("PORT={} FIXTURES='{}/fixtures/join'", ports::block(40), tests.display());
+    let settings =
+        format!("PORT={} FIXTURES='{}/fixtures/join'", ports::block(40), tests.display());
     let output = manual::run(&[settings, source("prelude"), source(name), "stop_all".to_owned()]);
     assert!(manual::transcript(&output).contains("\npassed\n"), "{name} ended early");
 }
