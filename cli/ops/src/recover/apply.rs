@@ -114,6 +114,8 @@ fn commit(plan: &Plan, host: &Host, log: &Path) -> Result<(), Failure> {
         .help(format!("copy the plan's source to this host, and repeat this with `{option}`")));
     }
     kept.check_pinned(&host.charter, log)?;
+    // A new key gets this store, and no empty one later.
+    quorate_proto::key_file::take_unused(&host.config.cosign_key)?;
     let (incarnation, charter) = plan.signed();
     builder.commit(incarnation, charter).map_err(failed)
 }
