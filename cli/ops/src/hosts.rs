@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use quorate_attest::host_permit::HostPermit;
 use quorate_attest::id::{Nonce, Origin};
 use quorate_attest::incarnation::Release;
-use quorate_attest::mutant;
 use quorate_attest::signed::Signed;
 use quorate_node::gate::ask_confirmations;
 use quorate_node::vote::{Guard, GuardError};
@@ -116,9 +115,7 @@ impl PermitSigner<'_> {
     /// This key signed a newer incarnation that may be running, or the guard is unusable.
     pub fn sign(&self, origin: Origin, nonce: Nonce) -> Result<Signed<HostPermit>, Failure> {
         match self.guard.check_not_replaced(&origin, self.release) {
-            Err(GuardError::SignedOtherwise { before, .. })
-                if !mutant::is("host-permit-unguarded") =>
-            {
+            Err(GuardError::SignedOtherwise { before, .. }) => {
                 let new = before.lines().find_map(|line| line.strip_prefix("origin "));
                 let new = new.unwrap_or_default();
                 let message = format!(
@@ -131,7 +128,7 @@ impl PermitSigner<'_> {
                      its survivor is destroyed, add --survivor-destroyed",
                 ));
             }
-            Ok(()) | Err(GuardError::SignedOtherwise { .. }) => {}
+            Ok(()) => {}
             Err(unusable) => return Err(unusable.into()),
         }
         Ok(self.signer.sign(HostPermit::new(origin, nonce, self.release.survivor_destroyed)))

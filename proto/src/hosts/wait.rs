@@ -188,7 +188,8 @@ impl Wait {
                 signed.verify_strict(Signatures::Verify, |it| charter.operator_of_line(it))?;
             state.permitted_by.extend(keys.into_iter().map(|key| key.name().clone()));
             let signers = state.permitted_by.iter().filter(|it| charter.operator(it).is_some());
-            if signers.count() >= HostPermit::operators_needed(&charter) {
+            let is_enough = signers.count() >= HostPermit::operators_needed(&charter);
+            if is_enough || mutant::is("one-operator-ends-host-wait") {
                 state.confirmed.extend(state.hosts.iter().copied());
             }
             Ok(state.report())

@@ -4,10 +4,12 @@
 //!   disks.
 //! * [`declaration`]: a single survivor, dead members that return, and readmission.
 //! * [`recovery`]: the rules of version 2 in combination: waits, cancellation, starts without coordinators.
+//! * [`hosts`]: coordinators on the members' hosts, and the return of the old majority after a recovery.
 //!
 //! A model shares no code with the product. It specifies the protocol, and the other tests check the code.
 //! `docs/explanation/model.md` lists what it omits.
 
 pub mod declaration;
+pub mod hosts;
 pub mod recovery;
 pub mod remediation;

@@ -5,6 +5,7 @@ use std::hash::Hash;
 use std::time::Instant;
 
 use quorate_model::declaration::{self, Declaration};
+use quorate_model::hosts::{self, SharedHosts};
 use quorate_model::recovery::{self, Recovery};
 use quorate_model::remediation::{self, Agents, Remediation};
 use stateright::{Checker, HasDiscoveries, Model};
@@ -137,5 +138,27 @@ fn removing_any_recovery_rule_breaks_a_guarantee() {
     ] {
         let model = Recovery { proposals: 2, without: Some(guard) };
         assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
+    }
+}
+
+#[test]
+fn the_old_majority_of_shared_hosts_never_returns_beside_the_survivor() {
+    explore("shared-hosts", SharedHosts { without: None }).assert_properties();
+}
+
+#[test]
+fn removing_any_rule_for_shared_hosts_forms_a_second_cluster() {
+    use hosts::Guard;
+    for guard in [
+        Guard::Wait,
+        Guard::AwaitEveryHost,
+        Guard::Nonce,
+        Guard::Suspend,
+        Guard::HostsOffAtSigning,
+        Guard::AbortBinds,
+        Guard::PermitGuard,
+    ] {
+        let model = SharedHosts { without: Some(guard) };
+        assert!(breaks(model, "one-survivor"), "without {guard:?} one-survivor still holds");
     }
 }

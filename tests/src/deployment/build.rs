@@ -86,6 +86,8 @@ pub struct Options {
     pub machines: Option<Arc<Namespaces>>,
     /// The machines that coordinators run on, one each; this one if there are none.
     pub coordinators_on: Option<Arc<Namespaces>>,
+    /// Whether `init` records that each coordinator shares a host with a member.
+    pub shared_hosts: bool,
     /// The program of coordinators and agents; the one under test if none is named.
     pub program: Option<PathBuf>,
     /// The program that runs `init`; the one under test if none is named.
@@ -112,6 +114,7 @@ impl Options {
             rules: Version::LATEST,
             machines: None,
             coordinators_on: None,
+            shared_hosts: false,
             program: None,
             init_program: None,
         }
@@ -210,6 +213,7 @@ impl<'a> Builder<'a> {
         arguments.extend(["--members", &members, "--adapter", adapter]);
         arguments.extend(["--coordinators", &coordinators, "--port", &port]);
         arguments.extend(["--operators", &operators, "--hosts", &hosts]);
+        arguments.extend(self.options.shared_hosts.then_some("--shared-hosts"));
         for playbook in &self.options.playbooks {
             arguments.extend(["--playbook", playbook.to_str().expect("an UTF-8 path")]);
         }

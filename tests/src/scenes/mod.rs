@@ -36,6 +36,7 @@ mod late_vote;
 mod lone_signer;
 mod no_show;
 mod offline;
+mod old_majority;
 mod relapse;
 mod removed;
 mod returning;
@@ -63,7 +64,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 37] = [
+pub const ALL: [Scene; 38] = [
     scene("debate", "all parties propose, vote, veto and report concurrently", debate::play),
     scene("rush", "every proposal is approved at once, and only the budget refuses", rush::play),
     scene("rush-and-reset", "the same, across resets of the log's time", rush::across_resets),
@@ -171,6 +172,7 @@ pub const ALL: [Scene; 37] = [
         offline::newcomer,
     ),
     scene("permits", "operators are asked for a permit for a dead member", offline::permits),
+    scene("old-majority", "two of three shared hosts return after a recovery", old_majority::play),
     scene("two-recoveries", "two survivors plan a recovery each", two_recoveries::play),
     scene("second-thoughts", "a validator changes its mind after a restart", second_thoughts::play),
 ];

@@ -2,6 +2,7 @@
 //! members, certificates and charter changes.
 
 mod backup;
+mod hosts;
 mod join;
 mod recover;
 mod shared_hosts;

@@ -2,7 +2,7 @@
 
 use quorate_attest::id::MemberId;
 
-use super::config::endpoint;
+use super::config::member_endpoint;
 use super::{Addresses, Member, is_loopback};
 
 /// Pairs the id of each coordinator with the member whose probe names the same host.
@@ -12,7 +12,7 @@ use super::{Addresses, Member, is_loopback};
 pub fn hosts_in_common(coordinators: &[Addresses], members: &[Member]) -> Vec<(u64, MemberId)> {
     let pair = |(id, coordinator): (u64, &Addresses)| {
         let is_here = |host: &str| host.eq_ignore_ascii_case(&coordinator.host);
-        let mut here = members.iter().filter(|member| is_here(endpoint(member).0));
+        let mut here = members.iter().filter(|member| is_here(member_endpoint(member).0));
         let member = here.next().filter(|_| here.next().is_none())?;
         let is_alone = coordinators.iter().filter(|other| is_here(&other.host)).count() == 1;
         (is_alone && !is_loopback(&coordinator.host)).then(|| (id, member.name.clone()))

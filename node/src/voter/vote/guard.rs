@@ -241,6 +241,9 @@ impl Guard {
     /// # Errors
     /// [`GuardError::SignedOtherwise`] with that incarnation, or the guard is unusable.
     pub fn check_not_replaced(&self, origin: &Origin, release: &Release) -> Result<(), GuardError> {
+        if mutant::is("host-permit-unguarded") {
+            return Ok(());
+        }
         // An abort only returns to the log that it names.
         let is_released = |signed: &IncarnationStatement| {
             release.survivor_destroyed || signed.old_origin == *origin && release.covers(signed)

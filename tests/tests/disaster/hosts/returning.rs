@@ -1,0 +1,105 @@
+//! Hosts 2 and 3 are lost, `recover` runs on host 1, and they return together.
+
+use super::{REFUSED, Site, agent, gate};
+
+const SURVIVOR: &str = "--config @coordinator-1/coordinator.toml";
+const WAITING_FOR_1: &str = "waiting for the host of coordinator 1";
+const SIGNED: &str = "this key signed the incarnation";
+
+/// Loses two hosts, collects the third, and has the operators `o1` and `o2` sign the plan.
+fn signed_recovery() -> Site {
+    let mut site = Site::start();
+    site.power_off(&[2, 3]);
+    site.good(
+        1,
+        &format!("recover collect {SURVIVOR} --agent-config @agent-n1/agent.toml --out @c1"),
+    );
+    site.fails(1, &gate(1), REFUSED, "has suspended this host");
+    site.good(1, "recover plan @c1 --out @plan");
+    for operator in [1, 2] {
+        site.good(operator, &format!("recover sign @plan --confirm={}", site.0.network));
+    }
+    site
+}
+
+fn recovered() -> Site {
+    let site = signed_recovery();
+    site.good(1, &format!("recover apply @plan {SURVIVOR}"));
+    site.good(1, "recover verify @plan --wait=100s");
+    site.until_open(&[1]);
+    site
+}
+
+#[test]
+#[ignore = "about half a minute"]
+fn the_old_hosts_stay_blocked_without_a_route_and_retire_with_one() {
+    let mut site = recovered();
+    site.power_off(&[1]);
+    site.boot(&[2, 3]);
+    site.until_coordinators(&[2, 3], "WAITING", &["2", "3"]);
+    site.is_blocked([2, 3], WAITING_FOR_1);
+    // Any two operators include a signer of the incarnation.
+    site.good(3, "hosts permit --confirm");
+    for operator in [1, 2] {
+        site.fails(operator, "hosts permit --confirm", REFUSED, SIGNED);
+    }
+    site.until_coordinators(&[2, 3], "WAITING", &["2", "3"]);
+
+    site.boot(&[1]);
+    site.until_coordinators(&[2, 3], "RETIRED", &[]);
+    site.certifies(1);
+    site.fails(1, "hosts permit --confirm --survivor-destroyed", REFUSED, "is retired");
+
+    // The retirement outlasts a boot, and needs no survivor.
+    site.power_off(&[1, 2, 3]);
+    site.boot(&[2, 3]);
+    site.until_coordinators(&[2, 3], "RETIRED", &[]);
+    let size = site.append(2);
+    for id in [2, 3] {
+        site.fails(1, &format!("{} -- touch @started", gate(id)), REFUSED, "");
+        assert!(site.certified(id) < size);
+    }
+    assert!(!site.0.root.join("started").exists());
+}
+
+#[test]
+#[ignore = "about twenty seconds"]
+fn a_suspended_host_confirms_nothing_until_it_aborts() {
+    let mut site = signed_recovery();
+    site.boot(&[2, 3]);
+    site.until_coordinators(&[2, 3], "WAITING", &["2", "3"]);
+    assert_eq!(site.agent_report(1)["status"], "HOST_STATUS_SUSPENDED");
+    site.is_blocked([2, 3], WAITING_FOR_1);
+    site.good(1, &format!("recover abort {SURVIVOR} --out @abort"));
+    site.until_open(&[1, 2, 3]);
+    site.certifies(2);
+    site.fails(1, &format!("recover apply @plan {SURVIVOR}"), REFUSED, "");
+
+    // Later, host 1 does not return from a power loss. The signers' guards need its abort.
+    site.power_off(&[1, 2, 3]);
+    site.boot(&[2, 3]);
+    site.until_coordinators(&[2, 3], "WAITING", &["2", "3"]);
+    site.fails(1, "hosts permit --confirm", REFUSED, SIGNED);
+    for operator in [1, 2] {
+        site.good(operator, "hosts permit --confirm --abort @abort");
+    }
+    site.until_open(&[2, 3]);
+}
+
+#[test]
+#[ignore = "about twenty seconds"]
+fn the_old_hosts_serve_again_if_the_survivor_is_destroyed() {
+    let mut site = recovered();
+    site.power_off(&[1]);
+    site.boot(&[2, 3]);
+    site.until_coordinators(&[2, 3], "WAITING", &["2", "3"]);
+    for operator in [1, 2] {
+        site.good(operator, "hosts permit --confirm --survivor-destroyed");
+    }
+    site.until_open(&[2, 3]);
+    site.certifies(2);
+    assert_eq!(
+        site.json(&format!("hosts status {}", agent(2)))["nextSteps"],
+        serde_json::json!([])
+    );
+}
