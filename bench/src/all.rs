@@ -131,42 +131,26 @@ pub async fn run(
 }
 
 async fn measure(item: Item, plan: &Plan, results: &mut Results) -> Result<()> {
-    let (binary, directory, sizes) =
-        (plan.binary.clone(), plan.directory.clone(), plan.sizes.clone());
+    let Plan { binary, directory, sizes, .. } = plan;
+    let Sizes { clients, rounds, round, agents, .. } = sizes;
     match item {
-        Item::Limits => {
-            let plan = limits::Plan { directory, lasts: sizes.round };
-            results.limits = Some(limits::run(&plan).await?);
-        }
+        Item::Limits => results.limits = Some(limits::run(directory, *round).await?),
         Item::Votes => {
-            let Sizes { clients, rounds, round: lasts, .. } = sizes;
-            let plan = votes::Plan { binary, directory, clients, rounds, lasts };
-            results.votes = Some(votes::run(&plan).await?);
+            results.votes = Some(votes::run(binary, directory, clients, *rounds, *round).await?);
         }
         Item::Decisions => {
-            let Sizes { agents, decisions, .. } = sizes;
-            let plan = decisions::Plan { binary, directory, agents, decisions };
-            results.decisions = Some(decisions::run(&plan).await?);
+            let measured = decisions::run(binary, directory, agents, sizes.decisions).await?;
+            results.decisions = Some(measured);
         }
         Item::Failover => {
-            let plan = failover::Plan { binary, directory, times: sizes.failovers };
-            results.failover = Some(failover::run(&plan).await?);
+            results.failover = Some(failover::run(binary, directory, sizes.failovers).await?);
         }
-        Item::Steady => {
-            let plan = steady::Plan { binary, directory, lasts: sizes.steady };
-            results.steady = Some(steady::run(&plan).await?);
-        }
-        Item::Idle => {
-            let plan = idle::Plan { binary, directory, lasts: sizes.idle };
-            results.idle = Some(idle::run(&plan).await?);
-        }
-        Item::Growth => {
-            let plan = growth::Plan { decisions: sizes.growth, binary, directory };
-            results.growth = Some(growth::run(&plan).await?);
-        }
+        Item::Steady => results.steady = Some(steady::run(binary, directory, sizes.steady).await?),
+        Item::Idle => results.idle = Some(idle::run(binary, directory, sizes.idle).await?),
+        Item::Growth => results.growth = Some(growth::run(binary, directory, &sizes.growth).await?),
         Item::Instructions if instructions::is_possible() => {
             let own = std::env::current_exe()?;
-            results.instructions = Some(Instructions::count(&own, &directory)?);
+            results.instructions = Some(Instructions::count(&own, directory)?);
         }
         Item::Instructions => eprintln!("LEFT OUT: there is no valgrind; apt install valgrind"),
     }

@@ -4,7 +4,7 @@ mod audience;
 mod chair;
 mod judge;
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -14,10 +14,10 @@ use tokio::time::Instant;
 use crate::deployment::Deployment;
 use crate::etcd::{self, Etcd, Puts};
 use crate::figures::Distribution;
-use crate::ground::Ground;
 use crate::load::Calls as _;
 use crate::report::Times;
 use crate::shape::Shape;
+use crate::topology::Topology;
 use crate::world::World;
 use audience::{Arrived, Audience};
 use chair::{Chair, Decided};
@@ -26,19 +26,6 @@ use chair::{Chair, Decided};
 const PUTS: usize = 5;
 /// The number of decisions before the measurement.
 const WARM_UP: usize = 5;
-
-/// The settings of a run.
-#[derive(Debug, Clone)]
-pub struct Plan {
-    /// The executable `quorate`.
-    pub binary: PathBuf,
-    /// The directory for the clusters.
-    pub directory: PathBuf,
-    /// Agents that watch.
-    pub agents: Vec<usize>,
-    /// Decisions for each number of them.
-    pub decisions: usize,
-}
 
 /// The results.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -62,20 +49,25 @@ pub struct Row {
     pub put: Option<Distribution>,
 }
 
-/// Measures every number of agents.
-pub async fn run(plan: &Plan) -> Result<Decisions> {
-    let root = plan.directory.join("decisions");
-    let most = plan.agents.iter().max().copied().unwrap_or(0);
+/// Measures `decisions` decisions for each number of watching agents in `audiences`.
+pub async fn run(
+    binary: &Path,
+    directory: &Path,
+    audiences: &[usize],
+    decisions: usize,
+) -> Result<Decisions> {
+    let root = directory.join("decisions");
+    let most = audiences.iter().max().copied().unwrap_or(0);
     // Some of the last audience may still be there when the next one comes.
     let connections = u32::try_from(2 * most + 64)?;
     let shape = Shape { connections, ..Shape::default() };
-    let mut deployment = Deployment::of(shape, &plan.binary, &root)?;
+    let mut deployment = Deployment::of(shape, binary, &root)?;
     let world = World::of_directory(&root)?;
     deployment.start_all().await?;
     let mut chair = Chair::new(&deployment, world).await?;
-    let root = plan.directory.join("decisions-etcd");
+    let root = directory.join("decisions-etcd");
     let etcd = match etcd::version() {
-        Some(_) => Some(Etcd::start(&root, Ground::Loopback, None).await?),
+        Some(_) => Some(Etcd::start(&root, Topology::Loopback, None).await?),
         None => None,
     };
     let puts = match &etcd {
@@ -86,18 +78,18 @@ pub async fn run(plan: &Plan) -> Result<Decisions> {
         None => None,
     };
     let mut rows = Vec::new();
-    for agents in &plan.agents {
-        eprintln!("{agents} agents watch {} decisions", plan.decisions);
+    for agents in audiences {
+        eprintln!("{agents} agents watch {decisions} decisions");
         let size = chair.follow(&deployment).await?;
         let mut audience = Audience::gather(&deployment, *agents, size).await?;
-        let row = measure(plan, *agents, &mut chair, &mut audience, puts.as_ref()).await;
+        let row = measure(decisions, *agents, &mut chair, &mut audience, puts.as_ref()).await;
         rows.push(row.with_context(|| format!("with {agents} agents"))?);
     }
     Ok(Decisions { rows })
 }
 
 async fn measure(
-    plan: &Plan,
+    decisions: usize,
     agents: usize,
     chair: &mut Chair,
     audience: &mut Audience,
@@ -105,7 +97,7 @@ async fn measure(
 ) -> Result<Row> {
     let (mut acknowledged, mut certified) = (Times::new(), Times::new());
     let (mut verifying, mut put) = (Times::new(), Times::new());
-    for nth in 0..WARM_UP + plan.decisions {
+    for nth in 0..WARM_UP + decisions {
         let decided = chair.decide().await?;
         let arrived = audience.certified(decided.size).await?;
         chair.finish(&decided).await?;

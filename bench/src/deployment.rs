@@ -19,8 +19,8 @@ use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
 use crate::fill::Replica;
-use crate::ground::Ground;
 use crate::shape::Shape;
+use crate::topology::Topology;
 use crate::world::{CLUSTER, NETWORK};
 
 /// Coordinators of a deployment under load: crash-safe with one of them lost.
@@ -57,13 +57,13 @@ impl Deployment {
 
     /// The same for a deployment of another shape.
     pub fn of(shape: Shape, binary: &Path, root: &Path) -> Result<Self> {
-        let (port, hosts) = match &shape.ground {
-            Ground::Loopback => {
+        let (port, hosts) = match &shape.topology {
+            Topology::Loopback => {
                 let agents = u16::try_from(shape.members.len())?;
-                (ports::block(2 * COORDINATORS + agents), shape.ground.host(0))
+                (ports::block(2 * COORDINATORS + agents), shape.topology.host(0))
             }
-            Ground::Machines(_) => {
-                let hosts = (0..usize::from(COORDINATORS)).map(|at| shape.ground.host(at));
+            Topology::Namespaces(_) => {
+                let hosts = (0..usize::from(COORDINATORS)).map(|at| shape.topology.host(at));
                 (OWN_PORT, hosts.collect::<Vec<_>>().join(","))
             }
         };
@@ -126,11 +126,11 @@ impl Deployment {
     /// Returns the client address of coordinator `id`.
     pub fn endpoint(&self, id: u64) -> Result<Endpoint> {
         let at = u16::try_from(id)?.checked_sub(1).context("ids begin with 1")?;
-        let port = match &self.shape.ground {
-            Ground::Loopback => self.port + 2 * at,
-            Ground::Machines(_) => self.port,
+        let port = match &self.shape.topology {
+            Topology::Loopback => self.port + 2 * at,
+            Topology::Namespaces(_) => self.port,
         };
-        let host = self.shape.ground.host(usize::from(at));
+        let host = self.shape.topology.host(usize::from(at));
         Ok(Endpoint { id, address: format!("{host}:{port}") })
     }
 
@@ -170,7 +170,7 @@ impl Deployment {
     pub fn start(&mut self, id: u64) -> Result<()> {
         let name = format!("coordinator-{id}");
         let log = self.root.join(format!("{name}.log"));
-        let mut command = self.shape.ground.command(usize::try_from(id)? - 1, &self.binary);
+        let mut command = self.shape.topology.command(usize::try_from(id)? - 1, &self.binary);
         command
             .args(["coordinator", "run", "--config"])
             .arg(self.folder(id).join("coordinator.toml"))

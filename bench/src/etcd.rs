@@ -28,8 +28,8 @@ use tonic::transport::{Channel, Endpoint};
 
 pub use self::puts::Puts;
 use crate::deployment::{LOOK_EVERY, WITHIN};
-use crate::ground::Ground;
 use crate::shape::Timing;
+use crate::topology::Topology;
 use crate::world::NETWORK;
 
 /// Members of a cluster, as many as there are coordinators.
@@ -52,7 +52,7 @@ pub struct Etcd {
     /// The first field, so that the processes end before their namespaces are removed.
     running: Vec<Option<Daemon>>,
     root: PathBuf,
-    ground: Ground,
+    topology: Topology,
     port: u16,
     timing: Option<Timing>,
     tls: Arc<ClientConfig>,
@@ -60,15 +60,15 @@ pub struct Etcd {
 
 impl Etcd {
     /// Writes keys for a new cluster in `root`, starts its members and waits for a leader.
-    pub async fn start(root: &Path, ground: Ground, timing: Option<Timing>) -> Result<Self> {
+    pub async fn start(root: &Path, topology: Topology, timing: Option<Timing>) -> Result<Self> {
         std::fs::create_dir_all(root).with_context(|| root.display().to_string())?;
-        let port = match &ground {
-            Ground::Loopback => ports::block(2 * u16::try_from(MEMBERS)?),
-            Ground::Machines(_) => OWN_PORT,
+        let port = match &topology {
+            Topology::Loopback => ports::block(2 * u16::try_from(MEMBERS)?),
+            Topology::Namespaces(_) => OWN_PORT,
         };
-        let tls = keys(root, &ground)?;
+        let tls = keys(root, &topology)?;
         let running = (0..MEMBERS).map(|_| None).collect();
-        let mut made = Self { running, root: root.to_owned(), ground, port, timing, tls };
+        let mut made = Self { running, root: root.to_owned(), topology, port, timing, tls };
         for at in 0..MEMBERS {
             made.run(at)?;
         }
@@ -77,15 +77,15 @@ impl Etcd {
     }
 
     fn ports(&self, at: usize) -> (u16, u16) {
-        let first = match &self.ground {
-            Ground::Loopback => self.port + 2 * u16::try_from(at).unwrap_or_default(),
-            Ground::Machines(_) => self.port,
+        let first = match &self.topology {
+            Topology::Loopback => self.port + 2 * u16::try_from(at).unwrap_or_default(),
+            Topology::Namespaces(_) => self.port,
         };
         (first, first + 1)
     }
 
     fn urls(&self, at: usize) -> (String, String) {
-        let (host, (client, peer)) = (self.ground.host(at), self.ports(at));
+        let (host, (client, peer)) = (self.topology.host(at), self.ports(at));
         (format!("https://{host}:{client}"), format!("https://{host}:{peer}"))
     }
 
@@ -117,7 +117,7 @@ impl Etcd {
             words.push(("--heartbeat-interval", timing.heartbeat_ms.to_string()));
             words.push(("--election-timeout", timing.silence_ms.to_string()));
         }
-        let mut command = self.ground.command(at, "etcd");
+        let mut command = self.topology.command(at, "etcd");
         command.args(["--client-cert-auth", "--peer-client-cert-auth"]);
         for (flag, value) in words {
             command.args([flag, &value]);
@@ -129,7 +129,7 @@ impl Etcd {
 
     /// A connection of its own to member `at`; it connects when it is first used.
     pub fn connect(&self, at: usize) -> Result<Channel> {
-        connect(&self.ground.host(at), self.ports(at).0, &self.tls)
+        connect(&self.topology.host(at), self.ports(at).0, &self.tls)
     }
 
     /// Waits until every running member knows the leader, and returns it.
@@ -167,8 +167,8 @@ impl Etcd {
 
     /// Returns the members' hosts.
     #[must_use]
-    pub const fn ground(&self) -> &Ground {
-        &self.ground
+    pub const fn topology(&self) -> &Topology {
+        &self.topology
     }
 
     /// The process of member `at`.
@@ -204,13 +204,13 @@ pub(crate) fn connect(host: &str, port: u16, tls: &Arc<ClientConfig>) -> Result<
 }
 
 /// One key for all members and for who calls them: what is measured is TLS's work, not its names.
-fn keys(root: &Path, ground: &Ground) -> Result<Arc<ClientConfig>> {
+fn keys(root: &Path, topology: &Topology) -> Result<Arc<ClientConfig>> {
     let network = NetworkName::new(NETWORK)?;
     let authority = Authority::new(&network)?;
     let identity = Identity::new(network, Role::Reader, "etcd")?;
     let mut names = vec![SanType::URI(identity.uri().try_into()?)];
     for at in 0..MEMBERS {
-        names.push(SanType::IpAddress(ground.host(at).parse()?));
+        names.push(SanType::IpAddress(topology.host(at).parse()?));
     }
     names.dedup();
     let usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];

@@ -6,7 +6,7 @@
 
 mod contender;
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,9 +16,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout};
 
 use crate::etcd::{self, Etcd, MEMBERS};
-use crate::ground::Ground;
 use crate::report::as_ms;
 use crate::shape::Timing;
+use crate::topology::Topology;
 use contender::{Contender, Quorate, Writer};
 
 /// Between two attempts to write through one survivor.
@@ -57,17 +57,6 @@ pub enum Tuning {
     Alike,
 }
 
-/// The settings of a run.
-#[derive(Debug, Clone)]
-pub struct Plan {
-    /// The executable `quorate`.
-    pub binary: PathBuf,
-    /// The directory for the clusters.
-    pub directory: PathBuf,
-    /// The number of times that each fault is injected.
-    pub times: usize,
-}
-
 /// The results.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Failover {
@@ -90,20 +79,20 @@ pub struct Row {
     pub theirs_ms: Option<Vec<f64>>,
 }
 
-/// Measures everything.
-pub async fn run(plan: &Plan) -> Result<Failover> {
+/// Injects each fault `times` times under each tuning.
+pub async fn run(binary: &Path, directory: &Path, times: usize) -> Result<Failover> {
     let mut rows = Vec::new();
     let mut not_cut = None;
     for (tuning, timing) in [(Tuning::Defaults, None), (Tuning::Alike, Some(ALIKE))] {
-        // Both sides on grounds of the same kind.
-        let grounds =
-            Ground::machines(MEMBERS).and_then(|one| Ok((one, Ground::machines(MEMBERS)?)));
-        let (ours, theirs) = grounds.unwrap_or_else(|why| {
+        // Both sides get the same kind of topology.
+        let topologies =
+            Topology::namespaces(MEMBERS).and_then(|one| Ok((one, Topology::namespaces(MEMBERS)?)));
+        let (ours, theirs) = topologies.unwrap_or_else(|why| {
             not_cut = Some(format!("{why:#}"));
-            (Ground::Loopback, Ground::Loopback)
+            (Topology::Loopback, Topology::Loopback)
         });
-        let root = plan.directory.join(format!("failover-{tuning:?}").to_lowercase());
-        let mut quorate = Quorate::start(&plan.binary, &root, ours, timing).await?;
+        let root = directory.join(format!("failover-{tuning:?}").to_lowercase());
+        let mut quorate = Quorate::start(binary, &root, ours, timing).await?;
         let mut etcd = match etcd::version() {
             Some(_) => Some(Etcd::start(&root.with_extension("etcd"), theirs, timing).await?),
             None => None,
@@ -113,7 +102,7 @@ pub async fn run(plan: &Plan) -> Result<Failover> {
                 continue;
             }
             let (mut ours, mut theirs) = (Vec::new(), Vec::new());
-            for nth in 0..plan.times {
+            for nth in 0..times {
                 let what = || format!("{fault:?} {nth} with {tuning:?}");
                 ours.push(as_ms(once(&mut quorate, fault).await.with_context(what)?));
                 if let Some(etcd) = &mut etcd {

@@ -9,7 +9,7 @@ mod report;
 mod restart;
 mod serve;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
@@ -34,25 +34,14 @@ const OPEN_FOR: Span = Span::from_secs(600);
 /// The history ends this long before now, so that no entry is ahead of any clock.
 const AGO: Span = Span::from_secs(60);
 
-/// The settings of a run.
-#[derive(Debug, Clone)]
-pub struct Plan {
-    /// The lengths of the log, in decisions.
-    pub decisions: Vec<u64>,
-    /// The executable `quorate`.
-    pub binary: PathBuf,
-    /// The parent directory of the deployments, whose own directories must not exist yet.
-    pub directory: PathBuf,
-}
-
-/// Measures every length.
-pub async fn run(plan: &Plan) -> Result<Report> {
+/// Measures logs of each of `lengths` decisions, each in a new directory under `directory`.
+pub async fn run(binary: &Path, directory: &Path, lengths: &[u64]) -> Result<Report> {
     let machine = Machine::now();
     let mut points = Vec::new();
     let mut shortest: Option<Kept> = None;
-    for decisions in &plan.decisions {
-        let root = plan.directory.join(format!("growth-{decisions}"));
-        let measured = measure(&plan.binary, &root, *decisions, shortest.as_mut()).await;
+    for decisions in lengths {
+        let root = directory.join(format!("growth-{decisions}"));
+        let measured = measure(binary, &root, *decisions, shortest.as_mut()).await;
         let (point, kept) = measured.with_context(|| format!("with {decisions} decisions"))?;
         points.push(point);
         shortest.get_or_insert(kept);

@@ -1,6 +1,6 @@
 //! Measures the idle cost of coordinators, agents and etcd members.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result};
@@ -12,23 +12,12 @@ use tokio::time::Instant;
 
 use crate::deployment::Deployment;
 use crate::etcd::{self, Etcd, MEMBERS};
-use crate::ground::Ground;
 use crate::shape::Shape;
+use crate::topology::Topology;
 use crate::world;
 
 /// Until first facts are in and caches are warm.
 const SETTLE: Duration = Duration::from_secs(20);
-
-/// The settings of a run.
-#[derive(Debug, Clone)]
-pub struct Plan {
-    /// The executable `quorate`.
-    pub binary: PathBuf,
-    /// The directory for the clusters.
-    pub directory: PathBuf,
-    /// How long they are watched.
-    pub lasts: Duration,
-}
 
 /// One process that waits.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -52,9 +41,9 @@ pub struct Idle {
     pub etcd: Option<Vec<Cost>>,
 }
 
-/// Measures all processes for the planned time.
-pub async fn run(plan: &Plan) -> Result<Idle> {
-    let root = plan.directory.join("idle");
+/// Measures all processes for `lasts`.
+pub async fn run(binary: &Path, directory: &Path, lasts: Duration) -> Result<Idle> {
+    let root = directory.join("idle");
     // The guarded members: something that takes connections is all that an agent's probe asks for.
     let (mut guarded, mut members) = (JoinSet::new(), Vec::new());
     for member in world::MEMBERS {
@@ -63,14 +52,14 @@ pub async fn run(plan: &Plan) -> Result<Idle> {
         guarded.spawn(async move { while listener.accept().await.is_ok() {} });
     }
     let shape = Shape { members, ..Shape::default() };
-    let mut deployment = Deployment::of(shape, &plan.binary, &root)?;
+    let mut deployment = Deployment::of(shape, binary, &root)?;
     deployment.start_all().await?;
-    let agents = world::MEMBERS.map(|member| agent(&plan.binary, &root, member));
+    let agents = world::MEMBERS.map(|member| agent(binary, &root, member));
     let agents = agents.into_iter().collect::<Result<Vec<Daemon>>>()?;
     let etcd = match etcd::version() {
         Some(_) => {
-            let root = plan.directory.join("idle-etcd");
-            Some(Etcd::start(&root, Ground::Loopback, None).await?)
+            let root = directory.join("idle-etcd");
+            Some(Etcd::start(&root, Topology::Loopback, None).await?)
         }
         None => None,
     };
@@ -83,10 +72,10 @@ pub async fn run(plan: &Plan) -> Result<Idle> {
     };
     let all: Vec<&Daemon> =
         coordinators.iter().copied().chain(&agents).chain(theirs.iter().copied()).collect();
-    let mut costs = watch(&all, plan.lasts).await?;
+    let mut costs = watch(&all, lasts).await?;
     let theirs = costs.split_off(coordinators.len() + agents.len());
     let agents = costs.split_off(coordinators.len());
-    let seconds = plan.lasts.as_secs_f64();
+    let seconds = lasts.as_secs_f64();
     Ok(Idle { seconds, coordinators: costs, agents, etcd: etcd.map(|_| theirs) })
 }
 

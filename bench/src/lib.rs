@@ -5,7 +5,7 @@
 //!   [`hot`], [`instructions`], [`recover`] and [`members`]. `bench/README.md` describes them.
 //! * [`all`] runs them into [`results`], and [`summary`] compares those with their targets.
 //! * Inputs: [`world`] is a charter with its keys, [`history`] its decisions, and [`fill`] writes them to stores.
-//! * Processes: [`deployment`], [`shape`] and [`etcd`], on the hosts of [`ground`].
+//! * Processes: [`deployment`], [`shape`] and [`etcd`], on the hosts of [`topology`].
 //! * [`load`] runs closed-loop clients; [`figures`] and [`report`] hold the statistics.
 
 pub mod all;
@@ -16,7 +16,6 @@ pub mod etcd;
 pub mod failover;
 pub mod figures;
 pub mod fill;
-pub mod ground;
 pub mod growth;
 mod halt;
 pub mod history;
@@ -37,5 +36,6 @@ pub mod shape;
 pub mod steady;
 pub mod summary;
 pub mod texts;
+pub mod topology;
 pub mod votes;
 pub mod world;

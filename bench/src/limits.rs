@@ -4,7 +4,7 @@ mod echo;
 
 use std::fs::File;
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,15 +22,6 @@ const CLIENTS: (usize, usize) = (64, 32);
 /// Rounds of each; the best one is the limit.
 const ROUNDS: usize = 3;
 
-/// The settings of a run.
-#[derive(Debug, Clone)]
-pub struct Plan {
-    /// The disk to measure.
-    pub directory: PathBuf,
-    /// How long each round lasts.
-    pub lasts: Duration,
-}
-
 /// The results, all per second.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Limits {
@@ -44,15 +35,14 @@ pub struct Limits {
     pub echoed: f64,
 }
 
-/// Measures the machine.
-pub async fn run(plan: &Plan) -> Result<Limits> {
-    let lasts = plan.lasts;
+/// Measures this machine and the disk of `directory`, in rounds of `lasts`.
+pub async fn run(directory: &Path, lasts: Duration) -> Result<Limits> {
     let mut best = Limits { verified: 0.0, verified_on_all: 0.0, synced: 0.0, echoed: 0.0 };
     let echoing = Arc::new(Echoing::start(CLIENTS.1, vec![b'v'; VOTE_BYTES]).await?);
     for _ in 0..ROUNDS {
         best.verified = best.verified.max(verify(1, lasts).await?);
         best.verified_on_all = best.verified_on_all.max(verify_on_all(lasts).await?);
-        let directory = plan.directory.clone();
+        let directory = directory.to_owned();
         let synced = tokio::task::spawn_blocking(move || sync(&directory, lasts)).await??;
         best.synced = best.synced.max(synced);
         let echoed = load::closed(Arc::clone(&echoing), CLIENTS.0, lasts).await?;

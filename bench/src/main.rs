@@ -276,8 +276,7 @@ async fn growth(args: &GrowthArgs) -> Result<()> {
         args.compare.iter().copied().filter(|length| *length < args.decisions).collect();
     decisions.push(args.decisions);
     decisions.sort_unstable();
-    let plan = growth::Plan { decisions, binary: place.binary, directory: place.directory };
-    let report = growth::run(&plan).await?;
+    let report = growth::run(&place.binary, &place.directory, &decisions).await?;
     report.print(&mut std::io::stdout().lock())?;
     write(&args.common, &report)
 }
@@ -285,8 +284,7 @@ async fn growth(args: &GrowthArgs) -> Result<()> {
 async fn overload(args: &OverloadArgs) -> Result<()> {
     let place = Place::of(&args.common)?;
     let step = Duration::from_secs(args.step);
-    let plan = overload::Plan { binary: place.binary, directory: place.directory, step };
-    let report = overload::run(&plan).await?;
+    let report = overload::run(&place.binary, &place.directory, step).await?;
     report.print(&mut std::io::stdout().lock())?;
     write(&args.common, &report)?;
     let broken = report.broken();

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::ground::Ground;
+use crate::topology::Topology;
 use crate::world::{MEMBERS, OPERATORS};
 
 /// Raft's timeouts in milliseconds, as both systems can be given them: what a leader may do without
@@ -38,7 +38,7 @@ pub struct Shape {
     /// Writes a coordinator has under way at most.
     pub writes: u32,
     /// The coordinators' hosts.
-    pub ground: Ground,
+    pub topology: Topology,
 }
 
 impl Default for Shape {
@@ -49,7 +49,7 @@ impl Default for Shape {
             timing: None,
             connections: 1_024,
             writes: 256,
-            ground: Ground::Loopback,
+            topology: Topology::Loopback,
         }
     }
 }

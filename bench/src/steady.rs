@@ -1,6 +1,6 @@
 //! Counts unnecessary elections while the machine is busy. Each one is an avoidable outage.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -19,17 +19,6 @@ use crate::world::World;
 
 /// Clients that write all the time.
 const CLIENTS: usize = 16;
-
-/// The settings of a run.
-#[derive(Debug, Clone)]
-pub struct Plan {
-    /// The executable `quorate`.
-    pub binary: PathBuf,
-    /// The directory for the deployment.
-    pub directory: PathBuf,
-    /// The duration of the run.
-    pub lasts: Duration,
-}
 
 /// The results.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
@@ -58,10 +47,10 @@ impl Calls for Writing {
     }
 }
 
-/// Writes for as long as planned, while every processor has something else to do as well.
-pub async fn run(plan: &Plan) -> Result<Steady> {
-    let root = plan.directory.join("steady");
-    let mut deployment = Deployment::init(&plan.binary, &root)?;
+/// Writes for `lasts` while all cores are busy.
+pub async fn run(binary: &Path, directory: &Path, lasts: Duration) -> Result<Steady> {
+    let root = directory.join("steady");
+    let mut deployment = Deployment::init(binary, &root)?;
     let world = World::of_directory(&root)?;
     deployment.start_all().await?;
     let client = deployment.client(deployment.ids())?;
@@ -74,7 +63,7 @@ pub async fn run(plan: &Plan) -> Result<Steady> {
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let others: Vec<_> =
         (0..processors).map(|_| tokio::task::spawn_blocking(burn(&over))).collect();
-    let load = load::closed(writing, CLIENTS, plan.lasts).await;
+    let load = load::closed(writing, CLIENTS, lasts).await;
     over.store(true, Ordering::Relaxed);
     for other in others {
         other.await?;

@@ -10,7 +10,7 @@
 mod ballots;
 mod polls;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,29 +20,14 @@ use tonic::transport::Channel;
 
 use crate::etcd::{self, Etcd, Puts};
 use crate::figures::{Measured, Rounds};
-use crate::ground::Ground;
 use crate::load::{self, Load};
+use crate::topology::Topology;
 use polls::{Polls, VOTERS, VOTES_MAX};
 
 /// Signatures in one note where they are handed in together: a third of the voters.
 pub const TOGETHER: usize = VOTERS / 3;
 /// The most connections that clients share.
 const CONNECTIONS_MAX: usize = 32;
-
-/// The settings of a run.
-#[derive(Debug, Clone)]
-pub struct Plan {
-    /// The executable `quorate`.
-    pub binary: PathBuf,
-    /// The directory for the clusters.
-    pub directory: PathBuf,
-    /// Clients at once.
-    pub clients: Vec<usize>,
-    /// Rounds of each.
-    pub rounds: usize,
-    /// How long a round lasts at most.
-    pub lasts: Duration,
-}
 
 /// The results.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -74,20 +59,26 @@ pub struct Row {
     pub puts_together: Option<Rounds>,
 }
 
-/// Measures every number of clients.
-pub async fn run(plan: &Plan) -> Result<Votes> {
-    let root = plan.directory.join("votes");
-    let mut polls = Polls::start(&plan.binary, &root).await?;
+/// Measures `rounds` rounds of at most `lasts` for each number of concurrent `clients`.
+pub async fn run(
+    binary: &Path,
+    directory: &Path,
+    clients: &[usize],
+    rounds: usize,
+    lasts: Duration,
+) -> Result<Votes> {
+    let root = directory.join("votes");
+    let mut polls = Polls::start(binary, &root).await?;
     let version = etcd::version();
-    let root = plan.directory.join("votes-etcd");
+    let root = directory.join("votes-etcd");
     let mut etcd = match &version {
         Some(_) => Some(Other::start(&root).await?),
         None => None,
     };
     let value = polls.one_vote()?;
     let mut rows = Vec::new();
-    for clients in &plan.clients {
-        let row = measure(plan, *clients, &mut polls, etcd.as_mut(), &value).await;
+    for clients in clients {
+        let row = measure((rounds, lasts), *clients, &mut polls, etcd.as_mut(), &value).await;
         rows.push(row.with_context(|| format!("with {clients} clients"))?);
     }
     polls.follow().await?;
@@ -105,7 +96,7 @@ struct Other {
 
 impl Other {
     async fn start(root: &Path) -> Result<Self> {
-        let etcd = Etcd::start(root, Ground::Loopback, None).await?;
+        let etcd = Etcd::start(root, Topology::Loopback, None).await?;
         Ok(Self { etcd, leader: None, connections: Vec::new() })
     }
 
@@ -124,7 +115,7 @@ impl Other {
 const CALLS: [usize; 2] = [1, TOGETHER];
 
 async fn measure(
-    plan: &Plan,
+    (rounds, lasts): (usize, Duration),
     clients: usize,
     polls: &mut Polls,
     mut etcd: Option<&mut Other>,
@@ -134,12 +125,12 @@ async fn measure(
     let mut theirs = [Measured::default(), Measured::default()];
     let mut rates = [1_000.0, 1_000.0];
     // The first round warms up: it is not counted, and says how many votes the next ones need.
-    for round in 0..=plan.rounds {
+    for round in 0..=rounds {
         for (at, together) in CALLS.into_iter().enumerate() {
-            let voted = vote(polls, clients, together, rates[at], plan.lasts).await?;
+            let voted = vote(polls, clients, together, rates[at], lasts).await?;
             rates[at] = voted.per_second();
             let put = match &mut etcd {
-                Some(etcd) => Some(put(etcd, clients, together, value, plan.lasts).await?),
+                Some(etcd) => Some(put(etcd, clients, together, value, lasts).await?),
                 None => None,
             };
             eprintln!(

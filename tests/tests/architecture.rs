@@ -43,7 +43,7 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
 const LAYERS: &[(&str, &str)] = &[
     (
         "bench/src",
-        "binary ground place report world halt history load proof shape figures fill hot limits \
+        "binary topology place report world halt history load proof shape figures fill hot limits \
          deployment instructions etcd leader members texts decisions failover growth idle overload \
          recover steady votes results all summary",
     ),

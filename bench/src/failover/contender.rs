@@ -14,10 +14,10 @@ use tonic::transport::Channel;
 use super::Fault;
 use crate::deployment::{Deployment, WITHIN};
 use crate::etcd::{Etcd, MEMBERS};
-use crate::ground::Ground;
 use crate::leader::{connect, leader};
 use crate::shape::{Shape, Timing};
 use crate::texts::Texts;
+use crate::topology::Topology;
 use crate::world::World;
 
 /// Until a member that came back has settled in.
@@ -51,21 +51,21 @@ pub(super) trait Contender {
 pub(super) struct Quorate {
     deployment: Deployment,
     world: World,
-    ground: Ground,
+    topology: Topology,
 }
 
 impl Quorate {
     pub(super) async fn start(
         binary: &Path,
         root: &Path,
-        ground: Ground,
+        topology: Topology,
         timing: Option<Timing>,
     ) -> Result<Self> {
-        let shape = Shape { ground: ground.clone(), timing, ..Shape::default() };
+        let shape = Shape { topology: topology.clone(), timing, ..Shape::default() };
         let mut deployment = Deployment::of(shape, binary, root)?;
         let world = World::of_directory(root)?;
         deployment.start_all().await?;
-        Ok(Self { deployment, world, ground })
+        Ok(Self { deployment, world, topology })
     }
 
     fn id(member: usize) -> Result<u64> {
@@ -108,7 +108,7 @@ impl Contender for Quorate {
         match fault {
             Fault::Kill => self.deployment.kill(id),
             Fault::Stop => self.deployment.signal(id, Signal::STOP),
-            Fault::Cut => self.ground.set_connected(member, false),
+            Fault::Cut => self.topology.set_connected(member, false),
         }
     }
 
@@ -117,7 +117,7 @@ impl Contender for Quorate {
         match fault {
             Fault::Kill => self.deployment.start(id)?,
             Fault::Stop => self.deployment.signal(id, Signal::CONT)?,
-            Fault::Cut => self.ground.set_connected(member, true)?,
+            Fault::Cut => self.topology.set_connected(member, true)?,
         }
         self.deployment.ready(id, WITHIN).await?;
         tokio::time::sleep(SETTLE).await;
@@ -140,7 +140,7 @@ impl Contender for Etcd {
         match fault {
             Fault::Kill => self.kill(member),
             Fault::Stop => self.signal(member, Signal::STOP),
-            Fault::Cut => self.ground().set_connected(member, false),
+            Fault::Cut => self.topology().set_connected(member, false),
         }
     }
 
@@ -148,7 +148,7 @@ impl Contender for Etcd {
         match fault {
             Fault::Kill => self.run(member)?,
             Fault::Stop => self.signal(member, Signal::CONT)?,
-            Fault::Cut => self.ground().set_connected(member, true)?,
+            Fault::Cut => self.topology().set_connected(member, true)?,
         }
         // Only when the member that came back knows the leader too.
         Self::leader(self).await?;

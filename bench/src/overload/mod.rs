@@ -10,7 +10,7 @@ mod load;
 mod report;
 mod time;
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,22 +40,11 @@ const PROBE_EVERY: Duration = Duration::from_millis(50);
 /// So many good answers in a row are no accident.
 const CALM: usize = 10;
 
-/// The settings of a run.
-#[derive(Debug, Clone)]
-pub struct Plan {
-    /// The executable `quorate`.
-    pub binary: PathBuf,
-    /// The directory for the deployment.
-    pub directory: PathBuf,
-    /// How long each multiple calls, all its turns together.
-    pub step: Duration,
-}
-
-/// Measures the whole curve.
-pub async fn run(plan: &Plan) -> Result<Report> {
+/// Measures each multiple of callers for `step`, over all its rounds.
+pub async fn run(binary: &Path, directory: &Path, step: Duration) -> Result<Report> {
     let machine = Machine::now();
-    let root = plan.directory.join("overload");
-    let mut deployment = Deployment::init(&plan.binary, &root)?;
+    let root = directory.join("overload");
+    let mut deployment = Deployment::init(binary, &root)?;
     let world = World::of_directory(&root)?;
     deployment.start_all().await?;
     let callers = Arc::new(Callers::open(&deployment, &world).await?);
@@ -65,14 +54,14 @@ pub async fn run(plan: &Plan) -> Result<Report> {
     // Measure the baseline for memory and latency. It runs long enough for logs and caches to fill.
     let mut calm = Turns::new(CALM_FACTOR, times(best, CALM_FACTOR));
     timekeeper.tell().await?;
-    calm.turn(&deployment, &callers, plan.step).await.context("before any overload")?;
+    calm.turn(&deployment, &callers, step).await.context("before any overload")?;
     let calm = calm.step();
     let counts = FACTORS.iter().map(|factor| (*factor, times(best, *factor)));
     let mut all: Vec<_> = counts.map(|(factor, callers)| Turns::new(factor, callers)).collect();
     for _ in 0..ROUNDS {
         for turns in &mut all {
             timekeeper.tell().await?;
-            let turn = turns.turn(&deployment, &callers, plan.step / ROUNDS).await;
+            let turn = turns.turn(&deployment, &callers, step / ROUNDS).await;
             turn.with_context(|| format!("at {} times the most", turns.factor))?;
         }
     }

@@ -63,8 +63,8 @@ pub(super) async fn replace_hosts(site: &Site) -> Result<()> {
     let folder = |at: usize| site.host(at).display().to_string();
     for at in LOST {
         site.replace_disk(at)?;
-        site.ground.set_connected(at, true)?;
-        let address = format!("{}:{COORDINATOR_PORT}", site.ground.host(at));
+        site.topology.set_connected(at, true)?;
+        let address = format!("{}:{COORDINATOR_PORT}", site.topology.host(at));
         let request = ["join", "request", &folder(at), "--network", NETWORK];
         let roles = ["--coordinator", &address, "--agent", MEMBERS[at]];
         site.succeed(Some(at), &[&request[..], &roles].concat()).await?;
@@ -108,7 +108,7 @@ pub(super) async fn boot_old_hosts(site: &Site) -> Result<()> {
     let booted = SystemTime::now().duration_since(UNIX_EPOCH)?.as_secs();
     for has_route in [false, true] {
         site.note(&format!("BOOT of the old n2 and n3; route to the survivor: {has_route}"))?;
-        site.ground.set_connected(SURVIVOR, has_route)?;
+        site.topology.set_connected(SURVIVOR, has_route)?;
         for at in LOST {
             site.start_coordinator_beside(at)?;
             site.start_agent(at)?;
@@ -125,7 +125,7 @@ pub(super) async fn boot_old_hosts(site: &Site) -> Result<()> {
 
 /// Returns the option that selects only the old coordinators.
 fn old_endpoints(site: &Site, hosts: &[usize]) -> String {
-    let one = |at: &usize| format!("{}={}:{COORDINATOR_PORT}", at + 1, site.ground.host(*at));
+    let one = |at: &usize| format!("{}={}:{COORDINATOR_PORT}", at + 1, site.topology.host(*at));
     format!("--endpoints={}", hosts.iter().map(one).collect::<Vec<_>>().join(","))
 }
 

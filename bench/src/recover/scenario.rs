@@ -14,7 +14,7 @@ use super::report::{Figures, Run};
 use super::site::{LOST, Layout, MEMBERS, Site};
 use super::writes::{self, Writers};
 use super::{Loss, Options, Scenario};
-use crate::ground::Ground;
+use crate::topology::Topology;
 
 /// The age of the deployment at the loss: every rule that favours a new one has run out by then.
 const AGE: Duration = Duration::from_secs(125);
@@ -96,8 +96,8 @@ pub(super) async fn run(plan: Plan, binary: &Path, directory: &Path) -> Run {
 async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
     let is_colocated = plan.scenario == Scenario::Colocated;
     let layout = if is_colocated { Layout::Shared } else { Layout::Separate };
-    let ground = match Ground::machines(layout.coordinator_hosts().end) {
-        Ok(ground) => ground,
+    let topology = match Topology::namespaces(layout.coordinator_hosts().end) {
+        Ok(topology) => topology,
         Err(error) if is_colocated => {
             return Err(
                 error.context("shared hosts need network namespaces: run as root, or use --only")
@@ -106,9 +106,9 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
         Err(error) if plan.drops_packets => {
             return Err(error.context("dropping packets needs network namespaces"));
         }
-        Err(_) => Ground::Loopback,
+        Err(_) => Topology::Loopback,
     };
-    let site = Site::init(binary, root, ground, layout).await?;
+    let site = Site::init(binary, root, topology, layout).await?;
     let started = timeout(SETUP_TIMEOUT, start(plan, &site)).await;
     let (mut writers, healthy) = started.context("the deployment did not start in time")??;
     if !plan.is_shortened {
@@ -148,7 +148,7 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
     }
     let seconds = |span: Duration| (span.as_secs_f64() * 10.0).ceil() / 10.0;
     Ok(Figures {
-        separate_hosts: matches!(site.ground, Ground::Machines(_)),
+        separate_hosts: matches!(site.topology, Topology::Namespaces(_)),
         age_seconds: seconds(loss - healthy),
         first_write_seconds: seconds(first_write - loss),
         full_size_seconds: seconds(full_size - loss),
@@ -190,14 +190,14 @@ async fn start(plan: &Plan, site: &Site) -> Result<(Writers, Instant)> {
 fn lose(plan: &Plan, site: &Site) -> Result<()> {
     site.note("LOSS of n2 and n3")?;
     for at in LOST {
-        match (&site.ground, plan.scenario) {
+        match (&site.topology, plan.scenario) {
             // The operators attest at once that the hosts are off.
             (_, Scenario::Colocated) => {
-                site.ground.set_connected(at, !plan.drops_packets)?;
+                site.topology.set_connected(at, !plan.drops_packets)?;
                 site.power_off(at);
             }
-            (Ground::Machines(_), _) if plan.drops_packets => {
-                site.ground.set_connected(at, false)?
+            (Topology::Namespaces(_), _) if plan.drops_packets => {
+                site.topology.set_connected(at, false)?
             }
             (_, Scenario::Attested) => site.power_off(at),
             (_, Scenario::Stopped) => site.kill_member(at),
@@ -267,7 +267,7 @@ async fn prepare_host(
     at: usize,
 ) -> Result<()> {
     if plan.drops_packets {
-        site.ground.set_connected(at, true)?;
+        site.topology.set_connected(at, true)?;
     }
     if plan.scenario == Scenario::Attested {
         if !plan.old_members_return {

@@ -15,7 +15,7 @@ use tokio::process::Command;
 use tokio::time::Instant;
 
 use super::etcd_access::{EtcdAccess, USER};
-use crate::ground::Ground;
+use crate::topology::Topology;
 use crate::world::NETWORK;
 
 /// The members; the first one survives. Their hosts come before the coordinators'.
@@ -53,7 +53,7 @@ pub(super) struct Site {
     binary: PathBuf,
     created: Instant,
     layout: Layout,
-    pub(super) ground: Ground,
+    pub(super) topology: Topology,
     pub(super) etcd: EtcdAccess,
 }
 
@@ -62,27 +62,27 @@ impl Site {
     pub(super) async fn init(
         binary: &Path,
         root: &Path,
-        ground: Ground,
+        topology: Topology,
         layout: Layout,
     ) -> Result<Self> {
         std::fs::create_dir(root).with_context(|| root.display().to_string())?;
-        let (port, members) = match &ground {
-            Ground::Loopback => {
+        let (port, members) = match &topology {
+            Topology::Loopback => {
                 let first = ports::block(16);
                 (first, [first + 10, first + 12, first + 14])
             }
-            Ground::Machines(_) => (COORDINATOR_PORT, [2379; 3]),
+            Topology::Namespaces(_) => (COORDINATOR_PORT, [2379; 3]),
         };
-        let members = members.iter().enumerate().map(|(at, port)| (ground.host(at), *port));
+        let members = members.iter().enumerate().map(|(at, port)| (topology.host(at), *port));
         let etcd = EtcdAccess::create(&root.join("pki"), members.collect())?;
         let (root, binary, created) = (root.to_owned(), binary.to_owned(), Instant::now());
         let site =
-            Self { processes: RefCell::default(), root, binary, created, layout, ground, etcd };
+            Self { processes: RefCell::default(), root, binary, created, layout, topology, etcd };
         let etcd = &site.etcd;
         let members: Vec<String> =
             (0..).zip(MEMBERS).map(|(at, name)| format!("{name}={}", etcd.address(at))).collect();
         let hosts: Vec<String> =
-            layout.coordinator_hosts().map(|at| site.ground.host(at)).collect();
+            layout.coordinator_hosts().map(|at| site.topology.host(at)).collect();
         let flags = [
             ("--network", NETWORK.to_owned()),
             ("--cluster", "kv".to_owned()),
@@ -139,7 +139,7 @@ impl Site {
     /// Builds a `quorate` command for a host, or for the operators' machine.
     pub(super) fn command(&self, host: Option<usize>, words: &[&str]) -> std::process::Command {
         let mut command = match host {
-            Some(at) => self.ground.command(at, &self.binary),
+            Some(at) => self.topology.command(at, &self.binary),
             None => std::process::Command::new(&self.binary),
         };
         for (name, _) in std::env::vars_os() {
