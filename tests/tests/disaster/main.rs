@@ -2,6 +2,7 @@
 //! members, certificates and charter changes.
 
 mod backup;
+mod doctor;
 mod hosts;
 mod join;
 mod recover;
