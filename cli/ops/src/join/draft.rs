@@ -373,10 +373,10 @@ impl Editor<'_> {
     /// Requires an agent for each member, and playbooks that the charter allows.
     fn check_new_cluster(&self, described: &Cluster) -> Result<(), Failure> {
         let cluster = &described.name;
-        let has_agent = |member| self.charter.agents(cluster).any(|line| line.member == *member);
+        let has_agent =
+            |member: &MemberId| self.charter.agents(cluster).any(|line| line.member == *member);
         let members = described.members.iter().map(|member| &member.name);
-        let missing: Vec<_> =
-            members.filter(|one| !has_agent(*one)).map(MemberId::as_str).collect();
+        let missing: Vec<_> = members.filter(|one| !has_agent(one)).map(MemberId::as_str).collect();
         if !missing.is_empty() {
             return Err(Failure::usage(format!(
                 "the new cluster {cluster} needs a request from the agents of {}",
