@@ -63,7 +63,7 @@ impl Site {
 
     /// Runs a command as the operator `oID`. A word that begins with `@` names a file of the deployment.
     fn run(&self, operator: u8, line: &str) -> Output {
-        let file = |name| self.0.root.join(name).display().to_string();
+        let file = |name: &str| self.0.root.join(name).display().to_string();
         let word = |word: &str| word.strip_prefix('@').map_or(word.to_owned(), file);
         let words: Vec<String> = line.split(' ').map(word).collect();
         self.0
