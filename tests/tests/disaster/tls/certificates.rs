@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, KeyName, ProposalId};
@@ -18,6 +17,7 @@ use quorate_tests::deployment::{Adapter, Deployment, Options};
 use quorate_tests::log::WholeLog;
 use quorate_tests::wall_clock::{self, WallClock};
 use quorate_tests::{binary, wait};
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -107,7 +107,11 @@ async fn certificates_and_their_authority_are_replaced_under_load_and_no_vote_is
     deployment.start().await;
     let old = copy_identity(&deployment, "old");
     let ((progress, mut rounds), stop) = (watch::channel(0), CancellationToken::new());
-    let voters = tokio::spawn(Voters::of(&deployment).run(progress, stop.clone()));
+    let (voters, stopped, runtime) = (Voters::of(&deployment), stop.clone(), Handle::current());
+    let voters =
+        tokio::task::spawn_blocking(move || runtime.block_on(voters.run(progress, stopped)));
+    // A failed assertion must end the voters too.
+    let stop = stop.drop_guard();
     next_round(&mut rounds).await;
 
     for title in ["Renew where", "Renew on another host", "Replace the authority"] {
@@ -119,7 +123,7 @@ async fn certificates_and_their_authority_are_replaced_under_load_and_no_vote_is
     let follower = deployment.coordinators.iter_mut().find(|(id, _)| **id != leader);
     restart(&mut follower.expect("a follower").1.process);
     next_round(&mut rounds).await;
-    stop.cancel();
+    drop(stop);
     let acknowledged = voters.await.expect("no call failed");
 
     let log = WholeLog::read(&deployment.operator("o1")).await;
@@ -245,7 +249,6 @@ async fn a_deployment_366_days_old_is_brought_back() {
     let config = deployment.agents["n2"].folder.join("agent.toml");
     let check = ["agent", "run", "--check", "--config", config.to_str().expect("UTF-8")];
     assert_refused(&binary::run(&check, None), 2, "expired");
-    tokio::time::sleep(Duration::from_secs(2)).await;
 
     let mut commands = section(&deployment, RENEW, "Renew where");
     assert!(commands.pop().is_some_and(|last| last.starts_with("systemctl reload")));
