@@ -13,12 +13,13 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-const SERVICES: [&str; 10] = [
+const SERVICES: [&str; 11] = [
     "Agents",
     "Automation",
     "Charters",
     "Evidence",
     "Executors",
+    "Hosts",
     "Log",
     "Proposals",
     "Quorum",

@@ -25,7 +25,7 @@ use rustls::{ClientConfig, ConfigBuilder};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use self::Access::{Agents, AnyCoordinator, Operators, Peers, Read, Validators};
+use self::Access::{Agents, AnyCoordinator, AnyOf, Operators, Peers, Read, Validators};
 use crate::bad_input::messages::{self, Speaker};
 use crate::bad_input::peers::peers;
 use crate::bad_input::site::{After, Site, WITHIN, refusal};
@@ -43,6 +43,8 @@ enum Access {
     Peers,
     /// Every coordinator certificate: the method accepts signed charters only.
     AnyCoordinator,
+    /// These roles, in the charter or not: the method takes nothing from a caller that is not.
+    AnyOf(&'static [Role]),
     /// Operators of the charter.
     Operators,
     /// Agents of the charter, for their own cluster.
@@ -96,6 +98,9 @@ const TABLE: &[(&str, Access)] = &[
     ("quorate.v1.Executors/RunPreflight", Operators),
     ("quorate.v1.Executors/SubmitInspection", Agents(messages::inspection)),
     ("quorate.v1.Executors/SubmitPreflight", Agents(messages::preflight)),
+    ("quorate.v1.Hosts/ExchangeConfirmations", AnyOf(&[Role::Coordinator, Role::Agent])),
+    ("quorate.v1.Hosts/InspectHost", Read),
+    ("quorate.v1.Hosts/SubmitHostPermit", AnyOf(&[Role::Operator])),
     ("quorate.v1.Log/GetCertificate", Read),
     ("quorate.v1.Log/GetCheckpoint", Read),
     ("quorate.v1.Log/GetConsistencyProof", Read),
@@ -170,13 +175,14 @@ impl Caller {
         let has_role = match access {
             Read => self.role != Role::Alertmanager,
             Peers | AnyCoordinator => self.role == Role::Coordinator,
+            AnyOf(roles) => roles.contains(&self.role),
             Operators => self.role == Role::Operator,
             Agents(_) => self.role == Role::Agent,
             Validators(_) => matches!(self.role, Role::Agent | Role::Operator),
         };
         match (access, self.listed) {
             _ if !has_role => Some("ROLE_NOT_ALLOWED"),
-            (Read | AnyCoordinator, _) | (_, Listed::Current) => None,
+            (Read | AnyCoordinator | AnyOf(_), _) | (_, Listed::Current) => None,
             (Peers, _) => Some("ROLE_NOT_ALLOWED"),
             (_, Listed::Removed) if method.ends_with("/ReissueAction") => Some("ROLE_NOT_ALLOWED"),
             (_, Listed::Removed) => Some("UNKNOWN_VALIDATOR"),
@@ -202,7 +208,9 @@ impl Caller {
             _ if method.ends_with("Quorum/TransferLeader") => {
                 TransferLeaderRequest { to: 99, ..Default::default() }.encode_to_vec()
             }
-            Read | Peers | AnyCoordinator | Operators | Agents(_) | Validators(_) => Vec::new(),
+            Read | Peers | AnyCoordinator | AnyOf(_) | Operators | Agents(_) | Validators(_) => {
+                Vec::new()
+            }
         };
         let is_peers = matches!(access, Peers | AnyCoordinator);
         let channel = if is_peers { &self.peer } else { &self.public };
