@@ -206,7 +206,7 @@ async fn everything(args: &AllArgs) -> Result<()> {
     let plan = all::Plan { binary: place.binary, directory: place.directory, items, sizes };
     let before = match &args.common.json {
         Some(path) if !args.only.is_empty() && path.exists() => Results::go_on(path)?,
-        Some(_) | None => Results::new(),
+        Some(_) | None => Results::default(),
     };
     let keep = |results: &Results| write(&args.common, results);
     let (results, failed) = all::run(&plan, before, keep).await?;

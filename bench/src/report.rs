@@ -151,6 +151,12 @@ impl Machine {
     }
 }
 
+impl Default for Machine {
+    fn default() -> Self {
+        Self::now()
+    }
+}
+
 impl fmt::Display for Machine {
     fn fmt(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { version, processors, model, is_optimised, load } = self;

@@ -16,7 +16,7 @@ use crate::steady::Steady;
 use crate::votes::Votes;
 
 /// The results of a run. Skipped benchmarks are absent.
-#[derive(Debug, Clone, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct Results {
     /// The machine.
     pub machine: Machine,
@@ -47,22 +47,6 @@ pub struct Results {
 }
 
 impl Results {
-    /// Nothing measured yet on this machine.
-    #[must_use]
-    pub fn new() -> Self {
-        Self {
-            machine: Machine::now(),
-            limits: None,
-            votes: None,
-            decisions: None,
-            failover: None,
-            steady: None,
-            idle: None,
-            growth: None,
-            instructions: None,
-        }
-    }
-
     /// Reads a file.
     pub fn read(path: &Path) -> Result<Self> {
         let text = std::fs::read_to_string(path).with_context(|| path.display().to_string())?;
@@ -79,11 +63,5 @@ impl Results {
             before.machine
         );
         Ok(before)
-    }
-}
-
-impl Default for Results {
-    fn default() -> Self {
-        Self::new()
     }
 }

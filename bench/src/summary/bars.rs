@@ -278,7 +278,7 @@ mod tests {
 
     #[test]
     fn what_was_not_measured_neither_holds_nor_fails() {
-        let bars = bars(&Results::new());
+        let bars = bars(&Results::default());
         assert_eq!(bars.len(), 18);
         assert!(bars.iter().all(|bar| bar.holds().is_none() && bar.raw.is_empty()));
     }
@@ -292,7 +292,7 @@ mod tests {
             puts: Some(rounds(&[1_000.0; ROUNDS])),
             puts_together: None,
         };
-        let mut results = Results::new();
+        let mut results = Results::default();
         results.votes = Some(Votes {
             note_bytes: 400,
             together: 21,

@@ -28,7 +28,7 @@ fn measure(quorate: &Path, directory: &Path) -> Result<f64> {
     let target = format!("member:{}", network.validator(SIGNER).name);
 
     let started = Instant::now();
-    let submitted = guarded.quorate(&["evidence", "submit", &target, "commits.txt"]);
+    let submitted = guarded.deployment.quorate(&["evidence", "submit", &target, "commits.txt"]);
     ensure!(submitted.status.success(), "{}", String::from_utf8_lossy(&submitted.stderr));
     let enforced = || (0..SIGNER).all(|at| blocks_signer(network, at)).then(|| started.elapsed());
     let taken = poll(Duration::from_secs(60), enforced).context("the ban is not enforced")?;

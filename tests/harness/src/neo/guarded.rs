@@ -1,10 +1,8 @@
 //! A [`Network`] guarded by what `quorate init --adapter neo` writes, unedited.
 
 use std::path::{Path, PathBuf};
-use std::process::Output;
 
 use rustix::process::{Pid, Signal, kill_process};
-use serde_json::Value;
 
 use super::{Network, Options, VALIDATORS};
 use crate::deployment::Deployment;
@@ -14,7 +12,8 @@ use crate::process::Daemon;
 /// the operators are `ana`, `ben` and `chen`. Dropping it kills every process.
 #[derive(Debug)]
 pub struct Guarded {
-    deployment: Deployment,
+    /// The coordinators and the command line.
+    pub deployment: Deployment,
     agents: Vec<Option<Daemon>>,
     /// The chain.
     pub network: Network,
@@ -52,18 +51,6 @@ impl Guarded {
     #[must_use]
     pub fn agent_log(&self, at: usize) -> String {
         self.deployment.agent_log(&self.network.validator(at).name)
-    }
-
-    /// Runs the command line in the directory given to [`Self::start`], by default as `ana`.
-    #[must_use]
-    pub fn quorate(&self, arguments: &[&str]) -> Output {
-        self.deployment.quorate(arguments)
-    }
-
-    /// Runs the command line with `-o json`; `Null` if it prints none.
-    #[must_use]
-    pub fn json(&self, arguments: &[&str]) -> Value {
-        self.deployment.json(arguments)
     }
 
     /// Kills a validator and its agent.

@@ -12,7 +12,7 @@ const TIMEOUT: Duration = Duration::from_secs(120);
 fn decisions(guarded: &Guarded) -> Vec<String> {
     let ended = poll(TIMEOUT, || {
         std::thread::sleep(Duration::from_secs(1));
-        let list = guarded.json(&["decision", "list"]);
+        let list = guarded.deployment.json(&["decision", "list"]);
         let all = list["decisions"].as_array()?;
         all.iter().find(|one| one["state"] == "DECISION_STATE_EFFECTIVE")?;
         let line = |one: &serde_json::Value| {
