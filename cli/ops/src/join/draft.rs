@@ -292,7 +292,9 @@ impl Editor<'_> {
             let Some(client) = address.clone() else { continue };
             let agent = port.map(|port| HostPort { host: client.host.clone(), port });
             query.places.insert(member.member.clone(), Place { client, agent });
-            query.members.iter_mut().for_each(|all| drop(all.insert(member.member.clone())));
+            if let Some(listed) = &mut query.members {
+                listed.insert(member.member.clone());
+            }
         }
         let described = describe(&query)?;
         let is_new = self.charter.cluster(cluster).is_none();
