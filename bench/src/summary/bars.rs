@@ -292,14 +292,14 @@ mod tests {
             puts: Some(rounds(&[1_000.0; ROUNDS])),
             puts_together: None,
         };
-        let mut results = Results::default();
-        results.votes = Some(Votes {
+        let votes = Some(Votes {
             note_bytes: 400,
             together: 21,
             etcd: None,
             rows: vec![row(64, 3_000.0), row(256, 2_990.0)],
             false_elections: 0,
         });
+        let results = Results { votes, ..Results::default() };
         let bars = bars(&results);
         assert_eq!((bars[0].seen, bars[0].holds()), (Some(3.0), Some(true)));
         assert_eq!(bars[1].holds(), Some(false));

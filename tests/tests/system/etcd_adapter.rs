@@ -134,7 +134,7 @@ impl Drop for Stage {
 }
 
 fn process_of(seat: &Seat, command: &[String]) -> Process {
-    Process::of(seat.name.clone(), &command, seat.data.with_extension("log"))
+    Process::of(seat.name.clone(), command, seat.data.with_extension("log"))
 }
 
 fn action(kind: Kind, target: &str, params: &[&str]) -> Action {

@@ -9,7 +9,7 @@ use quorate_tests::scenario::copy_folder;
 use quorate_tests::{ports, wait};
 
 fn process(seat: &Seat, command: &[String]) -> Process {
-    Process::of(seat.name.clone(), &command, seat.data.with_extension("log"))
+    Process::of(seat.name.clone(), command, seat.data.with_extension("log"))
 }
 
 /// From the order to stop the survivor to the first write of the cluster of one.
