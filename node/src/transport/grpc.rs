@@ -7,6 +7,7 @@ use std::error::Error as _;
 use std::io;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
 use quorate_proto::resolve;
 use tokio::net::TcpStream;
@@ -58,7 +59,7 @@ impl Server {
         let (end, tcp) =
             dialed.map_err(|_| Failure::Silent(format!("no connection within {ms} ms")))??;
         let exchange = Box::pin(async {
-            let channel = Box::pin(self.channel(tcp)).await?;
+            let channel = self.channel(tcp).await?;
             call(channel).await.map(Response::into_inner).map_err(|status| failure_of(&status))
         });
         let late = |_| Failure::Broken(format!("connected, but no answer within {ms} ms"));
@@ -66,7 +67,7 @@ impl Server {
             Err(Failure::Broken(why)) => why,
             result => return result,
         };
-        let mistake = timeout_at(end, Box::pin(self.tls_mistake(ALPN))).await;
+        let mistake = timeout_at(end, self.tls_mistake(ALPN)).await;
         Err(mistake.ok().flatten().unwrap_or(Failure::Broken(why)))
     }
 
@@ -89,14 +90,18 @@ impl Server {
         self.grpc(deadline, |channel| call(InterceptedService::new(channel, header))).await
     }
 
-    async fn channel(&self, tcp: TcpStream) -> Result<Channel, Failure> {
-        let broken = |error: tonic::transport::Error| Failure::Broken(root_cause(&error));
-        let mut stream = Some(TokioIo::new(self.secure_stream(tcp, ALPN).await?));
-        let connector = tower::service_fn(move |_: http::Uri| {
-            std::future::ready(stream.take().ok_or_else(|| io::Error::other("connection closed")))
-        });
-        let endpoint = Endpoint::from_shared(self.to_string()).map_err(broken)?;
-        endpoint.connect_with_connector(connector).await.map_err(broken)
+    fn channel(&self, tcp: TcpStream) -> BoxFuture<'_, Result<Channel, Failure>> {
+        Box::pin(async move {
+            let broken = |error: tonic::transport::Error| Failure::Broken(root_cause(&error));
+            let mut stream = Some(TokioIo::new(self.secure_stream(tcp, ALPN).await?));
+            let connector = tower::service_fn(move |_: http::Uri| {
+                std::future::ready(
+                    stream.take().ok_or_else(|| io::Error::other("connection closed")),
+                )
+            });
+            let endpoint = Endpoint::from_shared(self.to_string()).map_err(broken)?;
+            endpoint.connect_with_connector(connector).await.map_err(broken)
+        })
     }
 }
 

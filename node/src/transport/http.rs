@@ -6,6 +6,7 @@
 use std::fmt;
 use std::io;
 
+use futures::future::BoxFuture;
 use http::HeaderMap;
 use serde_json::Value;
 
@@ -101,23 +102,25 @@ impl HttpAddress {
     }
 
     /// Sends one request and reads the answer up to the limit. Also returns whether it is complete.
-    pub(crate) async fn request_prefix(
-        &self,
-        method: &str,
-        headers: &[(&str, &str)],
-        body: &[u8],
-    ) -> Result<(HttpAnswer, bool), Failure> {
-        let request = self.build(method, headers, body).await?;
-        let result = Box::pin(receive(request)).await.map_err(|error| self.failure_of(&error));
-        let maybe_tls = match &result {
-            // Go and nginx answer plain text on a TLS port with 400.
-            Ok((answer, _)) => answer.status == 400 && !self.server.is_secure(),
-            Err(failure) => matches!(failure, Failure::Broken(_) | Failure::Malformed(_)),
-        };
-        if maybe_tls && let Some(mistake) = Box::pin(self.server.tls_mistake(ALPN)).await {
-            return Err(mistake);
-        }
-        result
+    pub(crate) fn request_prefix<'a>(
+        &'a self,
+        method: &'a str,
+        headers: &'a [(&'a str, &'a str)],
+        body: &'a [u8],
+    ) -> BoxFuture<'a, Result<(HttpAnswer, bool), Failure>> {
+        Box::pin(async move {
+            let request = self.build(method, headers, body).await?;
+            let result = Box::pin(receive(request)).await.map_err(|error| self.failure_of(&error));
+            let maybe_tls = match &result {
+                // Go and nginx answer plain text on a TLS port with 400.
+                Ok((answer, _)) => answer.status == 400 && !self.server.is_secure(),
+                Err(failure) => matches!(failure, Failure::Broken(_) | Failure::Malformed(_)),
+            };
+            if maybe_tls && let Some(mistake) = self.server.tls_mistake(ALPN).await {
+                return Err(mistake);
+            }
+            result
+        })
     }
 
     async fn build(

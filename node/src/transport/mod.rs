@@ -2,6 +2,9 @@
 //!
 //! Each call opens its own connection and reads its certificates and secrets again, so rotated files
 //! take effect at once. Only paths are kept in memory: no value here can print a secret.
+//!
+//! The innermost futures are boxed. Otherwise the compiler proves them `Send` again for every adapter
+//! method, which takes half of this crate's type checking.
 
 mod access;
 mod failure;

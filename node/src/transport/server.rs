@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use http::uri::Authority;
 use quorate_proto::resolve::{self, timeout};
 use rustls::ClientConfig;
@@ -120,14 +121,16 @@ impl Server {
         Self::dial_at(&self.addresses().await?).await
     }
 
-    pub(super) async fn addresses(&self) -> Result<Vec<SocketAddr>, Failure> {
-        resolve::lookup(&self.authority).await.map_err(Failure::connecting)
+    pub(super) fn addresses(&self) -> BoxFuture<'_, Result<Vec<SocketAddr>, Failure>> {
+        Box::pin(async move { resolve::lookup(&self.authority).await.map_err(Failure::connecting) })
     }
 
-    pub(super) async fn dial_at(addresses: &[SocketAddr]) -> Result<TcpStream, Failure> {
-        let stream = TcpStream::connect(addresses).await.map_err(Failure::connecting)?;
-        stream.set_nodelay(true).map_err(|error| Failure::Broken(error.to_string()))?;
-        Ok(stream)
+    pub(super) fn dial_at(addresses: &[SocketAddr]) -> BoxFuture<'_, Result<TcpStream, Failure>> {
+        Box::pin(async move {
+            let stream = TcpStream::connect(addresses).await.map_err(Failure::connecting)?;
+            stream.set_nodelay(true).map_err(|error| Failure::Broken(error.to_string()))?;
+            Ok(stream)
+        })
     }
 
     /// Connects, offering the application protocol `alpn`. The caller sets the deadline.
@@ -136,17 +139,19 @@ impl Server {
     }
 
     /// Adds TLS to a connection if the address asks for it.
-    pub(super) async fn secure_stream(
-        &self,
+    pub(super) fn secure_stream<'a>(
+        &'a self,
         tcp: TcpStream,
-        alpn: &str,
-    ) -> Result<Stream, Failure> {
-        if !self.secure {
-            return Ok(Either::Left(tcp));
-        }
-        let connector = TlsConnector::from(Arc::new(self.client_config(alpn)?));
-        let stream = connector.connect(self.name()?, tcp).await;
-        Ok(Either::Right(Box::new(stream.map_err(|error| Failure::Tls(root_cause(&error)))?)))
+        alpn: &'a str,
+    ) -> BoxFuture<'a, Result<Stream, Failure>> {
+        Box::pin(async move {
+            if !self.secure {
+                return Ok(Either::Left(tcp));
+            }
+            let connector = TlsConnector::from(Arc::new(self.client_config(alpn)?));
+            let stream = connector.connect(self.name()?, tcp).await;
+            Ok(Either::Right(Box::new(stream.map_err(|error| Failure::Tls(root_cause(&error)))?)))
+        })
     }
 
     pub(super) fn client_config(&self, alpn: &str) -> Result<ClientConfig, Failure> {
@@ -176,21 +181,27 @@ impl Server {
     ///
     /// Two mistakes look like a server that hangs up: plain text sent to a TLS port, and a client
     /// certificate that TLS 1.3 rejects only after the handshake.
-    pub(crate) async fn tls_mistake(&self, alpn: &str) -> Option<Failure> {
-        let check = async {
-            let connector = TlsConnector::from(Arc::new(self.client_config(alpn).ok()?));
-            let error = match connector.connect(self.name().ok()?, self.dial().await.ok()?).await {
-                Ok(mut stream) => stream.read_u8().await.err()?,
-                Err(error) => error,
-            };
-            let cause = tls_cause(&error)?;
-            if self.secure {
-                return Some(Failure::Tls(cause.to_string()));
-            }
-            matches!(cause, rustls::Error::InvalidCertificate(_) | rustls::Error::AlertReceived(_))
+    pub(crate) fn tls_mistake<'a>(&'a self, alpn: &'a str) -> BoxFuture<'a, Option<Failure>> {
+        Box::pin(async move {
+            let check = async {
+                let connector = TlsConnector::from(Arc::new(self.client_config(alpn).ok()?));
+                let error =
+                    match connector.connect(self.name().ok()?, self.dial().await.ok()?).await {
+                        Ok(mut stream) => stream.read_u8().await.err()?,
+                        Err(error) => error,
+                    };
+                let cause = tls_cause(&error)?;
+                if self.secure {
+                    return Some(Failure::Tls(cause.to_string()));
+                }
+                matches!(
+                    cause,
+                    rustls::Error::InvalidCertificate(_) | rustls::Error::AlertReceived(_)
+                )
                 .then(|| Failure::Tls("the server expects TLS and was sent plain text".into()))
-        };
-        timeout(DIAGNOSIS, check).await.ok().flatten()
+            };
+            timeout(DIAGNOSIS, check).await.ok().flatten()
+        })
     }
 }
 
