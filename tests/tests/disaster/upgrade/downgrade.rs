@@ -16,6 +16,9 @@ use redb::{
 use super::rolling::{restart_as, until_done};
 use super::{WITHIN, released, start_released};
 
+/// A change to one store file.
+type Change<'a> = &'a dyn Fn(&Path);
+
 /// Returns a digest of every regular file below `folder`.
 fn digests(folder: &Path, of: fn(&Path) -> Digest) -> BTreeMap<PathBuf, Digest> {
     let mut found = BTreeMap::new();
@@ -113,7 +116,7 @@ async fn a_newer_store_is_refused_and_no_byte_changes() {
     let one = 1_u64.to_be_bytes();
     let entry = [&[1, 3][..], &one, &one, &[1, 0, 0, 0, 5], &[1, 3, 0, 0, 0]].concat();
     for crash in [false, true] {
-        let cases: [(&str, &str, &dyn Fn(&Path)); 4] = [
+        let cases: [(&str, &str, Change<'_>); 4] = [
             ("raft.redb", "has format 3", &|path| put::<&str>(path, "meta", format, crash)),
             ("sign_once.redb", "has format 3", &|path| put::<&str>(path, "meta", format, crash)),
             ("raft.redb", "rules version 3", &|path| put::<u64>(path, "log", (1, &entry), crash)),
