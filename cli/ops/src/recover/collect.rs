@@ -216,10 +216,10 @@ fn find_agents(
 fn read_head(path: &Path) -> Result<CosignedHead, Failure> {
     let bytes = match GateState::read_any(path) {
         Ok(state) => state.pinned.head,
-        Err(_) => files::read_note(path)?,
+        Err(_) => files::read_bytes(path)?,
     };
     let of_proof = TlogProof::parse(&bytes).map(|proof| proof.head().clone());
-    of_proof.or_else(|_| CosignedHead::parse(&bytes)).map_err(|_| {
+    of_proof.or_else(|_| CosignedHead::parse(&file::tidy_note(bytes))).map_err(|_| {
         Failure::usage(format!(
             "{}: is no gate.state, certificate or cosigned head",
             path.display()

@@ -102,6 +102,7 @@ impl Preflighter {
             let observed = clock.now();
             let is_current = publish.borrow().as_ref().is_some_and(|last| {
                 Some(last.statement.position) == position
+                    && Some(&last.statement.origin) == origin.as_ref()
                     && observed.distance(last.statement.observed) < RENEW_AFTER
             });
             if let Some((position, origin)) = position.zip(origin).filter(|_| !is_current) {

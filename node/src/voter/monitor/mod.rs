@@ -18,7 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::agent_statement::Observe;
-use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId, PlaybookId, ProposalId, Word};
+use quorate_attest::id::{
+    ClusterId, Digest, KeyName, MemberId, Origin, PlaybookId, ProposalId, Word,
+};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::number::Sequence;
@@ -160,6 +162,8 @@ struct MonitorState {
     liveness: Liveness,
     agreement: Agreement,
     observer: Observer,
+    /// The origin under which `observer` has sent its facts.
+    origin: Option<Origin>,
     open: Vec<OpenProposal>,
     /// Votes that are acknowledged, or refused for good.
     voted: BTreeSet<ProposalId>,
@@ -205,6 +209,7 @@ impl Monitor {
     ) -> Result<(), MonitorHalt> {
         let (tell, mut news) = mpsc::channel(64);
         let mut state = MonitorState {
+            origin: None,
             liveness: Liveness::new(self.settings),
             agreement: Agreement::default(),
             observer: Observer::new(self.settings.freshness),
@@ -385,6 +390,11 @@ impl Monitor {
             && !self.may_be_cancelled();
         let attention = if calm { Attention::Idle } else { Attention::Open };
         let (said, facts) = self.own_facts(state, own, now);
+        // A recovered log has no observations, so unchanged facts are sent again.
+        let origin = self.view.borrow().history().map(|history| history.origin().clone());
+        if state.origin != origin {
+            (state.origin, state.observer) = (origin, Observer::new(self.settings.freshness));
+        }
         let due = state.observer.is_due(&facts, attention, now);
         if !due || state.publishing == Asking::Yes {
             return Ok(());

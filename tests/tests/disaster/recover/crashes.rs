@@ -81,7 +81,7 @@ fn collect_and_abort_are_killed_at_each_step_and_run_again() {
 }
 
 #[test]
-#[ignore = "starts a coordinator after each of fifteen kills: about half a minute"]
+#[ignore = "starts a coordinator after each of fifteen kills: about a minute"]
 fn apply_is_killed_at_each_step_and_run_again() {
     let copy = WorkingCopy::new();
     let console = Console::of_released(&copy);
