@@ -59,6 +59,10 @@ impl Handle {
             (id, (log_id.map(|log_id| log_id.index), age))
         });
         let membership = &metrics.membership_config;
+        // A leader that is the only voter is its own quorum, and never gets an acknowledgement.
+        let is_sole_voter = metrics.state == ServerState::Leader
+            && membership.get_joint_config().iter().flatten().all(|id| *id == metrics.id);
+        let quorum_age = metrics.last_quorum_acked.map(|at| at.elapsed());
         RaftView {
             role: match metrics.state {
                 ServerState::Leader => RaftRole::Leader,
@@ -78,7 +82,7 @@ impl Handle {
                 .collect(),
             nodes: membership.nodes().map(|(id, node)| (*id, node.name.clone())).collect(),
             matched: matched.collect(),
-            quorum_age: metrics.last_quorum_acked.map(|at| at.elapsed()),
+            quorum_age: if is_sole_voter { Some(Duration::ZERO) } else { quorum_age },
         }
     }
 
