@@ -1,13 +1,14 @@
 //! The part of `quorate recover` that declares the members on the lost hosts dead.
 
 use std::path::Path;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_ops::failure::Failure;
 use quorate_ops::files;
+use quorate_ops::proposal::bundle::Bundle;
 use quorate_ops::recover::{self, Declare, Plan};
 use quorate_ops::session::Session;
 use quorate_proto::shell;
@@ -17,6 +18,10 @@ use crate::env::Env;
 use crate::exit::{Done, Exit};
 use crate::output::time::parse_span;
 use crate::view::short;
+
+/// The time that the survivor's agent gets to report under the new origin.
+const AGENT_TIMEOUT: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(500);
 
 /// The options of `recover plan` for the declaration.
 #[derive(Debug, Args)]
@@ -86,6 +91,7 @@ pub(super) async fn open(
 ) -> Done {
     // All are opened first, so that their waits overlap.
     for bundle in plan.declarations() {
+        await_survivor(bundle, session).await?;
         bundle.submit(session).await?;
     }
     let mut exit = Exit::Ok;
@@ -111,4 +117,13 @@ pub(super) async fn open(
     env.printer
         .explain(format!("Once they run, `{status}` prints the steps that rejoin the members."));
     Ok(exit)
+}
+
+/// Waits briefly for the survivor's agent, so that the first progress line does not call it silent.
+async fn await_survivor(bundle: &Bundle, session: &Session) -> Result<(), Failure> {
+    let (cluster, end) = (bundle.proposal().cluster.as_str(), Instant::now() + AGENT_TIMEOUT);
+    while session.newest_facts(cluster, "").await?.is_empty() && Instant::now() < end {
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(())
 }

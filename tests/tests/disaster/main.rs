@@ -8,4 +8,5 @@ mod join;
 mod recover;
 mod shared_hosts;
 mod tls;
+mod tutorial;
 mod upgrade;

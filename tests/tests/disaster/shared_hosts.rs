@@ -1,7 +1,10 @@
 //! The guided recovery of shared hosts: one plan for the coordinators and for the declaration.
 
-use quorate_tests::manual;
-use quorate_tests::ports;
+use std::path::Path;
+
+use quorate_coordinator::storage::positions;
+use quorate_tests::{binary, manual, ports};
+use serde_json::{Value, json};
 
 /// Three hosts with short timers and no automation. n1 misses five writes, then two hosts are lost.
 const LOSS: &str = r#"
@@ -68,7 +71,8 @@ fn typed(command: &str) -> String {
             format!("refused {command} --accept-loss 4\nrefused {command}\n{command} {confirm}")
         }
         "sign" => format!("{command} {confirm}"),
-        "verify" => format!("refused {command} --context ben\n{command}"),
+        // A lone coordinator must still hand out preflights after an operator's pause.
+        "verify" => format!("refused {command} --context ben\nsleep 10\n{command}"),
         _ => format!("refused {command}"),
     }
 }
@@ -103,5 +107,50 @@ fn the_how_to_recovers_a_rebooted_survivor_that_lags() {
         "1 decision",
     ] {
         assert!(said.contains(expected), "{expected} is missing in:\n{said}");
+    }
+}
+
+#[test]
+fn the_frozen_plan_and_positions_open_and_an_edited_declaration_is_refused() {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/shared-hosts");
+    let saved = positions::read(&fixtures).unwrap();
+    assert_eq!(saved.iter().map(|it| it.statement.position).collect::<Vec<_>>(), [2, 2, 2]);
+
+    let place = tempfile::tempdir().unwrap();
+    let [key, plan] = ["ana.pem", "plan"].map(|name| place.path().join(name).display().to_string());
+    let name = "example.org/prod/operator/ana";
+    binary::stdout_of(&["key", "generate", "--name", name, "--out", &key], None);
+    let collection = fixtures.join("survivor.collection").display().to_string();
+    let frozen = std::fs::read_to_string(fixtures.join("recovery.plan")).unwrap();
+    let run = |text: &str, words: &[&str]| {
+        std::fs::write(&plan, text).unwrap();
+        binary::run(&[&["recover"], words, &["--key", &key, "-o", "json"]].concat(), None)
+    };
+    let replan = |more: &[&str]| {
+        let output = run(&frozen, &[&["plan", &collection, "--out", &plan], more].concat());
+        assert!(output.status.success(), "{}", manual::transcript(&output));
+        serde_json::from_slice::<Value>(&output.stdout).unwrap()
+    };
+
+    // Another accepted loss keeps the signed incarnation, and needs new approvals.
+    let view = replan(&["--accept-loss", "9"]);
+    let declaration = &view["declarations"][0];
+    assert_eq!(view["missingSignatures"], 0);
+    assert_eq!(
+        (&declaration["survivor"], &declaration["dead"]),
+        (&json!("n1"), &json!(["n2", "n3"]))
+    );
+    assert_eq!((&declaration["loss"], &declaration["acceptedLoss"]), (&json!("0"), &json!("9")));
+    assert_eq!(declaration["approvedBy"], json!([]));
+    assert!(view["nextSteps"][0].as_str().unwrap().starts_with("quorate recover sign "));
+    assert_eq!(replan(&["--no-declaration"])["declarations"], json!([]));
+
+    for (old, new, cause) in [
+        ("accept-loss 0", "accept-loss 9", "has an invalid approval"),
+        ("position 2", "position 9", "has a position that its agent did not sign"),
+    ] {
+        let output = run(&frozen.replace(old, new), &["sign", &plan]);
+        let said = manual::transcript(&output);
+        assert!(output.status.code() == Some(3) && said.contains(cause), "{said}");
     }
 }

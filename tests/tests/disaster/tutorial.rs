@@ -1,0 +1,61 @@
+//! The tutorial's commands, as a newcomer pastes them: every block, in order, in one shell.
+
+use quorate_tests::manual::{self, commands};
+use quorate_tests::ports;
+
+#[test]
+fn the_page_is_read_as_a_reader_reads_it() {
+    let text = "```console\n$ one \\\n    two\n$ three\n```\nprose\n```toml\n$ no\n```\n";
+    assert_eq!(commands(text), ["one \\\n    two", "three"]);
+}
+
+#[test]
+#[ignore = "five minutes, mostly the default charter's waits; needs etcd and etcdctl"]
+fn every_command_of_the_tutorial_does_what_it_says() {
+    let page = manual::page("tutorial.md");
+    // The build is this test's own, and its ports are free ones.
+    let first = ports::block(9);
+    let members = ports::block(8);
+    // The page's new coordinators listen at 20 and 30 above a base, and at the next port.
+    let joining = ports::block(12) - 20;
+    let typed: Vec<String> = commands(&page)
+        .into_iter()
+        .filter(|command| !command.starts_with("cargo ") && !command.starts_with("export PATH"))
+        .map(|command| {
+            command.replace("quorate init ./prod", &format!("quorate init ./prod --port {first}"))
+        })
+        .map(|command| command.replace("$((7800 ", &format!("$(({joining} ")))
+        .map(|command| {
+            (1..=3).fold(command, |command, n| {
+                command.replace(&format!(":79{n}0"), &format!(":{}", members + 2 * n))
+            })
+        })
+        .collect();
+    assert!(typed.len() > 15, "only {} commands were found", typed.len());
+    let output = manual::run(&typed);
+    let said = manual::transcript(&output);
+    eprintln!("{said}");
+    let told = [
+        "attested loss  2m 4s",
+        "1 of 3 coordinators answered",
+        "none, as of the last known positions",
+        "decision kv/1  effective",
+        "written before the loss\n",
+        "Cluster kv runs with 1 of 3 members; missing: n2, n3",
+        "✔ verified against the pinned charter",
+        "contains     3 decisions, 3 outcomes",
+        "VERIFICATION_FAILED",
+    ];
+    for expected in told {
+        assert!(said.contains(expected), "{expected} is missing in:\n{said}");
+    }
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert_eq!(printed.matches(", started, n").count(), 3, "three members\n{said}");
+    assert_eq!(printed.matches("\nwritten after the loss\n").count(), 2, "on n2 and n3\n{said}");
+    // Each command of the recovery is printed by the one before it.
+    for command in typed.iter().filter(|command| command.starts_with("quorate recover ")) {
+        let verb = command.split(' ').take(3).collect::<Vec<_>>().join(" ");
+        let is_printed = |start: &str| said.contains(&format!("{start}{verb} "));
+        assert!(is_printed("Next\n  ") || is_printed("run `"), "{verb} is not suggested\n{said}");
+    }
+}
