@@ -40,7 +40,7 @@ stop_all() {
 
 # Repeats a command until it succeeds, for up to two minutes.
 eventually() {
-    local end=$((SECONDS + 120))
+    local end=$((SECONDS + ${PATIENCE:-120}))
     until "$@"; do
         [ "$SECONDS" -lt "$end" ] || return 1
         sleep 1
