@@ -110,6 +110,8 @@ pub struct Context {
     pub folder: Option<PathBuf>,
     /// The coordinators learned since the file was written; not with explicit endpoints.
     learned: Option<Learned>,
+    /// The configured coordinators that were reported as removed.
+    removed: Vec<Endpoint>,
 }
 
 impl Context {
@@ -131,7 +133,7 @@ impl Context {
             context.learned = beside.map(|beside| Learned::new(&beside, &context.endpoints));
         }
         if let Some(learned) = &context.learned {
-            learned.extend(&mut context.endpoints);
+            context.removed = learned.extend(&mut context.endpoints);
         }
         if let Some(identity) = &options.identity {
             context.identity = Some(identity.clone());
@@ -210,6 +212,7 @@ fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context,
         contexts: file.context.keys().cloned().collect(),
         folder: Some(folder.to_owned()),
         learned: None,
+        removed: Vec::new(),
     })
 }
 
@@ -286,8 +289,10 @@ impl Session {
             attempt_timeout: deadline.min(ATTEMPT_MAX),
             ..ClientOptions::default()
         };
-        let mut client = Client::new(context.endpoints.clone(), &transport, timeouts)
-            .map_err(|error| Failure::usage(error.to_string()))?;
+        let endpoints = context.endpoints.iter().chain(&context.removed).cloned();
+        let mut client = Client::new(endpoints, &transport, timeouts)
+            .map_err(|error| Failure::usage(error.to_string()))?
+            .with_removed(context.removed.iter().map(|one| one.id));
         if let Some(learned) = context.learned.clone().filter(|_| material.is_some()) {
             client = client.discovering(move |directory| learned.keep(directory));
         }

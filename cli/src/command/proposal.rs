@@ -306,7 +306,7 @@ async fn send_veto(
         }
     }
     if held > 0 {
-        let all = session.context.endpoints.len();
+        let all = session.context.endpoints.len().max(held);
         env.printer.say(format!("received by {held} of {all} coordinators"));
     }
     match ended {

@@ -94,6 +94,14 @@ impl Client {
         self
     }
 
+    /// Marks coordinators as probably removed. They are still asked, but their failures are not
+    /// reported as a missing majority, and a call to all waits only briefly for them.
+    #[must_use]
+    pub fn with_removed(mut self, ids: impl IntoIterator<Item = u64>) -> Self {
+        self.removed = ids.into_iter().collect();
+        self
+    }
+
     /// Reads the directory in the headers of a response or a refusal.
     pub(super) fn discover(&self, headers: &MetadataMap) {
         let Some(observer) = &self.observer else { return };

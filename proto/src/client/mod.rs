@@ -54,6 +54,9 @@ const REDIRECTS_MAX: usize = 3;
 /// A call waits up to this many times its deadline for the first name lookup, before the deadline starts.
 const LOOKUP_DEADLINES: u32 = 3;
 
+/// The time that a removed coordinator gets when all are called.
+const REMOVED_DEADLINE: Duration = Duration::from_secs(1);
+
 /// Timeouts of a client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ClientOptions {
@@ -104,6 +107,8 @@ pub struct Client {
     preferred: Arc<AtomicUsize>,
     options: ClientOptions,
     observer: Option<directory::Observer>,
+    /// The coordinators that were reported as removed.
+    removed: Arc<[u64]>,
 }
 
 impl Client {
@@ -133,7 +138,13 @@ impl Client {
         dial: &Dial,
     ) -> Result<Self, BadAddress> {
         let nodes = Nodes::new(endpoints.into_iter().collect(), transport, options.channel, dial)?;
-        Ok(Self { nodes: Arc::new(nodes), preferred: Arc::default(), options, observer: None })
+        Ok(Self {
+            nodes: Arc::new(nodes),
+            preferred: Arc::default(),
+            options,
+            observer: None,
+            removed: Arc::default(),
+        })
     }
 
     /// Sets the deadline of each call.
@@ -238,7 +249,9 @@ impl Client {
                     }
                 }
                 Verdict::Again(Again { why, unknown: maybe, answered, delay }) => {
-                    attempts.note(&node.endpoint, why, answered);
+                    if is_fixed || !self.removed.contains(&node.endpoint.id) {
+                        attempts.note(&node.endpoint, why, answered);
+                    }
                     round.failed(at, answered);
                     unknown |= maybe && node.connected.load(Ordering::SeqCst);
                     pause = delay.unwrap_or(pause).min(self.options.backoff_max);
@@ -281,7 +294,10 @@ impl Client {
     {
         let mut calls = tokio::task::JoinSet::new();
         for id in self.endpoints().map(|endpoint| endpoint.id) {
-            let (client, message, send) = (self.clone(), message.clone(), send.clone());
+            let (mut client, message, send) = (self.clone(), message.clone(), send.clone());
+            if self.removed.contains(&id) {
+                client.options.deadline = self.options.deadline.min(REMOVED_DEADLINE);
+            }
             calls.spawn(async move { (id, client.call(Route::Only(id), "", message, send).await) });
         }
         let mut answers = calls.join_all().await;

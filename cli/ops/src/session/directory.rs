@@ -1,7 +1,7 @@
 //! The coordinators that a context has learned from responses, kept in a file beside its charter.
 //!
 //! The file is a cache of unsigned data. It adds addresses and puts the current coordinators first,
-//! but never removes a configured one, so a faulty coordinator cannot hide the others.
+//! but a configured one is still asked, so a faulty coordinator cannot hide the others.
 
 use std::path::{Path, PathBuf};
 
@@ -26,11 +26,15 @@ impl Learned {
         Self { path: beside.with_extension("coordinators"), configured }
     }
 
-    /// Adds the learned coordinators to `endpoints`, and moves the removed ones to the end.
-    pub(super) fn extend(&self, endpoints: &mut Vec<Endpoint>) {
-        let Some(directory) = self.read() else { return };
+    /// Adds the learned coordinators to `endpoints`, and takes out the removed ones, to be tried last.
+    pub(super) fn extend(&self, endpoints: &mut Vec<Endpoint>) -> Vec<Endpoint> {
+        let Some(directory) = self.read() else { return Vec::new() };
         endpoints.extend(directory.endpoints().filter(|new| !self.configured.contains(&new.id)));
-        endpoints.sort_by_key(|endpoint| !directory.coordinators.contains_key(&endpoint.id));
+        let is_removed = |one: &Endpoint| !directory.coordinators.contains_key(&one.id);
+        if endpoints.iter().all(is_removed) {
+            return Vec::new();
+        }
+        endpoints.extract_if(.., |one| is_removed(one)).collect()
     }
 
     /// Stores `directory` if it is news. A failure only means that it is learned again next time.

@@ -24,6 +24,6 @@ for host in host1 host2 host3; do
     eventually quorate agent start-member --config "$host/agent/agent.toml"
 done
 eventually etcdctl --endpoints "$(at 22)" put founded yes
-eventually prints '3 of 3' quorate status
+eventually prints 'n1 ✔ up .* n2 ✔ up .* n3 ✔ up' quorate status
 follows_the_log host2/agent ana/operator/key.pem chen/operator/key.pem
 echo passed

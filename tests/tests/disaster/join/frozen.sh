@@ -12,5 +12,5 @@ grep -q '10.0.0.3:7704' host1.grant
 # The context tries the coordinator that it has learned, which is not running.
 quorate init prod --network "$NETWORK" --port "$PORT" --cluster kv --members n1,n2,n3
 sed "s/:7700/:$((PORT + 10))/" charter.coordinators > prod/charter.coordinators
-refused "$(at 10)" quorate charter show --client-config prod/config.toml --timeout 3s
+refused '4 \(connection refused' quorate charter show --client-config prod/config.toml --timeout 3s
 echo passed

@@ -15,7 +15,7 @@ follow add-people-and-agents 'Replace or remove an operator'
 follow add-people-and-agents 'Add an external validator'
 is_public ./*.request ./*.grant
 
-id=$(quorate proposal create ban-peer peer:192.0.2.7 --reason test -o json | grep -oE '"id": *"[^"]+' | head -1)
+id=$(quorate proposal create ban-peer peer:192.0.2.7 --param ttl-ms=600000 --reason test -o json | grep -oE '"id": *"[^"]+' | head -1)
 id=${id##*\"}
 refused 'key|signature|validator' quorate vote approve "$id" --context ben --confirm=kv
 refused 'not in the charter' quorate vote approve "$id" --context chen --confirm=kv
