@@ -5,11 +5,13 @@ use std::path::Path;
 use std::process::{Command, Output};
 
 use quorate_attest::failpoint::Failpoint;
-use quorate_tests::deployment::Deployment;
+use quorate_attest::id::Digest;
+use quorate_coordinator::records;
+use quorate_tests::deployment::{Adapter, Deployment, Options};
 use quorate_tests::log::WholeLog;
 use quorate_tests::process::code_of;
 use quorate_tests::robustness::orders::{Deed, Order, Orders};
-use quorate_tests::{binary, manual, wait};
+use quorate_tests::{binary, manual, settings, wait};
 
 use super::create::{fixture, unusable};
 use super::{WITHIN, assert_fails, decide, json, path, with_one_decision};
@@ -113,7 +115,7 @@ fn an_unusable_backup_is_refused_before_anything_is_written() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restore_never_replaces_a_store_or_joins_two_deployments() {
-    let deployment = quorate_tests::deployment::Options::of(3).build();
+    let deployment = Options::of(3).build();
     let (config, out) =
         (path(&deployment, "coordinator-1/coordinator.toml"), path(&deployment, "out"));
     let (backup, charter) = (fixture("quorate.backup"), fixture("charter.leaf"));
@@ -182,4 +184,39 @@ fn assert_complete(deployment: &Deployment, host: &Path) {
     );
     let (collection, plan) = (path(deployment, "host/collection"), path(deployment, "host/plan"));
     json(deployment, &["recover", "plan", &collection, "--out", &plan]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_evidence_of_a_ban_is_backed_up_and_restored() {
+    let options = Options { adapter: Adapter::Counted, members: 4, ..Options::of(3) };
+    let mut deployment = options.build();
+    // A FAKE verifier, which accepts any evidence.
+    let verifier = r#"cat >/dev/null; echo '{"proven":true,"offence":"height/7"}'"#;
+    for agent in deployment.agents.values() {
+        settings::edit(&agent.folder.join("agent.toml"), |table| {
+            let exec = settings::sub(settings::sub(table, "adapter"), "exec");
+            exec.insert("kinds".to_owned(), vec!["ban-peer"].into());
+            let evidence = settings::sub(table, "evidence");
+            evidence.insert("format".to_owned(), "exec".into());
+            evidence.insert("command".to_owned(), vec!["/bin/sh", "-c", verifier].into());
+        });
+    }
+    deployment.start().await;
+    let (proof, backup) = (path(&deployment, "proof"), path(&deployment, "ban.backup"));
+    fs::write(&proof, b"two votes \xff").expect("the evidence");
+    json(&deployment, &["evidence", "submit", "member:n4", &proof]);
+    deployment.certified(2).await;
+    json(&deployment, &["backup", "create", &backup]);
+
+    deployment.kill_coordinators(&[1, 2, 3]);
+    let data = deployment.coordinators[&1].folder.join("data");
+    fs::remove_dir_all(&data).expect("the store");
+    let config = path(&deployment, "coordinator-1/coordinator.toml");
+    json(
+        &deployment,
+        &["restore", &backup, "--config", &config, "--out", &path(&deployment, "out")],
+    );
+    let evidence = fs::read(&proof).expect("the evidence");
+    let restored = records::evidence_path(&data, &Digest::of(&evidence));
+    assert_eq!(fs::read(restored).expect("the restored evidence"), evidence);
 }
