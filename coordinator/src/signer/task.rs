@@ -4,7 +4,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
     sync::Arc,
-    time::Duration,
+    time::{Duration, UNIX_EPOCH},
 };
 
 use metrics::counter;
@@ -18,7 +18,7 @@ use quorate_attest::{
     refusal::Refusal,
     signed::Signed,
 };
-use quorate_proto::hosts::Wait;
+use quorate_proto::{hosts::Wait, uptime::Uptime};
 use quorate_store::{SignOnce, SignRefused};
 use tokio::{
     sync::{mpsc, watch},
@@ -80,7 +80,8 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
     let certified = watch::Sender::new(None);
     let state = watch::Sender::new(SignerState::default());
     let signed_time = watch::Sender::new(signed.as_ref().map(|head| head.cosignature.time));
-    let hosts = Wait::new(parts.own.clone(), &parts.charter, &parts.data_dir);
+    let hosts =
+        Wait::new(parts.own.clone(), &parts.charter, &parts.data_dir).with_uptime(resume_clock());
     let handle = SignerHandle {
         hosts: hosts.clone(),
         inbox,
@@ -137,6 +138,16 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
     task.recall(signed);
     tokio::spawn(task.run(messages, stop));
     Ok(handle)
+}
+
+/// Returns the clock that shows a resume. The systemd unit's `ProcSubset=pid` hides the uptime; the
+/// wall clock also counts a suspension, and a step of it only causes a needless break.
+fn resume_clock() -> Uptime {
+    let uptime = Uptime::system();
+    if uptime.now().is_ok() {
+        return uptime;
+    }
+    Uptime::new(|| UNIX_EPOCH.elapsed().unwrap_or_default())
 }
 
 /// The reason why the signer cannot start.
