@@ -3,12 +3,12 @@
 
 deploy --adapter etcd
 quorate charter set grace=5s "${KEYS[@]}"
+quorate automation pause --reason 'the test replaces n3 itself' --for 1h
 for member in n1 n2 n3; do start "prod/agent-$member/agent.toml"; done
 for member in n1 n2 n3; do
     eventually quorate agent start-member --config "prod/agent-$member/agent.toml"
 done
 eventually etcdctl --endpoints "$(at 20)" put before 'the loss'
-quorate automation pause --reason 'the test replaces n3 itself' --for 1h
 stop prod/agent-n3
 rm -r prod/agent-n3
 
@@ -20,9 +20,9 @@ follow add-people-and-agents 'Replace an agent' '/rejoin/!d' 's/$/ -o json > pro
 id=$(grep -oE '"id": *"[^"]+' proposal.json | head -1)
 for operator in ben chen; do quorate vote approve "${id##*\"}" --context "$operator" --confirm=kv --expect-answering 2; done
 eventually prints 'the loss' etcdctl --endpoints "$(at 26)" get before
-eventually prints 'readmit.* effective' quorate decision list
+eventually prints ' effective readmit' quorate decision list
 eventually prints 'n1 ✔ up .* n2 ✔ up .* n3 ✔ up' quorate status
-grep -q "$(at 26)" prod/agent-n1.log
+eventually prints '"reading":"up"' bash -c "grep '.seen.,.member.:.n3.' prod/agent-n1.log | tail -1"
 
 follow add-people-and-agents 'Add a member' "s/10.0.0.6:2379/$(at 28)/"
 eventually reports n4 down

@@ -15,12 +15,12 @@ follow add-people-and-agents 'Replace or remove an operator'
 follow add-people-and-agents 'Add an external validator'
 is_public ./*.request ./*.grant
 
-id=$(quorate proposal create ban-peer peer:192.0.2.7 --param ttl-ms=600000 --reason test -o json | grep -oE '"id": *"[^"]+' | head -1)
+id=$(quorate proposal create ban-peer peer:192.0.2.7 --param ttl-ms=600000 --reason test --confirm -o json | grep -oE '"id": *"[^"]+' | head -1)
 id=${id##*\"}
-refused 'key|signature|validator' quorate vote approve "$id" --context ben --confirm=kv
+refused 'operator/ben.* is not a key of the charter' quorate vote approve "$id" --context ben --confirm=kv
 refused 'not in the charter' quorate vote approve "$id" --context chen --confirm=kv
 for name in auditor ben; do
     quorate vote approve "$id" --client-config "$name/operator/config.toml" --confirm=kv
-    prints "operator/$name" quorate proposal show "$id" -o json
 done
+prints 'approved ✔ auditor ben' quorate proposal show "$id"
 echo passed

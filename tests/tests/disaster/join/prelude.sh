@@ -38,9 +38,9 @@ stop_all() {
     stop "${!PIDS[@]}"
 }
 
-# Repeats a command until it succeeds, for up to two minutes.
+# Repeats a command until it succeeds, for up to JOIN_WAIT seconds.
 eventually() {
-    local end=$((SECONDS + ${PATIENCE:-120}))
+    local end=$((SECONDS + ${JOIN_WAIT:-120}))
     until "$@"; do
         [ "$SECONDS" -lt "$end" ] || return 1
         sleep 1

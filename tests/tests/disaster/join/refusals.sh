@@ -63,6 +63,18 @@ refused 'vote.pem: this key may have signed before' quorate join accept h2 h2.gr
 prints 'moved aside h1/coordinator.replaced' \
     quorate join request h1 --network "$NETWORK" --coordinator 10.0.0.1 --move-aside
 
+# A key from `key generate` gets a store once, if the charter lists it.
+hand=(--config hand/coordinator.toml)
+cp -a h2/coordinator hand
+rm -r hand/data hand/cosign.pem*
+quorate key generate --name "$NETWORK/coordinator/2" --purpose cosign --out hand/cosign.pem
+refused 'lists no coordinator 2' quorate coordinator init "${hand[@]}"
+sed "s|^coordinator $NETWORK/coordinator/2+.*|coordinator $(cat hand/cosign.pem.vkey)|" p/first.charter |
+    quorate charter sign - --key ana/operator/key.pem > hand/charter.leaf
+prints 'valid for coordinator 2' quorate coordinator init "${hand[@]}"
+rm -r hand/data
+refused 'may have signed before' quorate coordinator init "${hand[@]}"
+
 # With another authority, the folder gets a request under its final name.
 quorate join grant h3.request --deployment p --note ana.note --note ben.note --own-ca
 prints 'tls install' quorate join accept h3 h3.grant
