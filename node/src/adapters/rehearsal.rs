@@ -36,7 +36,7 @@ pub(crate) struct Rehearsal<'a> {
 }
 
 impl Rehearsal<'_> {
-    /// Adds the checks `gate`, `restart` and `declare-dead`.
+    /// Adds the checks `gate`, `restart`, `declare-dead` and `adapter`.
     pub(crate) async fn run(&self, inspection: &mut Inspection) {
         inspection.declares = self.adapters.named_by(self.system, Kind::DeclareDead).is_ok();
         inspection.checks.push(self.gate(inspection.declares).await);
@@ -215,8 +215,10 @@ fn checks(
     if checks.is_empty() {
         checks.push(HostCheck::passed(name, "the adapter's preflight passes"));
     }
-    let consider = "allow for this in the runbook, or remove its cause";
-    checks.extend(preflight.warnings.iter().map(|fact| HostCheck::warning(name, fact, consider)));
+    let consider = "remove its cause, or allow for it in the runbook and pass --ignore adapter";
+    checks.extend(
+        preflight.warnings.iter().map(|fact| HostCheck::warning("adapter", fact, consider)),
+    );
     checks
 }
 

@@ -129,21 +129,13 @@ fn declaration(charter: &Charter, cluster: &ClusterId) -> Option<Risk> {
         let message = format!("{cluster} can never be declared dead, because its gates fail open");
         return Some(risk(RiskKind::Unreachable, message, format!("set {cluster}/gate=closed")));
     }
-    match operators_to_declare(charter, cluster) {
-        None => {
-            let message = format!(
-                "{cluster} cannot be recovered from one survivor: its agent and all operators are \
-                 too few to approve the declaration"
-            );
-            Some(risk(RiskKind::Unreachable, message, lower))
-        }
-        Some(needed) if needed == charter.operator.len() => {
-            let message =
-                format!("recovering {cluster} from one survivor needs all {needed} operators");
-            Some(risk(RiskKind::Fragile, message, lower))
-        }
-        Some(_) => None,
-    }
+    // Validation has shown that all operators are enough.
+    let operators = charter.operator.len();
+    operators_to_declare(charter, cluster).is_none_or(|needed| needed == operators).then(|| {
+        let message =
+            format!("recovering {cluster} from one survivor needs all {operators} operators");
+        risk(RiskKind::Fragile, message, lower)
+    })
 }
 
 /// Finds rules whose values refuse a whole kind of action.

@@ -6,7 +6,8 @@ use serde::Serialize;
 use crate::failure::Failure;
 
 /// The names of the checks.
-pub const CHECKS: [&str; 25] = [
+pub const CHECKS: [&str; 26] = [
+    "adapter",
     "agent",
     "alarm",
     "authority",

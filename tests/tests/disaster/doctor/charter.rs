@@ -157,7 +157,7 @@ fn a_change_that_blocks_or_delays_a_recovery_is_warned_of() {
     };
     for (assignments, warning) in [
         ("kv/gate=open", "kv can never be declared dead"),
-        ("irreversible.min-approvals=5", "kv cannot be recovered from one survivor"),
+        ("irreversible.share=3/4", "recovering kv from one survivor needs all 3 operators"),
         ("irreversible.min-operators=3", "needs all 3 operators"),
         ("charter.min-approvals=3", "losing one operator blocks every change of the charter"),
         ("max-age=2m", "waits 3m4s in kv, longer than its recovery time target of 3m"),

@@ -83,10 +83,13 @@ fn build(options: &Options) -> Deployment {
     deployment
 }
 
+fn succeeds(deployment: &Deployment, arguments: &[&str]) {
+    drop(deployment.stdout("o1", arguments));
+}
+
 fn renew(deployment: &Deployment, folder: &Path, validity: &str) {
     let [folder, root] = [folder, &deployment.root].map(|path| path.display().to_string());
-    deployment
-        .stdout("o1", &["tls", "renew", &folder, "--authority", &root, "--valid-for", validity]);
+    succeeds(deployment, &["tls", "renew", &folder, "--authority", &root, "--valid-for", validity]);
 }
 
 #[test]
@@ -155,11 +158,11 @@ async fn a_pause_a_spent_budget_and_a_blocking_charter_are_found() {
         (format!("--confirm={}", deployment.network), format!("{cluster}/gate=open"));
     let (burst, period) = ("budget.target.burst=1", "budget.target.period=1h");
     let set = ["charter", "set", &open, burst, period, &key("o1"), &key("o2"), &confirm];
-    deployment.stdout("o1", &set);
-    let restart = ["restart", "n1", "--reason", "test"];
+    succeeds(&deployment, &set);
+    let restart = ["restart", "n1", "--reason", "test", "--confirm"];
     wait::until_true("a restart", WITHIN, || deployment.quorate("o1", &restart).status.success())
         .await;
-    deployment.stdout("o1", &["automation", "pause", "--reason", "test", "--for", "1h"]);
+    succeeds(&deployment, &["automation", "pause", "--reason", "test", "--for", "1h"]);
     reports(
         run,
         3,
