@@ -42,7 +42,8 @@ pub(super) async fn until_done(deployment: &Deployment, words: &str) {
 fn assert_amendment_refused(deployment: &Deployment, named: &str) {
     let output = follow_page(deployment, "quorate charter");
     let said = String::from_utf8_lossy(&output.stderr);
-    let error = said.split_once("RULE_REFUSED").map(|(_, error)| error);
+    let error =
+        said.split_once("error: ").map(|(_, it)| it).filter(|it| it.contains("RULE_REFUSED"));
     assert!(!output.status.success() && error.is_some_and(|it| it.contains(named)), "{said}");
 }
 
