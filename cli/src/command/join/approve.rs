@@ -156,7 +156,7 @@ pub(super) async fn draft(args: &DraftArgs, env: &Env) -> Done {
     let requests = read_requests(&args.requests, env)?;
     let session = env.session()?;
     let standing = join::standing(&session, session.charter().await?).await?;
-    let next = amend(args, &standing, &requests, env)?;
+    let next = amend(args, &standing, &requests, env)?.charter;
     charter::explain(&standing.charter, &next, env);
     env.printer.raw(next.text().as_bytes())?;
     env.printer.say("Next: `quorate charter sign` by each operator, then `quorate charter amend`.");
@@ -171,13 +171,13 @@ fn amend(
     standing: &Standing,
     requests: &[Request],
     env: &Env,
-) -> Result<Charter, Failure> {
+) -> Result<Draft, Failure> {
     let describe = |query: &Query| args.deployment.describe(query, env);
     let draft = Draft::amendment(standing, requests, &args.removals, &describe)?;
     for warning in &draft.warnings {
         env.printer.explain(format!("warning: {warning}"));
     }
-    Ok(draft.charter)
+    Ok(draft)
 }
 
 /// Amends the charter unless it lists the requests already, and writes the grants.
@@ -188,11 +188,12 @@ pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> Done {
     let in_force = join::signed_charter(&session, 0).await?;
     let standing = join::standing(&session, in_force.statement.clone()).await?;
     let is_approved = !requests.is_empty() && standing.lists(&requests);
-    let signed = if is_approved {
+    let (signed, warnings) = if is_approved {
         env.printer.say("The charter lists these keys already, and is left unchanged.");
-        in_force
+        (in_force, Vec::new())
     } else {
-        charter::signed_by(amend(&args.draft, &standing, &requests, env)?, &args.keys)?
+        let draft = amend(&args.draft, &standing, &requests, env)?;
+        (charter::signed_by(draft.charter, &args.keys)?, draft.warnings)
     };
     // Issue first: a failure after the amendment would leave coordinators that cannot start.
     let granting = Granting { deployment, own_ca: args.own_ca, signed: &signed, env };
@@ -207,7 +208,8 @@ pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> Done {
     if is_dry_run {
         return Ok(Exit::Ok);
     }
-    let view = granting.write(paths, grants)?;
+    let mut view = granting.write(paths, grants)?;
+    view.warnings.extend(warnings);
     let key = args.keys.first().map(PathBuf::as_path);
     enrol(&session, &signed.statement, &requests, key).await?;
     env.printer.print(&view)?;
