@@ -142,7 +142,7 @@ async fn faults_of_files_and_certificates_are_found_on_every_host() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "half a minute: a restart is verified"]
+#[ignore = "half a minute: it waits for a restart"]
 async fn a_pause_a_spent_budget_and_a_blocking_charter_are_found() {
     let mut deployment = build(&Options::of(3));
     deployment.start().await;
@@ -159,16 +159,18 @@ async fn a_pause_a_spent_budget_and_a_blocking_charter_are_found() {
     let (burst, period) = ("budget.target.burst=1", "budget.target.period=1h");
     let set = ["charter", "set", &open, burst, period, &key("o1"), &key("o2"), &confirm];
     succeeds(&deployment, &set);
-    let restart = ["restart", "n1", "--reason", "test", "--confirm"];
-    wait::until_true("a restart", WITHIN, || deployment.quorate("o1", &restart).status.success())
-        .await;
+    deployment.members["n1"].process.signal(Signal::KILL);
+    reports(run, 3, &[(&format!("members:{cluster}"), "warning", "not seen up: n1")]).await;
+    let restart = ["proposal", "create", "restart", "member:n1", "--reason", "test"];
+    succeeds(&deployment, &[&restart[..], &["--approve", "--confirm"]].concat());
+    let spent = format!("budget:{cluster}/target/member:n1");
+    reports(run, 3, &[(&spent, "warning", "used up until")]).await;
     succeeds(&deployment, &["automation", "pause", "--reason", "test", "--for", "1h"]);
     reports(
         run,
         3,
         &[
             (&format!("pause:{cluster}"), "failed", "quorate automation resume"),
-            (&format!("budget:{cluster}/target/member:n1"), "warning", "used up until"),
             ("charter:deployment", "failed", "can never be declared dead"),
         ],
     )
