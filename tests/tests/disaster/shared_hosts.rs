@@ -119,7 +119,9 @@ fn the_frozen_plan_and_positions_open_and_an_edited_declaration_is_refused() {
     let place = tempfile::tempdir().unwrap();
     let [key, plan] = ["ana.pem", "plan"].map(|name| place.path().join(name).display().to_string());
     let name = "example.org/prod/operator/ana";
-    binary::stdout_of(&["key", "generate", "--name", name, "--out", &key], None);
+    assert!(
+        binary::run(&["key", "generate", "--name", name, "--out", &key], None).status.success()
+    );
     let collection = fixtures.join("survivor.collection").display().to_string();
     let frozen = std::fs::read_to_string(fixtures.join("recovery.plan")).unwrap();
     let run = |text: &str, words: &[&str]| {
