@@ -239,6 +239,27 @@ async fn it_stays_useful_while_the_daemons_are_lost_one_by_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "half a minute: it waits for a lost coordinator"]
+async fn shared_hosts_that_wait_after_a_power_loss_are_found() {
+    let mut deployment = build(&Options::of(3));
+    deployment.start_coordinators();
+    deployment.certified(1).await;
+    let key = |id: &str| format!("--key={}/operators/{id}/key.pem", deployment.root.display());
+    let host = format!("{}/host-1=n1", deployment.cluster);
+    let confirm = format!("--confirm={}", deployment.network);
+    succeeds(&deployment, &["charter", "set", &host, &key("o1"), &key("o2"), &confirm]);
+    reports(|| doctor(&deployment, &[]), 3, &[("hosts:coordinator/2", "passed", "")]).await;
+
+    deployment.kill_coordinators(&[1, 2, 3]);
+    deployment.coordinators.values_mut().take(2).for_each(|one| one.process.start());
+    let expected = [
+        ("hosts:coordinator/1", "failed", "quorate hosts status"),
+        ("certification:coordinators", "failed", ""),
+    ];
+    assert_eq!(can_lose(&reports(|| doctor(&deployment, &[]), 3, &expected).await, "hosts"), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs Debian's libfaketime"]
 async fn wrong_clocks_and_an_expired_certificate_are_found() {
     let mut deployment = build(&Options::of(3));
