@@ -9,6 +9,10 @@ use super::bundle::BundleView;
 use super::last;
 use crate::output::{Paper, Tone, View};
 
+/// The duty of operators whose old hosts do not wait for a suspended survivor.
+const WIPE: &str = "Wipe the old hosts before they boot: together they would certify the old log and \
+                    start their members.";
+
 /// A step's result, and the commands that follow it.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -78,6 +82,8 @@ pub(crate) struct PlanView {
     removed_coordinators: Vec<u64>,
     /// Cosigning keys that the old charter does not list.
     new_keys: Vec<String>,
+    /// Whether the old hosts would form a quorum again if they booted.
+    wipe_old_hosts: bool,
     faults: u32,
     signed_by: Vec<String>,
     missing_signatures: u32,
@@ -101,6 +107,8 @@ impl PlanView {
             coordinators: new.node_ids().collect(),
             removed_coordinators: removed.filter_map(|key| old.node_id(key.name())).collect(),
             new_keys: added.map(ToString::to_string).collect(),
+            wipe_old_hosts: !old.shares_hosts()
+                || new.coordinator.iter().any(|key| !old.coordinator.contains(key)),
             faults: new.faults,
             signed_by: plan.signers().iter().map(ToString::to_string).collect(),
             missing_signatures: plan.missing_signatures(),
@@ -122,6 +130,7 @@ impl PlanView {
             ),
             "or suspended by `recover collect`. Disconnected or paused is not enough.".to_owned(),
         ];
+        lines.extend(self.wipe_old_hosts.then(|| WIPE.to_owned()));
         lines.extend(self.declarations.iter().flat_map(BundleView::attestation));
         lines
     }
@@ -151,6 +160,7 @@ impl View for PlanView {
             paper.line(format_args!("lost entry {}: {}", leaf.index, leaf.summary));
         }
         warn(paper, &report.warnings);
+        warn(paper, self.wipe_old_hosts.then(|| WIPE.to_owned()).as_slice());
         self.declarations.iter().for_each(|declaration| declaration.draw(paper));
         if self.missing_signatures > 0 {
             let removed = list(&self.removed_coordinators);

@@ -138,6 +138,7 @@ fn the_frozen_plan_and_positions_open_and_an_edited_declaration_is_refused() {
     let view = replan(&["--accept-loss", "9"]);
     let declaration = &view["declarations"][0];
     assert_eq!(view["missingSignatures"], 0);
+    assert_eq!(view["wipeOldHosts"], false);
     assert_eq!(
         (&declaration["survivor"], &declaration["dead"]),
         (&json!("n1"), &json!(["n2", "n3"]))
