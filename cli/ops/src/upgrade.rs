@@ -14,9 +14,9 @@ use crate::session::Session;
 /// `version` line: it would accept the amendment, and store a log that newer ones replay differently.
 ///
 /// # Errors
-/// A coordinator runs that program, or none answers.
+/// A coordinator runs that program.
 pub async fn check_coordinators(session: &Session, next: &Charter) -> Result<(), Failure> {
-    if !next.is_v2() || session.charter().await?.is_v2() {
+    if !next.is_v2() || session.charter().await.is_ok_and(|current| current.is_v2()) {
         return Ok(());
     }
     let mut older = Vec::new();
