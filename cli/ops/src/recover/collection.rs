@@ -46,7 +46,7 @@ pub struct Collection {
     pub agents: Vec<String>,
     /// The agents' signed positions, unverified. An agent may have several.
     pub positions: Vec<String>,
-    /// Damage that was found and skipped.
+    /// Damage that was found and skipped, or that the log is from a backup.
     pub warnings: Vec<String>,
 }
 

@@ -183,7 +183,8 @@ fn assert_complete(deployment: &Deployment, host: &Path) {
             && read(host.join("collection")).contains(key.trim())
     );
     let (collection, plan) = (path(deployment, "host/collection"), path(deployment, "host/plan"));
-    json(deployment, &["recover", "plan", &collection, "--out", &plan]);
+    let planned = json(deployment, &["recover", "plan", &collection, "--out", &plan]);
+    assert!(planned["report"]["warnings"].to_string().contains("from a backup"), "{planned}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
