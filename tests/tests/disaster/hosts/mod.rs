@@ -106,11 +106,11 @@ impl Site {
     }
 
     fn coordinator_report(&self, id: u64) -> Value {
-        self.json(&format!("hosts status {}", self.only(id)))["processes"][0]["report"].take()
+        self.json(&format!("hosts status {}", self.only(id)))["processes"][0]["report"].clone()
     }
 
     fn agent_report(&self, id: u64) -> Value {
-        self.json(&format!("hosts status {}", agent(id)))["processes"][0]["report"].take()
+        self.json(&format!("hosts status {}", agent(id)))["processes"][0]["report"].clone()
     }
 
     /// Waits until each of these coordinators has `status` and holds the confirmations of `confirmed`.

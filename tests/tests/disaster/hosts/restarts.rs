@@ -12,7 +12,7 @@ const ALL: [&str; 3] = ["1", "2", "3"];
 const WAITING_FOR_3: &str = "waiting for the host of coordinator 3";
 
 #[test]
-#[ignore = "restarts hosts seven times: about half a minute"]
+#[ignore = "restarts real daemons several times"]
 fn restarts_need_no_operator_even_while_a_host_is_dead() {
     let mut site = Site::start();
     for hosts in [&[1][..], &[2], &[3], &[1, 2, 3]] {
@@ -42,7 +42,7 @@ fn restarts_need_no_operator_even_while_a_host_is_dead() {
 }
 
 #[test]
-#[ignore = "about twenty seconds"]
+#[ignore = "restarts real daemons several times"]
 fn after_a_power_loss_two_permits_replace_the_missing_host() {
     let mut site = Site::start();
     site.power_off(&[1, 2, 3]);
@@ -82,7 +82,7 @@ fn after_a_power_loss_two_permits_replace_the_missing_host() {
 }
 
 #[test]
-#[ignore = "about twenty seconds"]
+#[ignore = "restarts real daemons several times"]
 fn agents_confirm_and_take_permits_while_no_coordinator_runs() {
     let mut site = Site::start_with_short_max_age();
     site.power_off(&[1, 2, 3]);
@@ -93,7 +93,7 @@ fn agents_confirm_and_take_permits_while_no_coordinator_runs() {
     (1..=2).for_each(|id| site.agent(id).start());
     let sign = |site: &Site| {
         site.until("the agent waits", || site.agent_report(1)["status"] == "HOST_STATUS_WAITING");
-        let steps = site.json(&format!("hosts status {}", agent(1)))["nextSteps"].take();
+        let steps = site.json(&format!("hosts status {}", agent(1)))["nextSteps"].clone();
         let steps = steps.as_array().expect("a list").iter().filter_map(|step| step.as_str());
         let line = steps
             .filter_map(|step| step.split_once(": quorate hosts permit"))
@@ -137,7 +137,7 @@ fn a_resume_is_a_break() {
 }
 
 #[test]
-#[ignore = "about twenty seconds"]
+#[ignore = "restarts real daemons several times"]
 fn a_charter_opts_in_by_amendment_and_a_replaced_host_is_no_longer_awaited() {
     let mut site = Site::start_with(Options::of(3));
     site.until_coordinators(&[1], "NOT_SHARED", &[]);
@@ -178,7 +178,7 @@ fn a_charter_opts_in_by_amendment_and_a_replaced_host_is_no_longer_awaited() {
 }
 
 #[test]
-#[ignore = "about twenty seconds"]
+#[ignore = "restarts real daemons several times"]
 fn the_how_to_for_a_missing_host_runs() {
     let init = format!(
         "quorate init prod --network example.org/prod --cluster kv --members n1,n2,n3 --shared-hosts --port {}",

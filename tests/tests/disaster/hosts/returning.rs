@@ -31,7 +31,7 @@ fn recovered() -> Site {
 }
 
 #[test]
-#[ignore = "about half a minute"]
+#[ignore = "restarts real daemons several times"]
 fn the_old_hosts_stay_blocked_without_a_route_and_retire_with_one() {
     let mut site = recovered();
     site.power_off(&[1]);
@@ -63,7 +63,7 @@ fn the_old_hosts_stay_blocked_without_a_route_and_retire_with_one() {
 }
 
 #[test]
-#[ignore = "about twenty seconds"]
+#[ignore = "restarts real daemons several times"]
 fn a_suspended_host_confirms_nothing_until_it_aborts() {
     let mut site = signed_recovery();
     site.boot(&[2, 3]);
@@ -87,7 +87,7 @@ fn a_suspended_host_confirms_nothing_until_it_aborts() {
 }
 
 #[test]
-#[ignore = "about twenty seconds"]
+#[ignore = "restarts real daemons several times"]
 fn the_old_hosts_serve_again_if_the_survivor_is_destroyed() {
     let mut site = recovered();
     site.power_off(&[1]);
