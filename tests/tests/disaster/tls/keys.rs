@@ -89,7 +89,7 @@ async fn rotated_and_revoked_keys_are_refused_at_once_and_the_new_ones_work() {
     // The second operator votes through ssh-agent, and agent n1 claims and reports with its new key.
     let as_o2 = |line: &[&str]| quorate(&deployment, &format!("{} --context o2", line.join(" ")));
     restart_member(&deployment, "n1", as_o2).await;
-    stdout(&deployment, "automation pause --reason test --context o2");
+    stdout(&deployment, "automation pause --reason test --for 1m --context o2");
     let log = WholeLog::read(&deployment.operator("o1")).await;
     drop(log.verify(&deployment.charter.statement));
     let (_, decision) = log.decisions().pop().expect("a decision");
@@ -124,7 +124,9 @@ async fn a_key_in_ssh_agent_signs_once_and_a_refusal_releases_nothing() {
     for line in [approve, "charter sign prod/charter.leaf --key key.pem"] {
         let refused = quorate(&deployment, &format!("{line} -o json"));
         assert_refused(&refused, 1, "the agent refused");
-        let error: serde_json::Value = serde_json::from_slice(&refused.stderr).expect("JSON");
+        let said = String::from_utf8_lossy(&refused.stderr);
+        let error: serde_json::Value =
+            serde_json::from_str(said.lines().last().expect("an error")).expect("JSON");
         assert!(error.to_string().contains("SSH_AGENT_FAILED") && refused.stdout.is_empty());
     }
 

@@ -103,7 +103,8 @@ async fn restart_member(deployment: &Deployment, member: &str, run: impl Fn(&[&s
     let mut last = String::new();
     let done = wait::until_or(WITHIN, async || {
         // A proposal is refused until the agents have connected and probed.
-        let output = tokio::task::block_in_place(|| run(&["restart", member, "--reason", "test"]));
+        let output =
+            tokio::task::block_in_place(|| run(&["restart", member, "--reason=test", "--confirm"]));
         last = manual::transcript(&output);
         output.status.success().then_some(())
     });
