@@ -125,6 +125,7 @@ fn from_export(
         certified_ms: log.export.head.as_of().get().saturating_mul(1_000),
         stored: size,
         largest_head: size,
+        restored: true,
         warnings: vec![
             "it was restored from a backup, so all later decisions are lost; wipe or fence every \
              old coordinator's host, because they would confirm each other if they returned"

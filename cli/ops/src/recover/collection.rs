@@ -40,6 +40,9 @@ pub struct Collection {
     pub largest_head: u64,
     /// The first hundred leaves after the certified ones.
     pub uncertified: Vec<LostLeaf>,
+    /// Whether the log comes from a backup instead of the coordinator's store.
+    #[serde(default)]
+    pub restored: bool,
     /// The number of open proposals.
     pub open_proposals: usize,
     /// The agents that were suspended with it.
@@ -135,11 +138,11 @@ impl Log {
     /// Checks that this is the log of a trusted charter.
     ///
     /// # Errors
-    /// The charter is not in the log, and is no later amendment under the log's origin.
+    /// The charter is not in the log, and does not name the log's last charter as its predecessor.
     pub fn check_pinned(&self, pinned: &Charter, path: &Path) -> Result<(), Failure> {
         let history = &self.export.history;
-        let is_later = pinned.origin == *history.origin() && pinned.epoch > history.epoch();
-        if is_later || self.charters.contains(&pinned.id()) {
+        let is_next = pinned.previous == Some(history.charter_id());
+        if is_next || self.charters.contains(&pinned.id()) {
             return Ok(());
         }
         Err(Failure::unverified(format!(
@@ -148,7 +151,10 @@ impl Log {
             history.origin(),
             pinned.origin
         ))
-        .help("use the files and the configuration of one deployment"))
+        .help(
+            "use the files of one deployment. If the log is older than that charter, set `charter` \
+             in the configuration to an earlier one that you trust; later amendments are then lost",
+        ))
     }
 }
 

@@ -61,7 +61,14 @@ pub fn plan(files: &[PathBuf], reason: &str, pinned: Option<&Charter>) -> Result
         charter: charter.id(),
         reason,
     };
-    let report = Report::of(source, kept, &collections);
+    let mut report = Report::of(source, kept, &collections);
+    if let Some(pinned) = pinned.filter(|pinned| pinned.epoch > history.epoch()) {
+        report.warnings.push(format!(
+            "the amendment to epoch {} and any later ones are lost, so keys that they revoked are \
+             valid again; repeat them after the recovery",
+            pinned.epoch
+        ));
+    }
     let mut plan = Plan::new(incarnation, charter, history.charter().clone(), report);
     plan.positions = collections.iter().flat_map(|one| one.positions.clone()).collect();
     Ok(plan)

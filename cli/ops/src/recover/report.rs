@@ -95,6 +95,10 @@ impl Report {
             let old = "agents of the first release cannot follow fewer than three coordinators";
             warnings.push(format!("{old}; upgrade them"));
         }
+        if survivors.iter().any(|one| one.restored) {
+            let risk = "a restore suspends no old host, so together they would certify the old log";
+            warnings.push(format!("{risk}; wipe or fence them before they boot"));
+        }
         for one in survivors {
             let id = one.coordinator;
             warnings.extend(one.warnings.iter().map(|why| format!("coordinator {id}: {why}")));

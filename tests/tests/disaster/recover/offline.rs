@@ -137,3 +137,22 @@ fn the_frozen_collection_plan_and_abort_are_read() {
     console.fails(1, &console.sign_line("next"), REFUSED, "WOULD_EQUIVOCATE");
     console.text_as(1, &format!("{} --abort @abort", console.sign_line("next")));
 }
+
+#[test]
+fn a_log_older_than_the_pinned_charter_must_hold_its_predecessor() {
+    let copy = WorkingCopy::new();
+    let console = Console::of_released(&copy);
+    console.collect(1);
+    let pin = |epoch: u64, previous: String| {
+        let path = console.path("charter.leaf");
+        let first = fs::read_to_string(quorate_tests::working_copy::fixture("charter.leaf"));
+        let later = format!("\nepoch {epoch}\nprevious {previous}\n");
+        let later = first.expect("the charter").replace("\nepoch 1\nprevious none\n", &later);
+        fs::write(path, later).expect("a file");
+    };
+    pin(3, format!("sha256:{}", "0".repeat(64)));
+    console.fails(0, "recover plan @c1 --out @plan", UNVERIFIED, "the pinned charter");
+    pin(2, copy.charter.id().to_string());
+    let report = &console.json("recover plan @c1 --out @plan")["report"];
+    assert!(report["warnings"].to_string().contains("amendment to epoch 2"), "{report}");
+}
