@@ -1,20 +1,23 @@
 //! The calls to the coordinators that joining needs.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 use std::time::Duration;
 
 use quorate_attest::charter::{Charter, CoordinatorAddress};
+use quorate_attest::history::verify_amendment;
 use quorate_attest::operator_statement::{Act, ActKind};
+use quorate_attest::quorum::Electorate;
 use quorate_attest::signed::Signed;
 use quorate_proto::client::request_id;
 use quorate_proto::pb::v1::{GetCharterRequest, ListCoordinatorsRequest, SubmitActRequest, View};
 
 use super::draft::Standing;
 use super::request::Request;
-use crate::clock;
 use crate::failure::{Failure, chain};
 use crate::session::Session;
 use crate::signing::{self, Signer};
+use crate::{clock, files};
 
 /// The time within which an enrolment must reach the log.
 const ENROL_WITHIN: Duration = Duration::from_secs(300);
@@ -30,11 +33,17 @@ pub async fn signed_charter(session: &Session, epoch: u64) -> Result<Signed<Char
     Signed::parse(&note).map_err(|error| Failure::unverified(chain(&error)))
 }
 
-/// Fetches the coordinators' addresses, and the ids and keys that `charter` and its predecessors used.
+/// Verifies that `in_force` descends from the context's pinned charter. Fetches the coordinators'
+/// addresses, and the ids and keys that it and its predecessors used.
 ///
 /// # Errors
-/// No coordinator answers.
-pub async fn standing(session: &Session, charter: Charter) -> Result<Standing, Failure> {
+/// No coordinator answers, no charter is pinned, or the operators did not sign a later one.
+pub async fn standing(session: &Session, in_force: &Signed<Charter>) -> Result<Standing, Failure> {
+    let pinned = session.context.charter.as_deref().ok_or_else(|| {
+        Failure::usage("the context pins no charter to verify the coordinators' answer with")
+            .help("use a client configuration whose context has `charter`")
+    })?;
+    let mut trusted = files::read_charter(pinned)?;
     let request = ListCoordinatorsRequest { consistency: session.consistency };
     let listed = session.client.list_coordinators(request).await?.coordinators.into_iter();
     let listed =
@@ -51,11 +60,50 @@ pub async fn standing(session: &Session, charter: Charter) -> Result<Standing, F
         let keys = operators.chain(charter.agent.iter().map(|line| &line.key));
         used.extend(keys.chain(&charter.coordinator).map(|key| key.public().clone()));
     };
-    note(&charter);
-    for epoch in 1..charter.epoch.get() {
-        note(&signed_charter(session, epoch).await?.statement);
+    let charter = in_force.statement.clone();
+    for epoch in 1..=charter.epoch.get() {
+        let is_last = epoch == charter.epoch.get();
+        let signed =
+            if is_last { in_force.clone() } else { signed_charter(session, epoch).await? };
+        note(&signed.statement);
+        if epoch > trusted.epoch.get() {
+            check_successor(&trusted, &signed).map_err(|why| untrusted(pinned, &why))?;
+            trusted = signed.statement;
+        }
+    }
+    if trusted != charter {
+        return Err(untrusted(pinned, "it is another charter of the same or an earlier epoch"));
     }
     Ok(Standing { charter, coordinators, last_id, used })
+}
+
+/// Checks that the operators of `old` signed `new` as its amendment, or as the charter of a recovery.
+fn check_successor(old: &Charter, new: &Signed<Charter>) -> Result<(), String> {
+    let next = &new.statement;
+    if next.origin == old.origin {
+        return verify_amendment(old, new).map_err(|error| chain(&error));
+    }
+    let ring = old.operator_ring();
+    let signers = new.verify(&ring).map_err(|error| chain(&error))?;
+    let signers: BTreeSet<_> = signers.into_iter().map(|key| key.name().clone()).collect();
+    let is_won = Electorate::of_charter(old).is_some_and(|operators| {
+        operators.tally(&signers, &BTreeSet::new(), &BTreeSet::new()).is_won()
+    });
+    if is_won && next.previous == Some(old.id()) {
+        return Ok(());
+    }
+    Err(format!(
+        "too few operators signed epoch {} as the successor of epoch {}",
+        next.epoch, old.epoch
+    ))
+}
+
+fn untrusted(pinned: &Path, why: &str) -> Failure {
+    Failure::unverified(format!(
+        "the coordinators' charter does not descend from {}: {why}",
+        pinned.display()
+    ))
+    .help("check the context; if a recovery has lost the pinned charter, pin an earlier one")
 }
 
 /// Has the coordinators accept the journal that the agent of `request` will create. They still know

@@ -155,7 +155,7 @@ pub(super) fn read_requests(paths: &[PathBuf], env: &Env) -> Result<Vec<Request>
 pub(super) async fn draft(args: &DraftArgs, env: &Env) -> Done {
     let requests = read_requests(&args.requests, env)?;
     let session = env.session()?;
-    let standing = join::standing(&session, session.charter().await?).await?;
+    let standing = join::standing(&session, &join::signed_charter(&session, 0).await?).await?;
     let next = amend(args, &standing, &requests, env)?.charter;
     charter::explain(&standing.charter, &next, env);
     env.printer.raw(next.text().as_bytes())?;
@@ -186,7 +186,7 @@ pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> Done {
     let requests = read_requests(paths, env)?;
     let session = env.session()?;
     let in_force = join::signed_charter(&session, 0).await?;
-    let standing = join::standing(&session, in_force.statement.clone()).await?;
+    let standing = join::standing(&session, &in_force).await?;
     let is_approved = !requests.is_empty() && standing.lists(&requests);
     let (signed, warnings) = if is_approved {
         env.printer.say("The charter lists these keys already, and is left unchanged.");
@@ -223,7 +223,7 @@ pub(super) async fn grant(args: &GrantArgs, env: &Env) -> Done {
     let (signed, coordinators) = match &session {
         Some(session) => {
             let signed = join::signed_charter(session, 0).await?;
-            let standing = join::standing(session, signed.statement.clone()).await?;
+            let standing = join::standing(session, &signed).await?;
             (signed, standing.coordinators)
         }
         None => (founding(&args.notes)?, BTreeMap::new()),

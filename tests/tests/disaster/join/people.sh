@@ -9,6 +9,10 @@ refused 'add --replace operator/ben' quorate join draft other.request
 refused 'no operator/zoe to remove' quorate join draft --remove operator/zoe
 refused 'does not list the requested operator key' quorate join grant other.request
 refused 'ca.key' quorate join approve other.request --replace operator/ben --deployment other "${KEYS[@]}"
+# A charter that does not descend from the pinned one earns no certificate.
+quorate init foreign --network "$NETWORK" --cluster kv --members n1,n2,n3
+sed 's|"charter.leaf"|"../foreign/charter.leaf"|' prod/config.toml > prod/foreign.toml
+refused 'does not descend from' quorate join grant dana.request --client-config prod/foreign.toml
 prints 'epoch 2 ' quorate charter show --text
 
 follow add-people-and-agents 'Replace or remove an operator'
