@@ -137,14 +137,18 @@ impl Site {
     fn append(&self, coordinator: u64) -> u64 {
         let only = self.only(coordinator);
         let size = || number(&self.json(&format!("status {only}"))["logSize"]);
-        self.until("a leader", || size() > 0);
-        let before = size();
-        self.until("a leaf", || {
-            // The command fails if it waits for a certificate in vain.
-            self.run(1, &format!("automation pause --reason test --for 1m {only}"));
-            size() > before
+        // A status that fails during an election reads as size 0.
+        let (mut before, mut after) = (0, 0);
+        self.until("a leader", || {
+            before = size();
+            before > 0
         });
-        size()
+        self.until("a leaf", || {
+            self.run(1, &format!("automation pause --reason test --for 1m {only}"));
+            after = size();
+            after > before
+        });
+        after
     }
 
     fn certified(&self, coordinator: u64) -> u64 {
