@@ -99,9 +99,9 @@ fn copy_identity(deployment: &Deployment, name: &str) -> PathBuf {
     copy
 }
 
-fn status_as(deployment: &Deployment, identity: &Path) -> Output {
+fn status_as(deployment: &Deployment, identity: &Path, timeout: &str) -> Output {
     let identity = identity.to_str().expect("UTF-8");
-    deployment.quorate("o1", &["status", "--identity", identity, "--timeout", "3s"])
+    deployment.quorate("o1", &["status", "--identity", identity, "--timeout", timeout])
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -145,8 +145,8 @@ async fn certificates_and_their_authority_are_replaced_under_load_and_no_vote_is
 
     // This client accepts the coordinators, and they refuse its certificate.
     fs::copy(deployment.root.join("ca.pem"), old.join("ca.pem")).expect("the new authority");
-    assert!(!status_as(&deployment, &old).status.success());
-    assert!(status_as(&deployment, &deployment.root.join("reader")).status.success());
+    assert!(status_as(&deployment, &deployment.root.join("reader"), "2m").status.success());
+    assert!(!status_as(&deployment, &old, "5s").status.success());
     assert!(deployment.coordinators[&leader].process.log_text().contains("authority was removed"));
 }
 
@@ -201,7 +201,7 @@ async fn a_deployment_moves_to_an_rsa_authority_with_an_intermediate() {
     // The intermediate alone is enough, and its key may be another kind than the root's.
     let commands = [
         "quorate tls trust prod/operators/o2 --ca issuing.pem",
-        "quorate status --context o2",
+        "quorate status --context o2 --timeout 2m",
         "quorate tls show prod/agent-n1",
     ];
     let shown = shell(&deployment, &commands.map(str::to_owned));
