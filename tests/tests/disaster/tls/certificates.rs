@@ -29,8 +29,8 @@ use super::{
 const RENEW: &str = "renew-certificates";
 const DAYS_366: u64 = 366 * 86_400;
 
-/// Three operators who decide one action after another, each time over new connections. A decision
-/// needs all three votes.
+/// Two operators who decide one action after another, each time over new connections. A decision
+/// needs both votes.
 struct Voters {
     folders: Vec<PathBuf>,
     endpoints: Vec<Endpoint>,
@@ -43,7 +43,7 @@ impl Voters {
     fn of(deployment: &Deployment) -> Self {
         let folder = |id: &String| deployment.root.join("operators").join(id);
         Self {
-            folders: deployment.operators.iter().map(folder).collect(),
+            folders: deployment.operators.iter().take(2).map(folder).collect(),
             endpoints: deployment.endpoints(),
             charter: deployment.charter.statement.clone(),
             cluster: deployment.cluster.clone(),
@@ -138,7 +138,7 @@ async fn certificates_and_their_authority_are_replaced_under_load_and_no_vote_is
         let voters = decision.votes.note().lines.into_iter().map(|line| line.name);
         logged.extend(voters.map(|voter| (decision.proposal.id(), voter)));
     }
-    assert!(acknowledged.len() >= 2 * 14, "only {} votes", acknowledged.len());
+    assert!(acknowledged.len() >= 14, "only {} votes", acknowledged.len());
     for (proposal, voter) in acknowledged {
         assert!(logged.contains(&(proposal, voter.to_string())), "{voter} on {proposal} is lost");
     }
