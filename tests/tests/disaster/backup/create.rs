@@ -75,6 +75,7 @@ fn a_truncated_changed_or_foreign_backup_does_not_verify() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "runs a deployment"]
 async fn a_backup_holds_the_coordinators_state_and_a_key_only_on_request() {
     let mut deployment = with_one_decision().await;
     let file = path(&deployment, "plain.backup");

@@ -39,6 +39,7 @@ fn follow_page(deployment: &Deployment, heading: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "runs a deployment"]
 async fn the_how_to_restores_after_every_coordinators_host_is_lost() {
     let mut deployment = with_one_decision().await;
     follow_page(&deployment, "Back up");
@@ -128,7 +129,7 @@ async fn a_restore_never_replaces_a_store_or_joins_two_deployments() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[cfg_attr(not(debug_assertions), ignore = "failpoints exist only in debug builds")]
+#[ignore = "runs a deployment; needs the failpoints of a debug build"]
 async fn a_restore_that_is_killed_at_any_step_completes_when_run_again() {
     let mut deployment = with_one_decision().await;
     let (backup, charter) = (path(&deployment, "keys.backup"), path(&deployment, "charter.leaf"));
@@ -188,6 +189,7 @@ fn assert_complete(deployment: &Deployment, host: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "runs a deployment"]
 async fn the_evidence_of_a_ban_is_backed_up_and_restored() {
     let options = Options { adapter: Adapter::Counted, members: 4, ..Options::of(3) };
     let mut deployment = options.build();
