@@ -23,10 +23,13 @@ use crate::invariants::Event;
 use crate::seed::Seed;
 use crate::sim::founding::{Founding, MEMBERS, OPERATORS, cluster};
 
+/// One way in which the old hosts return.
+type Plot = fn(&mut Hosts<'_>);
+
 /// Plays the scene.
 pub(super) fn play(chance: Seed) -> Vec<String> {
     let mut council = Council::found(chance, |_| {});
-    let plots: [(&str, fn(&mut Hosts<'_>)); 6] = [
+    let plots: [(&str, Plot); 6] = [
         ("they boot without a route", |hosts| {
             hosts.recover();
             hosts.boot_old();
