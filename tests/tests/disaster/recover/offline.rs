@@ -106,7 +106,10 @@ fn a_survivor_needs_only_its_leaves_and_a_certified_head() {
     let collect = format!("recover collect {} --out @c1", config(1));
     console.fails(0, &collect, REFUSED, "--head FILE");
 
-    let early = console.json(&format!("{collect} --head @decision-1.tlog-proof"));
+    let by_proof = console.json(&format!("{collect} --head @decision-1.tlog-proof"));
+    assert_eq!(by_proof["certified"], 103);
+    // This agent stopped before the declaration.
+    let early = console.json(&format!("{collect} --head @agent-n2/data/gate.state"));
     let planned = console.json("recover plan @c1 --out @short");
     let lost =
         early["stored"].as_u64().expect("a size") - planned["kept"].as_u64().expect("a size");

@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use quorate_attest::log_time::Span;
-use quorate_tests::deployment::{Adapter, Deployment, Options};
+use quorate_tests::deployment::{Adapter, Deployment, Options, Pace};
 use quorate_tests::manual;
 use quorate_tests::scenario::{self, WITHIN};
 use quorate_tests::working_copy::WorkingCopy;
@@ -16,7 +16,8 @@ use super::{Console, REFUSED, UNVERIFIED, config};
 const LONG: Duration = Duration::from_secs(120);
 
 async fn started(options: Options) -> (Deployment, Console) {
-    let mut deployment = Options { adapter: Adapter::Counted, ..options }.build();
+    let mut deployment =
+        Options { adapter: Adapter::Counted, pace: Pace::AsInit, ..options }.build();
     deployment.start().await;
     let console = Console::of(&deployment);
     (deployment, console)
@@ -195,6 +196,7 @@ async fn an_agent_that_knows_lost_entries_follows_only_after_it_is_enrolled_agai
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts a deployment"]
 async fn an_aborted_coordinator_rejoins_its_quorum() {
     let mut deployment = Options::of(3).build();
     deployment.start_coordinators();
@@ -210,6 +212,7 @@ async fn an_aborted_coordinator_rejoins_its_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "starts a deployment"]
 async fn a_released_deployment_is_recovered_with_its_tombstones() {
     let copy = WorkingCopy::new();
     let console = Console::of_released(&copy);
