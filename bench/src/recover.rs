@@ -1,6 +1,6 @@
 //! Measures the recovery of a real etcd cluster that has lost two of its three members.
 //!
-//! A run follows the tutorial: an unedited `quorate init`, then the commands that `quorate status`
+//! A run follows the manual: an unedited `quorate init`, then the commands that `quorate status`
 //! prints. etcd comes from the PATH and uses client TLS, peer TLS and authentication.
 //!
 //! * `site`: the hosts and their processes; `etcd_access`: certificates, users, reads and writes.

@@ -28,4 +28,3 @@ mod scenes;
 mod secrets;
 mod simulation;
 mod slot;
-mod tutorial;
