@@ -216,10 +216,8 @@ fn plan(args: &PlanArgs, env: &Env) -> Done {
 fn sign(plan: &mut Plan, args: &Signing, env: &Env) -> Result<(), Failure> {
     let signer = Signer::of(args.key.as_deref(), &env.context()?)?;
     plan.check_signer(&signer)?;
-    // A restored survivor may have a key that only the new charter lists.
-    let mut keys = plan.previous_charter().clone();
-    keys.coordinator.extend(plan.charter().coordinator.iter().cloned());
-    let release = recover::release(&args.abort, args.survivor_destroyed, &keys)?;
+    // Not the new charter: its keys come from the collections, which nobody has signed.
+    let release = recover::release(&args.abort, args.survivor_destroyed, plan.previous_charter())?;
     let guard = env.guard(&signer)?;
     let view = PlanView::of(plan);
     if args.confirmation.confirm.is_none() {

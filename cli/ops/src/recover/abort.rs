@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::charter::Charter;
 use quorate_attest::incarnation::{Abort, Release};
 use quorate_attest::signed::Signed;
+use quorate_proto::file::{self, Replace};
 use quorate_proto::hosts::HostState;
 
 use super::host::{Host, refused};
@@ -24,9 +25,23 @@ pub fn abort(config: &Path) -> Result<Signed<Abort>, Failure> {
         return Err(refused(format!("{} was replaced, which cannot be undone", record.origin))
             .help("check the new incarnation with `quorate recover verify`"));
     }
-    let abort = Abort { origin: record.origin, suspension: record.suspension.ok_or_else(never)? };
-    host.resume(&abort.origin)?;
-    Ok(host.signer.abort(abort, clock::now()?.to_cosign_time()))
+    record.suspension.ok_or_else(never)?;
+    host.resume(&record.origin)?;
+    save(&host)?.ok_or_else(never)
+}
+
+/// Signs the abort of the last suspension, if it was aborted, and keeps it in the data directory.
+/// The next suspension replaces the nonce, after which this abort cannot be signed any more.
+pub(super) fn save(host: &Host) -> Result<Option<Signed<Abort>>, Failure> {
+    let Some(record) = host.record()? else { return Ok(None) };
+    let (HostState::Resumed, Some(suspension)) = (record.state, record.suspension) else {
+        return Ok(None);
+    };
+    let abort = Abort { origin: record.origin, suspension };
+    let signed = host.signer.abort(abort, clock::now()?.to_cosign_time());
+    let path = host.config.data_dir.join(format!("abort-{suspension}"));
+    file::replace(&path, &signed.to_bytes(), Replace::DURABLE).map_err(|why| host.failed(why))?;
+    Ok(Some(signed))
 }
 
 /// Verifies the aborts in `aborts` with the coordinators' keys in `charter`.
@@ -49,7 +64,11 @@ pub fn release(
             .map_err(|why| invalid(&format!("is no signed abort: {}", chain(&why))))?;
         let key = charter.coordinator.iter().find(|key| signed.is_signed_by(key));
         let id = key.and_then(|key| charter.node_id(key.name()));
-        let id = id.ok_or_else(|| invalid("no coordinator of the charter signed it"))?;
+        let id = id.ok_or_else(|| {
+            invalid("no coordinator of the charter signed it").help(
+                "for a host that was restored with a new key, wipe it and use --survivor-destroyed",
+            )
+        })?;
         release.aborted.insert((id, signed.statement.suspension));
     }
     Ok(release)

@@ -56,6 +56,7 @@ pub fn collect(request: &Collect) -> Result<Collection, Failure> {
     }
     let host = Host::open(&request.config, source.is_some())?;
     host.check_not_committed()?;
+    super::abort::save(&host)?;
     let collection = if let Some((path, log)) = source {
         log.check_pinned(&host.charter, path)?;
         from_export(&host, request, path, &log)?

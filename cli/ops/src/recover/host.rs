@@ -134,7 +134,17 @@ impl Host {
 
     /// Ends the suspension without an incarnation. The coordinator is first: `apply` checks it.
     pub(super) fn resume(&self, origin: &Origin) -> Result<(), Failure> {
-        let folders = std::iter::once(self.config.data_dir.clone()).chain(self.agents()?);
+        let agents = self.agents()?;
+        for agent in agents.iter().filter(|folder| folder.exists()) {
+            let record = HostFile::new(agent).read().map_err(|why| Failure::file(agent, why))?;
+            if record
+                .is_some_and(|it| it.origin == *origin && matches!(it.state, HostState::Retired))
+            {
+                return Err(refused(format!("another survivor has already replaced {origin}"))
+                    .help("apply the same plan here with `quorate recover apply`"));
+            }
+        }
+        let folders = std::iter::once(self.config.data_dir.clone()).chain(agents);
         self.end(folders, |host| host.resume(origin))
     }
 

@@ -37,8 +37,10 @@ fn two_conflicting_recoveries_cannot_both_be_signed() {
     console.json(&format!("recover abort {} --out @abort3", config(3)));
     let sign_after = |abort: &str| format!("{} --abort @{abort}", console.sign_line("two"));
     console.fails(0, &sign_after("abort3"), REFUSED, "WOULD_EQUIVOCATE");
-    console.json(&format!("recover abort {} --out @abort1", config(1)));
-    console.text_as(0, &sign_after("abort1"));
+    // Without `--out`, the abort is still kept.
+    let suspension = console.collect(1)["suspension"].as_str().expect("a nonce").to_owned();
+    console.json(&format!("recover abort {}", config(1)));
+    console.text_as(0, &sign_after(&format!("coordinator-1/data/abort-{suspension}")));
     console.fails(0, &console.sign_line("one"), REFUSED, "WOULD_EQUIVOCATE");
 
     console.fails(0, &apply(1, "one"), REFUSED, "has ended");
