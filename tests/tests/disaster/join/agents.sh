@@ -16,9 +16,9 @@ follow add-people-and-agents 'Replace an agent' "s/10.0.0.9:2379/$(at 26)/" '/re
 is_public host3.request host3.grant
 eventually reports n3 down
 quorate automation resume --reason 'n3 may rejoin'
-follow add-people-and-agents 'Replace an agent' '/rejoin/!d' 's/$/ -o json > proposal.json/'
+follow add-people-and-agents 'Replace an agent' '/rejoin/!d' 's/.*/eventually & -o json > proposal.json/'
 id=$(grep -oE '"id": *"[^"]+' proposal.json | head -1)
-for operator in ben chen; do quorate vote approve "${id##*\"}" --context "$operator" --confirm=kv --expect-answering 2; done
+for operator in ben chen; do eventually quorate vote approve "${id##*\"}" --context "$operator" --confirm=kv --expect-answering 2; done
 eventually prints 'the loss' etcdctl --endpoints "$(at 26)" get before
 eventually prints ' effective readmit' quorate decision list
 eventually prints 'n1 ✔ up .* n2 ✔ up .* n3 ✔ up' quorate status
