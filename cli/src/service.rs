@@ -182,7 +182,8 @@ impl Server {
         if !self.data.exists() {
             return self.failed("there is no such directory").help(
                 "check data_dir in the configuration; `quorate init` creates it. Never start \
-                     with an empty directory instead: the daemon would forget what it has signed",
+                     with an empty directory instead: the daemon would forget what it has signed. \
+                     If the disk is lost, see `quorate join --help`",
             );
         }
         self.failed(&chain(error))

@@ -142,10 +142,10 @@ error_codes! {
         "Correct the field.";
     NoClientCertificate = "NO_CLIENT_CERTIFICATE", Unauthenticated, NotAuthorised, Never, [],
         "The method needs a TLS client certificate and none was presented.",
-        "Connect with the certificate that `quorate init` made for you.";
+        "Connect with a certificate from `quorate init`, `join accept` or `tls issue`.";
     NoQuorum = "NO_QUORUM", Unavailable, NoQuorum, Soon, ["have", "need"],
         "Too few coordinators can reach each other to decide anything.",
-        "Start the missing coordinators; `--stale` reads without a quorum.";
+        "Start the missing coordinators, or see `quorate recover --help`; `--stale` reads without a quorum.";
     NotCanonical = "NOT_CANONICAL", InvalidArgument, Usage, Never, ["field"],
         "The statement is not in its canonical form.",
         "Use the text as `quorate` printed it, byte for byte.";

@@ -60,7 +60,7 @@ pub(crate) struct PermitArgs {
     /// The key to sign with [default: key.pem of the identity]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// The abort of each survivor of a recovery that this key signed
+    /// A file from `recover abort`, one per survivor of a plan that this key signed
     #[arg(long, value_name = "FILE")]
     abort: Vec<PathBuf>,
     /// The charter to verify --abort with [default: the context's]

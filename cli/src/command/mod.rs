@@ -62,13 +62,13 @@ pub(crate) enum Command {
     /// Issue an offline start permit while the coordinators and a peer are down
     #[command(subcommand)]
     Permit(permit::Verb),
-    /// Show the wait for shared hosts after a restart, and permit going on without one
+    /// Show which shared hosts are awaited after a restart; permit starting without one
     #[command(subcommand)]
     Hosts(hosts::Verb),
     /// Create, inspect, withdraw and veto proposals
     #[command(subcommand)]
     Proposal(proposal::Verb),
-    /// Restart members that may be working, one at a time
+    /// Restart members one at a time (rolling restart)
     Restart(proposal::restart::RestartArgs),
     /// Vote on a proposal, online or offline
     #[command(subcommand)]
@@ -105,7 +105,7 @@ pub(crate) enum Command {
     /// Request, issue, install and renew TLS certificates, and replace their authority
     #[command(subcommand)]
     Tls(tls::Verb),
-    /// Continue the log with the surviving coordinators after their quorum is lost for good
+    /// Recover the coordinators after a permanent loss of quorum
     #[command(subcommand)]
     Recover(recover::Verb),
     /// Show rate limits and reset circuit breakers

@@ -128,7 +128,7 @@ struct Signing {
     /// The key to sign with [default: key.pem of the identity]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// The abort of each survivor of a plan that this key signed before
+    /// A file from `recover abort`, one per survivor of a plan that this key signed
     #[arg(long, value_name = "FILE")]
     abort: Vec<PathBuf>,
     /// Attest that the survivors of a plan that this key signed before are destroyed
