@@ -23,7 +23,7 @@ static PINNED: LazyLock<Charter> = LazyLock::new(|| {
 
 /// A certificate file.
 pub(crate) fn certificate(bytes: &[u8]) -> bool {
-    let now = LogTime::new(1_790_000_040_000).expect("a time");
+    let now = LogTime::new(1_790_000_100_000).expect("a time");
     let accepted = verify_certificate(bytes, &Trusted::pin(PINNED.clone()), now).is_ok();
     assert!(
         !accepted || reference::authorises(bytes).is_some(),
