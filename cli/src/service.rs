@@ -170,9 +170,9 @@ impl Server {
         error: &dyn std::error::Error,
     ) -> Failure {
         self.failed(&format!("a store is missing, empty or damaged: {}", chain(error))).help(format!(
-            "if the volume is only unmounted, mount it. Otherwise never restore or copy a store: it \
-             could sign twice. While the others have a majority, {}. Without one, see `quorate \
-             recover --help`",
+            "check data_dir and that its volume is mounted. If the store is lost, keep this \
+             coordinator stopped and never copy a store back: it could sign twice. While the others \
+             have a majority, {}. Without one, see `quorate recover --help`",
             quorate_ops::join::replacement_steps(config)
         ))
     }

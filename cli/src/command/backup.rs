@@ -31,6 +31,7 @@ Examples:
     /// Verify a backup offline, and show its content
     #[command(after_help = "\
 Examples:
+  quorate backup verify monday.backup
   quorate backup verify monday.backup --charter charter.leaf
   gunzip < monday.backup.gz | quorate backup verify -")]
     Verify(VerifyArgs),

@@ -25,6 +25,7 @@ QUORATE_LOG overrides log_level, for example QUORATE_LOG=debug.")]
     /// Create the empty stores of a coordinator that you configured by hand, for a key that is new
     #[command(after_help = "\
 Examples:
+  quorate coordinator init
   quorate coordinator init --config /etc/quorate/coordinator/coordinator.toml
 
 The key must come from `key generate --purpose cosign`, and gets stores only once. The configured

@@ -48,11 +48,13 @@ Each grant is written beside its request, as NAME.grant. It holds no secret.")]
     /// On the new host: complete the folders from a grant, with empty stores
     #[command(after_help = "\
 Examples:
+  quorate join accept new new/join.grant
   quorate join accept /etc/quorate d.grant")]
     Accept(newcomer::AcceptArgs),
     /// Describe a guarded cluster, so that its agents can join
     #[command(after_help = "\
 Examples:
+  quorate join cluster --cluster web --members w1=a:80,w2=b:80,w3=c:80 --command nginx
   quorate join cluster --cluster db --adapter etcd --members d1=a:2379,d2=b:2379,d3=c:2379
 
 It takes the cluster's flags of `init` and writes cluster-NAME.toml. Approving the requests of all
@@ -61,6 +63,7 @@ its agents adds the cluster to the charter.")]
     /// Draft the first charter of a new deployment from requests, and create its TLS authority
     #[command(after_help = "\
 Examples:
+  quorate join found prod requests/*.request --cluster kv --adapter etcd --members n1,n2,n3 --faults 1
   quorate join found prod requests/*.request --cluster kv --adapter etcd --members n1,n2,n3
 
 Unlike `init`, it generates no key but the authority's.")]

@@ -26,6 +26,7 @@ Examples:
     /// Use an Ed25519 key in ssh-agent as an operator's key: FILE and FILE.vkey hold no secret
     #[command(after_help = "\
 Examples:
+  quorate key import ben.pub --name example.org/prod/operator/ben --out ben/key.pem
   quorate key import ~/.ssh/quorate.pub --name example.org/prod/operator/ana --out ana.pem")]
     Import(ImportArgs),
     /// Show a public key

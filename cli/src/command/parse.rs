@@ -226,7 +226,7 @@ mod tests {
         assert!(missing.is_empty(), "without two examples: {missing:?}");
     }
 
-    /// The words of a line as a shell would see them, up to a redirection.
+    /// The words of a line as a shell would see them, up to a redirection or a pipe.
     fn words(line: &str) -> Vec<String> {
         let mut words = Vec::new();
         let mut word: Option<String> = None;
@@ -242,7 +242,7 @@ mod tests {
             }
         }
         words.extend(word);
-        words.into_iter().take_while(|word| word != ">").collect()
+        words.into_iter().take_while(|word| word != ">" && word != "|").collect()
     }
 
     #[test]

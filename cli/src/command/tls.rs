@@ -54,6 +54,7 @@ Examples:
     /// Create a certificate authority, valid for ten years: DIR/ca.pem and DIR/ca.key
     #[command(after_help = "\
 Examples:
+  quorate tls create-authority /etc/quorate/ca-next --network example.org/prod
   quorate tls create-authority new --network example.org/prod")]
     CreateAuthority(CreateAuthorityArgs),
     /// Show the names and expiry of certificates
