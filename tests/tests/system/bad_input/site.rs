@@ -86,10 +86,16 @@ impl Site {
 
     /// Starts the coordinators of a deployment of this size.
     pub(crate) async fn of(size: Options) -> Self {
+        Self::configured(size, &[]).await
+    }
+
+    /// Like [`Self::of`], with these environment variables for the coordinators.
+    pub(crate) async fn configured(size: Options, variables: &[(&str, String)]) -> Self {
         // Version 2 decides nothing without agents that report, and reports would change the state that
         // these tests compare.
         let mut deployment =
             Options { adapter: Adapter::Counted, operators: 4, rules: Version::V1, ..size }.build();
+        deployment.coordinators.values_mut().for_each(|it| it.process.runs_with(variables));
         deployment.start_coordinators();
         let leader = deployment.leader().await;
         deployment.certified(1).await;

@@ -105,7 +105,9 @@ async fn bytes_that_are_no_message_are_refused_by_the_transport() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_asks_too_often_waits_and_nobody_else_does() {
-    let mut site = Site::begin().await;
+    // A busy machine serves fewer calls than the default rate allows, so that none would be limited.
+    let rate = [("QUORATE__LIMITS__CALLER_PER_SECOND", "10".to_owned())];
+    let mut site = Site::configured(quorate_tests::deployment::Options::of(3), &rate).await;
     let hurried = site.connect(&site.issue(Role::Reader, "hurried"), site.leader);
     let calm = site.connect(&site.issue(Role::Reader, "calm"), site.leader);
     let ask = |channel: &Channel| {
