@@ -30,7 +30,7 @@ type Answered<T> = Result<Response<T>, Status>;
 
 const SOON: Duration = Duration::from_secs(3);
 
-/// What a fake believes of its cluster.
+/// A fake's view of its cluster.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 enum Believes {
     /// Three members, which it leads.
@@ -372,7 +372,7 @@ async fn who_leads_alone_without_the_permission_was_not_started_by_the_declarati
     assert_eq!(done.answer, Answer::RefusedPrecondition, "{done:?}");
     assert_eq!(survivor.starts(), 1, "it was not even stopped");
     let verdict = survivor.adapter.verify(&prepared, Duration::ZERO).await;
-    // Nobody else answers: it comes as far as the write, which the fake forgets.
+    // No other member answers, so it gets as far as the write, which the fake drops.
     assert!(verdict.difference.contains("what was written"), "{verdict:?}");
     for (other, effect) in
         [(Believes::Leads, Effect::Harmful), (Believes::NoLeader, Effect::Inconclusive)]

@@ -17,7 +17,7 @@ use quorate_node::quorum::{
 use quorate_proto::record::Record;
 use tokio::sync::Mutex;
 
-/// What the fake has been told, and how it answers.
+/// The requests that the fake has received, and its configured responses.
 #[derive(Default)]
 pub(crate) struct Told {
     /// Claims that stand: decision number to (instance, sequence, nonce).

@@ -194,7 +194,7 @@ pub(crate) fn built(
     Ok(built.of(Kind::DeclareDead).expect("it declares"))
 }
 
-/// What the executor does while the survivor's part is executed.
+/// The executor's behaviour while the survivor's part is executed.
 pub(crate) fn armed() -> (Permits, Armed) {
     let permits = Permits::default();
     let cluster = "demo".parse().expect("id");
