@@ -25,7 +25,7 @@ const FORMAT: &str = "quorate-recovery-plan/v1";
 /// The largest plan: it holds two charters of up to a mebibyte each.
 const BYTES_MAX: u64 = 16 << 20;
 
-/// A plan whose charter differs from the previous one only as [`successor`] allows, and whose
+/// A plan whose charter differs from the previous one only as `successor` allows, and whose
 /// signatures are valid. It may have too few.
 #[derive(Debug, Clone)]
 pub struct Plan {

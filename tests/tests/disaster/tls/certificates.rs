@@ -118,7 +118,7 @@ async fn certificates_and_their_authority_are_replaced_under_load_and_no_vote_is
     let stop = stop.drop_guard();
     next_round(&mut rounds).await;
 
-    for title in ["Renew where", "Renew on another host", "Replace the authority"] {
+    for title in ["Renew on the host", "Renew on another host", "Replace the authority"] {
         let commands = section(&deployment, RENEW, title);
         follow(&mut deployment, &commands, async || next_round(&mut rounds).await).await;
     }
@@ -255,7 +255,7 @@ async fn a_deployment_366_days_old_is_brought_back() {
     let check = ["agent", "run", "--check", "--config", config.to_str().expect("UTF-8")];
     assert_refused(&binary::run(&check, None), 2, "expired");
 
-    let mut commands = section(&deployment, RENEW, "Renew where");
+    let mut commands = section(&deployment, RENEW, "Renew on the host");
     assert!(commands.pop().is_some_and(|last| last.starts_with("systemctl reload")));
     // The rig's clock files lie beside the folders too.
     commands.insert(0, "GLOBIGNORE+=':prod/*.clock'".to_owned());
