@@ -1,0 +1,2 @@
+//! Running Quorate in production and the runbooks' procedures, through the command line and on real
+//! programs.
