@@ -5,12 +5,14 @@ mod log_format;
 mod log_queue;
 mod logging;
 mod settings;
+mod supervision;
 mod suspension;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_coordinator::Coordinator;
+use quorate_coordinator::app::{Running, StartError};
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use tokio::runtime::Runtime;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -236,6 +238,17 @@ pub(crate) fn coordinator(config: &Path, format: Option<LogFormat>, purpose: Pur
     }
 }
 
+/// Starts a coordinator. systemd counts it as ready once it listens, without waiting for its peers.
+async fn start(config: &quorate_coordinator::Config) -> Result<Running, StartError> {
+    supervision::step("opening the store");
+    let opened = Coordinator::open(config.clone()).await?;
+    let waiting = || async { "waiting for the other coordinators".to_owned() };
+    tokio::select! {
+        joined = opened.join() => joined,
+        never = supervision::report(&config.data_dir, waiting) => match never {},
+    }
+}
+
 /// Starts a coordinator once its host is not suspended. Returns `None` at the next suspension.
 async fn serve(
     config: &Path,
@@ -244,16 +257,16 @@ async fn serve(
     hangup: &mut Signal,
 ) -> Result<Option<Exit>, Failure> {
     let server = Server::coordinator(loaded);
-    let start = async {
+    let starting = async {
         suspension::ended(&loaded.data_dir).await;
         tokio::select! {
-            started = Coordinator::start(loaded.clone()) => Some(started),
+            started = start(loaded) => Some(started),
             // Without its peers, a coordinator never finishes the rollback check.
             () = suspension::begun(&loaded.data_dir) => None,
         }
     };
     let started = tokio::select! {
-        started = start => started,
+        started = starting => started,
         _ = stop_signal() => return Ok(Some(Exit::Ok)),
     };
     let running = match started {
@@ -275,9 +288,14 @@ async fn serve(
     let exit = tokio::select! {
         signal = reload_until_stopped(hangup, reload) => {
             signal.map_err(|error| Failure::file(config, error))?;
+            supervision::stopping();
             Some(Exit::Ok)
         }
-        () = suspension::begun(&loaded.data_dir) => None,
+        () = suspension::begun(&loaded.data_dir) => {
+            supervision::step("closing the store for `quorate recover collect`");
+            None
+        }
+        never = supervision::report(&loaded.data_dir, || running.pulse().check()) => match never {},
         fault = running.faulted() => {
             let message = format!("this replica stopped: {fault}");
             return Err(Failure::local(LocalReason::ServerFailed, message)
@@ -309,13 +327,16 @@ pub(crate) fn agent(config: &Path, format: Option<LogFormat>, purpose: Purpose) 
             });
             in_use.reloaded("tls.certificate, tls.key, tls.ca, playbooks", result);
         };
+        let pulse = running.pulse();
         let ended = running.ended();
         tokio::pin!(ended);
         let stopped = tokio::select! {
             // The failure of one task ends the agent, because a partly working agent must not act.
             ended = &mut ended => ended,
+            never = supervision::report(&server.data, || pulse.clone().check()) => match never {},
             signal = reload_until_stopped(&mut hangup, reload) => {
                 signal.map_err(|error| Failure::file(config, error))?;
+                supervision::stopping();
                 stopper.cancel();
                 tokio::select! {
                     ended = &mut ended => ended,

@@ -1,4 +1,4 @@
-//! `quorate completions SHELL`: a hidden command for packagers.
+//! `quorate completions SHELL`: prints a completion script.
 
 use clap::{Args, CommandFactory};
 use clap_complete::Shell;
@@ -9,6 +9,13 @@ use crate::exit::{Done, Exit};
 
 /// Arguments of `completions`.
 #[derive(Debug, Args)]
+#[command(after_help = "\
+Examples:
+  quorate completions bash
+  quorate completions zsh
+
+Save the script where the shell looks for it, such as
+~/.local/share/bash-completion/completions/quorate. The Debian package installs the scripts.")]
 pub(crate) struct CompletionsArgs {
     /// The shell to complete for
     shell: Shell,

@@ -19,6 +19,7 @@ mod init;
 mod join;
 mod key;
 mod log;
+mod man;
 mod overrides;
 mod parse;
 mod permit;
@@ -127,8 +128,9 @@ pub(crate) enum Command {
     /// Show this help, a command's help, or the table of `exit-codes` or `reasons`
     Help(help::HelpArgs),
     /// Print a completion script for a shell
-    #[command(hide = true)]
     Completions(completions::CompletionsArgs),
+    /// Write a man page for each command
+    Man(man::ManArgs),
 }
 
 /// Runs the parsed command.
@@ -140,6 +142,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
     match cli.command {
         Command::Help(args) => help::run(&args, &env),
         Command::Completions(args) => completions::run(&args, &env),
+        Command::Man(args) => man::run(&args, &env),
         Command::Key(verb) => key::run(verb, &env),
         Command::Tls(verb) => tls::run(verb, &env),
         Command::Init(args) => init::run(args, &env),

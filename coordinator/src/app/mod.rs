@@ -11,6 +11,7 @@ mod files;
 #[cfg(test)]
 mod limits;
 mod peers;
+mod pulse;
 mod replica;
 mod running;
 mod serve;
@@ -27,6 +28,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 pub use self::{
     check::{CheckError, inspect},
     files::StartError,
+    pulse::Pulse,
     running::{Addresses, Running},
 };
 use self::{files::Files, peers::PeerTasks, replica::Replica, serve::Listening};
@@ -76,13 +78,40 @@ impl Coordinator {
         config: Config,
         environment: Environment,
     ) -> BoxFuture<'static, Result<Running, StartError>> {
+        Box::pin(async { Self::open_on(config, environment).await?.join().await })
+    }
+
+    /// Does the part of [`Coordinator::start`] that needs no peer: opens the store and listens.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub fn open(config: Config) -> BoxFuture<'static, Result<Opened, StartError>> {
+        Self::open_on(config, Environment::machine())
+    }
+
+    fn open_on(
+        config: Config,
+        environment: Environment,
+    ) -> BoxFuture<'static, Result<Opened, StartError>> {
         // Boxed here: every program that awaited the bare future would compile all of a coordinator again.
         Box::pin(async {
             telemetry::recorder();
             let files = Files::load(&config)?;
-            let assembled = assemble(config, environment, files).await?;
-            assembled.begin().await
+            assemble(config, environment, files).await.map(Opened)
         })
+    }
+}
+
+/// A coordinator that listens, but does not take part in Raft yet.
+pub struct Opened(Assembled);
+
+impl Opened {
+    /// Waits until enough peers have answered the check for a disk rollback, then runs Raft.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub fn join(self) -> BoxFuture<'static, Result<Running, StartError>> {
+        Box::pin(self.0.begin())
     }
 }
 

@@ -7,7 +7,7 @@ use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
 use crate::{
-    app::{serve::Listening, shutdown},
+    app::{pulse::Pulse, serve::Listening, shutdown},
     replica::handle::Handle,
     runtime::Readiness,
     signer::SignerHandle,
@@ -53,6 +53,11 @@ impl Running {
     /// Returns the signer's handle.
     pub fn signer(&self) -> &SignerHandle {
         &self.signer
+    }
+
+    /// Returns a handle for liveness checks.
+    pub fn pulse(&self) -> Pulse {
+        Pulse { handle: self.handle.clone(), signer: self.signer.clone() }
     }
 
     /// Returns the listening addresses.

@@ -12,6 +12,7 @@ mod inspect;
 mod offline;
 mod parts;
 mod probes;
+mod pulse;
 mod reload;
 mod shared;
 
@@ -35,6 +36,7 @@ use self::coordinators::Coordinators;
 use self::offline::OfflineTasks;
 use self::parts::{can_hold, fresh_nonce, identify, pinned_charter, shelf, stopper, tell_gaps};
 use self::probes::Probes;
+pub use self::pulse::Pulse;
 pub use self::reload::{CheckError, Reloader};
 use self::shared::{Shared, kept_trust};
 use crate::action::Permits;
@@ -166,6 +168,7 @@ pub struct Running {
     journal: thread::JoinHandle<()>,
     view: watch::Receiver<View>,
     reloader: Reloader,
+    pulse: Pulse,
 }
 
 impl Agent {
@@ -233,6 +236,7 @@ impl Agent {
             stop: CancellationToken::new(),
             tasks: JoinSet::new(),
             journal: thread,
+            pulse: Pulse::new(&config, &journal, view.clone(), clock.clone()),
             view: view.clone(),
             reloader: Reloader {
                 tls,
@@ -291,7 +295,7 @@ impl Running {
             // One part alone is no agent.
             self.stop.cancel();
         }
-        drop((self.view, self.reloader));
+        drop((self.view, self.reloader, self.pulse));
         // The last handle is gone: the thread has written all it was asked to.
         let _joined = tokio::task::spawn_blocking(move || self.journal.join()).await;
         first

@@ -325,6 +325,10 @@ impl Supervisor {
         let mut command = Command::new(program);
         command
             .args(arguments)
+            // These address the agent's own unit.
+            .env_remove("NOTIFY_SOCKET")
+            .env_remove("WATCHDOG_USEC")
+            .env_remove("WATCHDOG_PID")
             .envs(&self.config.environment)
             .envs(self.marker.split_once('='))
             .stdin(Stdio::null())

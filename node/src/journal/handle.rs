@@ -20,7 +20,23 @@ pub struct JournalHandle {
     jobs: mpsc::UnboundedSender<Job>,
 }
 
+/// A handle that does not keep the journal's thread alive.
+#[derive(Debug, Clone)]
+pub(crate) struct WeakJournal(mpsc::WeakUnboundedSender<Job>);
+
+impl WeakJournal {
+    /// Returns a full handle, unless the last one is gone.
+    pub(crate) fn upgrade(&self) -> Option<JournalHandle> {
+        self.0.upgrade().map(|jobs| JournalHandle { jobs })
+    }
+}
+
 impl JournalHandle {
+    /// Returns a handle that does not keep the thread alive.
+    pub(crate) fn downgrade(&self) -> WeakJournal {
+        WeakJournal(self.jobs.downgrade())
+    }
+
     /// Gives `journal` a thread of its own.
     ///
     /// # Errors

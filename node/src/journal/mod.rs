@@ -34,6 +34,7 @@ pub use self::entry::{Claiming, Delivery, Entry, Phase, SentReport, StepRefused}
 use self::fence::is_stale;
 pub use self::file::JournalFault;
 use self::file::{File, Row};
+pub(crate) use self::handle::WeakJournal;
 pub use self::handle::{JournalClosed, JournalHandle};
 pub use self::permit::Consumed;
 use self::state::State;
