@@ -234,7 +234,10 @@ fn open_private(path: &Path) -> Result<File, KeyFileError> {
         return Err(KeyFileError::NotRegular { path: path.to_owned() });
     }
     let want = rustix::process::geteuid().as_raw();
-    if stat.st_uid != want && stat.st_uid != 0 {
+    // `recover` and the gate run as root on a daemon's folder, which belongs to that daemon's user.
+    let owns_folder =
+        || rustix::fs::stat(file::parent(path)).is_ok_and(|it| it.st_uid == stat.st_uid);
+    if stat.st_uid != want && stat.st_uid != 0 && !(want == 0 && owns_folder()) {
         return Err(KeyFileError::OtherOwner { path: path.to_owned(), have: stat.st_uid, want });
     }
     let mode = stat.st_mode & 0o7777;

@@ -112,6 +112,8 @@ fn a_file_of_another_user_is_refused() {
         let nobody = rustix::fs::Uid::from_raw(65_534);
         rustix::fs::chown(&path, Some(nobody), None).unwrap();
         assert!(matches!(load(&path), Err(KeyFileError::OtherOwner { .. })));
+        rustix::fs::chown(path.parent().unwrap(), Some(nobody), None).unwrap();
+        assert!(load(&path).is_ok(), "root reads a daemon's key in that daemon's folder");
     }
     // Root is accepted as the owner, so this file is refused for its mode.
     let of_root = load(&PathBuf::from("/etc/passwd"));
