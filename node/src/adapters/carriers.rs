@@ -7,6 +7,7 @@ use quorate_attest::agent_statement::Fact;
 use quorate_attest::id::{AdapterName, MemberId, Word};
 use quorate_attest::remediation::{Class, Kind};
 
+use super::registry::is_capability;
 use super::restart::JudgedRestart;
 use super::{EvidenceCheck, ReadmitAdapter};
 use crate::action::{Adapter, Carrier, Description, PrepareRefused};
@@ -140,7 +141,7 @@ impl Adapters {
     /// adapter `charter` (*authority*).
     ///
     /// Local kinds and built-in adapters are exempt. Another adapter may execute kinds that the
-    /// charter's cannot, unless they are irreversible.
+    /// charter's cannot; irreversible ones only if it is a capability.
     ///
     /// # Errors
     /// [`PrepareRefused::OtherAdapter`] if another one would act; [`PrepareRefused::KindUnknown`].
@@ -155,7 +156,7 @@ impl Adapters {
         let is_here = charter.as_str() == BUILT_IN || self.tables.contains(charter.as_str());
         let may = match kind.class() {
             Class::Local => true,
-            Class::Irreversible => is_named,
+            Class::Irreversible => is_named || (is_here && is_capability(table)),
             Class::Cluster | Class::Charter | Class::Abandon => is_named || is_here,
         };
         if may {

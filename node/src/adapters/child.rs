@@ -142,10 +142,10 @@ async fn converse(mut child: Child, input: Vec<u8>) -> Result<Vec<u8>, CallFaile
 ///
 /// The leader's id is not reused before `wait` has reaped it, and a group exists while any of its processes does, so
 /// the signal cannot reach another group.
-struct Group(Option<Pid>);
+pub(super) struct Group(Option<Pid>);
 
 impl Group {
-    fn of(child: &Child) -> Self {
+    pub(super) fn of(child: &Child) -> Self {
         let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
         Self(pid.and_then(Pid::from_raw))
     }

@@ -14,6 +14,7 @@ use quorate_attest::remediation::{Class, Kind};
 use serde::de::DeserializeOwned;
 use thiserror::Error;
 
+use super::guarded::Guarded;
 use super::{
     Adapters, ban, ban_list, etcd, exec, http, inferadb_ledger, neo, nftables, nip86, nostream,
     qfs, setban, systemd,
@@ -43,6 +44,17 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("systemd", systemd::build, systemd::PARAMETERS),
 ];
 
+/// The adapters of [`REGISTRY`] that drive no particular system. Each acts beside whichever adapter
+/// the charter names, also for irreversible kinds, and describes only the kinds it is configured for.
+const CAPABILITIES: &[&str] = &[
+    // One name on each line, in order.
+];
+
+/// Returns whether the table `[adapter.NAME]` is a capability.
+pub(super) fn is_capability(name: &str) -> bool {
+    CAPABILITIES.contains(&name)
+}
+
 /// Returns the parameters of `kind` for the named adapter; `None` if it does not execute that kind.
 #[must_use]
 pub fn carrier_of(name: &str, kind: Kind) -> Option<Carrier> {
@@ -59,13 +71,13 @@ pub fn carriers_of(kind: Kind) -> impl Iterator<Item = &'static str> {
 }
 
 /// Returns whether `kind` cannot be executed in a cluster whose charter names the adapter `name`.
-/// Only that adapter may execute irreversible kinds, except for the built-in `readmit`
+/// Only that adapter and the capabilities may execute irreversible kinds, besides the built-in `readmit`
 /// ([`Adapters::named_by`](super::Adapters::named_by)).
 #[must_use]
 pub fn is_out_of_reach(name: &str, kind: Kind) -> bool {
     kind.class() == Class::Irreversible
         && kind != Kind::Readmit
-        && !carriers_of(kind).any(|known| known == name)
+        && !carriers_of(kind).any(|known| known == name || is_capability(known))
 }
 
 /// The settings that an adapter may use besides its own table.
@@ -121,9 +133,16 @@ pub struct Table {
     value: config::Value,
     /// All tables of the configuration.
     all: Arc<BTreeMap<String, config::Value>>,
+    guarded: Guarded,
 }
 
 impl Table {
+    /// Returns the guarded system's adapters. It is complete only in a capability's table.
+    #[allow(dead_code, reason = "for the capabilities")]
+    pub(super) fn guarded(&self) -> Guarded {
+        self.guarded.clone()
+    }
+
     /// Reads the table.
     ///
     /// # Errors
@@ -264,10 +283,14 @@ pub fn build(
     let mut adapters = Adapters::none();
     let mut carried_out: BTreeMap<Kind, &String> = BTreeMap::new();
     let all = Arc::new(tables.clone());
-    for (name, value) in tables {
+    let mut guarded = Guarded::default();
+    let mut in_order: Vec<_> = tables.iter().collect();
+    in_order.sort_by_key(|(name, _)| is_capability(name));
+    for (name, value) in in_order {
         let file = site.file.to_owned();
         let (value, all) = (value.clone(), Arc::clone(&all));
-        let table = Table { name: name.clone(), file: file.clone(), value, all };
+        let table =
+            Table { name: name.clone(), file: file.clone(), value, all, guarded: guarded.clone() };
         let known = REGISTRY.iter().find(|(known, ..)| known == name);
         let (_, build, _) = known.ok_or_else(|| AdapterConfigError::Unknown {
             name: name.clone(),
@@ -282,6 +305,9 @@ pub fn build(
             }
         }
         adapters = adapters.with_table(name, &adapter);
+        if !is_capability(name) {
+            guarded.adapters.push(adapter);
+        }
     }
     Ok(adapters)
 }
@@ -300,7 +326,7 @@ mod tests {
     fn what_cannot_be_taken_back_is_the_named_adapters_alone() {
         for (name, kind, nobody) in [
             ("inferadb-ledger", Kind::DeclareDead, false),
-            ("inferadb-ledger", Kind::RestoreBackup, true),
+            ("nostream", Kind::DeclareDead, true),
             ("inferadb-ledger", Kind::Readmit, false),
             ("process", Kind::DeclareDead, true),
             ("exec", Kind::RestoreBackup, false),
