@@ -277,7 +277,10 @@ impl Config {
                 verify_ms: site.verify_ms(),
             });
         }
-        let adapters = adapters::build(&site, &self.adapter)?.with_gate(member.as_str(), gate);
+        let agent =
+            adapters::AgentSettings { data_dir: self.data_dir.clone(), execute: self.execute };
+        let adapters =
+            adapters::build_for(&site, &agent, &self.adapter)?.with_gate(member.as_str(), gate);
         let adapters = match self.process_adapter() {
             Some(process) => adapters.with(Arc::new(process)),
             None => adapters,

@@ -48,6 +48,7 @@ pub use self::readmit::ReadmitAdapter;
 pub use self::registry::{
     AdapterConfigError, Site, Table, build, carrier_of, carriers_of, is_out_of_reach,
 };
+pub(crate) use self::registry::{AgentSettings, build_for};
 
 // Released paths.
 pub use crate::action::{

@@ -134,9 +134,26 @@ pub struct Table {
     /// All tables of the configuration.
     all: Arc<BTreeMap<String, config::Value>>,
     guarded: Guarded,
+    agent: AgentSettings,
+}
+
+/// The agent's settings that adapters need and that the released [`Site`] lacks.
+#[derive(Debug, Clone)]
+#[allow(dead_code, reason = "for the capabilities")]
+pub(crate) struct AgentSettings {
+    /// The agent's data directory.
+    pub(crate) data_dir: PathBuf,
+    /// The time limit of an action's effect.
+    pub(crate) execute: Duration,
 }
 
 impl Table {
+    /// Returns the agent's own settings.
+    #[allow(dead_code, reason = "for the capabilities")]
+    pub(super) const fn agent(&self) -> &AgentSettings {
+        &self.agent
+    }
+
     /// Returns the guarded system's adapters. It is complete only in a capability's table.
     #[allow(dead_code, reason = "for the capabilities")]
     pub(super) fn guarded(&self) -> Guarded {
@@ -272,12 +289,22 @@ pub enum AdapterConfigError {
     },
 }
 
-/// Builds the adapters of all tables.
+/// Builds the adapters of all tables, for an agent with the settings that `init` writes.
 ///
 /// # Errors
 /// [`AdapterConfigError`], for the first table that is refused.
 pub fn build(
     site: &Site<'_>,
+    tables: &BTreeMap<String, config::Value>,
+) -> Result<Adapters, AdapterConfigError> {
+    let data_dir = site.path(Path::new("data"));
+    build_for(site, &AgentSettings { data_dir, execute: Duration::from_secs(60) }, tables)
+}
+
+/// Builds the adapters of all tables.
+pub(crate) fn build_for(
+    site: &Site<'_>,
+    agent: &AgentSettings,
     tables: &BTreeMap<String, config::Value>,
 ) -> Result<Adapters, AdapterConfigError> {
     let mut adapters = Adapters::none();
@@ -289,8 +316,14 @@ pub fn build(
     for (name, value) in in_order {
         let file = site.file.to_owned();
         let (value, all) = (value.clone(), Arc::clone(&all));
-        let table =
-            Table { name: name.clone(), file: file.clone(), value, all, guarded: guarded.clone() };
+        let table = Table {
+            name: name.clone(),
+            file: file.clone(),
+            value,
+            all,
+            guarded: guarded.clone(),
+            agent: agent.clone(),
+        };
         let known = REGISTRY.iter().find(|(known, ..)| known == name);
         let (_, build, _) = known.ok_or_else(|| AdapterConfigError::Unknown {
             name: name.clone(),
