@@ -85,6 +85,12 @@ Examples:
 Use it for the first start of a cluster, and after most of its members went down at once: automation
 restarts single members only.")]
     StartMember(start::StartArgs),
+    /// Wait until a stored undo is due, and run it; started by the agent
+    #[command(hide = true)]
+    UndoTimer {
+        /// The undo's file
+        file: PathBuf,
+    },
 }
 
 /// Arguments of `agent run`.
@@ -119,6 +125,10 @@ pub(crate) fn run(verb: Verb, env: &Env) -> Done {
         Verb::Hold(args) => hold::hold(&args, env),
         Verb::Release(args) => hold::release(&args, env),
         Verb::StartMember(args) => block_on(start::start(&args, env)),
+        Verb::UndoTimer { file } => block_on(async {
+            let ended = Box::pin(quorate_node::adapters::run_undo_timer(&file)).await;
+            ended.map(|()| Exit::Ok).map_err(|why| Failure::file(&file, why))
+        }),
     }
 }
 

@@ -300,6 +300,23 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         Parameters::UNTOLD
     }
 
+    /// Checks the parameters that a playbook's step fixes against this adapter's configuration.
+    ///
+    /// # Errors
+    /// [`PrepareRefused`] if no action with them could be prepared.
+    fn check_params(&self, _kind: Kind, _params: &[Param]) -> Result<(), PrepareRefused> {
+        Ok(())
+    }
+
+    /// Checks, for this agent's vote, that it measures the fault that the action remedies. The
+    /// default leaves that to the preconditions. No effect.
+    ///
+    /// # Errors
+    /// The reason to abstain.
+    async fn is_needed(&self, _action: &Action, _deadline: Duration) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Measures the target. No effect.
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation;
 

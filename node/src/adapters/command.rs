@@ -1,8 +1,8 @@
 //! Runs a configured command, such as `enable = ["redis-cli", "client", "pause", "60000"]`.
 //!
-//! No shell is involved, and nothing is substituted into the arguments. The voted action reaches the
-//! command through its environment: `QUORATE_KIND`, `QUORATE_TARGET`, and `QUORATE_PARAM_NAME` for
-//! each parameter. As for the programs of [`child`](super::child), nothing is left running.
+//! No shell is involved. The voted action reaches the command through its environment:
+//! `QUORATE_KIND`, `QUORATE_TARGET`, and `QUORATE_PARAM_NAME` for each parameter. As for the programs
+//! of [`child`](super::child), nothing is left running.
 
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
@@ -11,6 +11,7 @@ use std::time::Duration;
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::ProposalId;
 use quorate_attest::terminal;
+use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{Child, Command};
 use tokio_util::sync::CancellationToken;
@@ -27,6 +28,11 @@ const QUOTED_CHARS_MAX: usize = 200;
 /// How long output is awaited after the exit: a daemon that the command started may hold the pipes.
 const DRAIN: Duration = Duration::from_millis(250);
 
+/// The placeholder of [`SiteCommand::with_value`].
+const VALUE: &str = "{value}";
+/// The pause between two tries of [`settle`].
+const POLL: Duration = Duration::from_millis(500);
+
 /// A command from the configuration, with the environment and input of one call.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct SiteCommand {
@@ -35,6 +41,24 @@ pub(super) struct SiteCommand {
     directory: PathBuf,
     environment: Vec<(String, String)>,
     input: Vec<u8>,
+}
+
+/// A [`SiteCommand`] as an undo file stores it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct StoredCommand {
+    program: String,
+    arguments: Vec<String>,
+    directory: PathBuf,
+    environment: Vec<(String, String)>,
+    input: String,
+}
+
+impl From<&StoredCommand> for SiteCommand {
+    fn from(stored: &StoredCommand) -> Self {
+        let StoredCommand { program, arguments, directory, environment, input } = stored.clone();
+        Self { program, arguments, directory, environment, input: input.into_bytes() }
+    }
 }
 
 /// The result of a command that ran to its end.
@@ -103,9 +127,47 @@ impl SiteCommand {
     }
 
     /// Returns a copy that reads `input` on its standard input.
-    #[allow(dead_code, reason = "for fence agents")]
     pub(super) fn with_input(&self, input: impl Into<Vec<u8>>) -> Self {
         Self { input: input.into(), ..self.clone() }
+    }
+
+    /// Returns whether an argument contains `{value}`.
+    pub(super) fn takes_value(&self) -> bool {
+        self.arguments.iter().any(|argument| argument.contains(VALUE))
+    }
+
+    /// Returns a copy with `{value}` replaced by a number, or by a result of [`Self::value`].
+    pub(super) fn with_value(&self, value: &str) -> Self {
+        let arguments = self.arguments.iter().map(|it| it.replace(VALUE, value)).collect();
+        Self { arguments, ..self.clone() }
+    }
+
+    /// Returns the form in which another process can run it later. Its input must be text.
+    pub(super) fn stored(&self) -> StoredCommand {
+        let Self { program, arguments, directory, environment, input } = self.clone();
+        let directory = std::path::absolute(&directory).unwrap_or(directory);
+        let input = String::from_utf8_lossy(&input).into_owned();
+        StoredCommand { program, arguments, directory, environment, input }
+    }
+
+    /// Runs it outside any order, and returns its output if it exits with 0.
+    pub(super) async fn succeeds(&self, deadline: Duration) -> Result<String, String> {
+        match self.ask(deadline).await {
+            Ok(output) if output.status.success() => Ok(output.stdout),
+            Ok(output) => Err(format!("{} ended with {}", self.name(), output.summary())),
+            Err(why) => Err(format!("{}: {why}", self.name())),
+        }
+    }
+
+    /// Runs it, and returns its last line. That must be one word in which a shell reads nothing.
+    pub(super) async fn value(&self, deadline: Duration) -> Result<String, String> {
+        let output = self.succeeds(deadline).await?;
+        let line = output.trim().lines().next_back().unwrap_or_default().trim();
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || "._:%+-/".contains(c);
+        if (1..=QUOTED_CHARS_MAX).contains(&line.len()) && line.chars().all(is_plain) {
+            return Ok(line.to_owned());
+        }
+        Err(format!("the last line of {} is not a number or a plain word", self.name()))
     }
 
     /// Runs a command that only measures. Any exit status is `Ok`.
@@ -169,6 +231,21 @@ impl SiteCommand {
         let child = command.spawn().map_err(failed)?;
         let group = Group::of(&child);
         Ok((child, group))
+    }
+}
+
+/// Repeats `check` until it succeeds or `limit` has passed, and returns its last result.
+pub(super) async fn settle<T, F: Future<Output = Result<T, String>>>(
+    limit: Duration,
+    check: impl Fn() -> F,
+) -> Result<T, String> {
+    let start = tokio::time::Instant::now();
+    loop {
+        let result = check().await;
+        if result.is_ok() || start.elapsed() >= limit {
+            return result;
+        }
+        tokio::time::sleep(POLL).await;
     }
 }
 

@@ -14,8 +14,11 @@ mod exec;
 mod forensic;
 mod forgery;
 mod guarded;
+mod host_care;
 mod http;
 mod inferadb_ledger;
+mod modes;
+mod named;
 mod neo;
 mod nftables;
 mod nip86;
@@ -35,12 +38,14 @@ mod survivor;
 mod systemd;
 mod systemd_bus;
 mod systemd_unit;
+pub(crate) mod undo_timer;
 
 pub use self::carriers::Adapters;
 pub use self::etcd::{EtcdAdapter, EtcdConfig, EtcdConfigInvalid};
 pub(crate) use self::evidence::EvidenceTable;
 pub use self::evidence::{EvidenceCheck, Offence};
 pub use self::exec::{ExecAdapter, ExecConfig, UnknownKind};
+pub(crate) use self::host_care::cleans_disks;
 pub use self::neo::NeoGoConfig;
 pub use self::orphan::kill_orphans;
 pub use self::process::ProcessAdapter;
@@ -49,6 +54,7 @@ pub use self::registry::{
     AdapterConfigError, Site, Table, build, carrier_of, carriers_of, is_out_of_reach,
 };
 pub(crate) use self::registry::{AgentSettings, build_for};
+pub use self::undo_timer::run_undo_timer;
 
 // Released paths.
 pub use crate::action::{

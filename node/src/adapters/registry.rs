@@ -32,9 +32,11 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("ban-list", ban_list::build, ban::PARAMETERS),
     ("etcd", etcd::build, etcd::PARAMETERS),
     ("exec", exec::build, Parameters::UNTOLD),
+    ("host", super::host_care::build, super::host_care::PARAMETERS),
     ("http", http::build, Parameters::UNTOLD),
     ("inferadb-ledger", inferadb_ledger::build, inferadb_ledger::PARAMETERS),
     ("jsonrpc", http::build_rpc, Parameters::UNTOLD),
+    ("modes", super::modes::build, super::modes::PARAMETERS),
     ("neo", neo::build, neo::PARAMETERS),
     ("nftables", nftables::build, ban::PARAMETERS),
     ("nip86", nip86::build, ban::PARAMETERS),
@@ -48,6 +50,7 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
 /// the charter names, also for irreversible kinds, and describes only the kinds it is configured for.
 const CAPABILITIES: &[&str] = &[
     // One name on each line, in order.
+    "host", "modes",
 ];
 
 /// Returns whether the table `[adapter.NAME]` is a capability.
@@ -139,7 +142,6 @@ pub struct Table {
 
 /// The agent's settings that adapters need and that the released [`Site`] lacks.
 #[derive(Debug, Clone)]
-#[allow(dead_code, reason = "for the capabilities")]
 pub(crate) struct AgentSettings {
     /// The agent's data directory.
     pub(crate) data_dir: PathBuf,
@@ -149,13 +151,11 @@ pub(crate) struct AgentSettings {
 
 impl Table {
     /// Returns the agent's own settings.
-    #[allow(dead_code, reason = "for the capabilities")]
     pub(super) const fn agent(&self) -> &AgentSettings {
         &self.agent
     }
 
     /// Returns the guarded system's adapters. It is complete only in a capability's table.
-    #[allow(dead_code, reason = "for the capabilities")]
     pub(super) fn guarded(&self) -> Guarded {
         self.guarded.clone()
     }

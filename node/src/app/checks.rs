@@ -10,8 +10,8 @@ use super::AgentError;
 use crate::config::Config;
 use crate::execute::record::Records;
 use crate::gate::{GateState, NotKnown, used};
-use crate::host::held;
 use crate::host::place::resolved;
+use crate::host::{durable, held};
 use crate::voter::vote::Guard;
 
 /// The keys under `[adapter]` that name a directory for forensic copies.
@@ -32,7 +32,7 @@ pub(super) fn data_directory(config: &Config) -> Result<(), AgentError> {
         return Err(refused(unknown));
     }
     let purpose = "the journal and the vote guard (data_dir)";
-    file::check_writable(directory).map_err(|why| unwritable(directory, purpose, &why))
+    durable::check_writable(directory).map_err(|why| unwritable(directory, purpose, &why))
 }
 
 /// Checks every other file, and copies an older vote guard into the data directory.
@@ -51,7 +51,7 @@ pub(super) fn files(config: &Config, guard: &Guard, can_hold: bool) -> Result<()
         Err(why) if why.kind() != io::ErrorKind::PermissionDenied => return Err(refused(why)),
         Ok(_) | Err(_) => {}
     }
-    member_process(config, file::check_writable)?;
+    member_process(config, durable::check_writable)?;
     for (key, directory) in FORENSIC_KEYS.iter().filter_map(|key| Some((key, path(config, key)?))) {
         let purpose = format!("forensic copies (adapter.{key})");
         file::check_creatable(&directory).map_err(|why| unwritable(&directory, &purpose, &why))?;

@@ -136,6 +136,7 @@ fn files(
                 "copy the pinned files into its `playbooks` directory, and send it SIGHUP",
             ),
         });
+        checks.extend(super::steps::checks(&registry, (charter, &config.cluster), adapters));
     }
     checks
 }

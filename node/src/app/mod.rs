@@ -14,6 +14,8 @@ mod parts;
 mod probes;
 mod reload;
 mod shared;
+mod steps;
+mod upkeep;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -184,6 +186,7 @@ impl Agent {
         let nonce = fresh_nonce()?;
         let owner = Owner::new(config.name.clone(), config.cluster.clone());
         key_file::check_directory(&config.data_dir)?;
+        upkeep::set_space_aside(&config);
         checks::data_directory(&config)?;
         let journal = Journal::open(&config.journal(), &owner)?;
         let trust = kept_trust(&journal, &charter, &clock)?;
@@ -198,6 +201,7 @@ impl Agent {
         let link = Link::new(coordinators.client());
         let quorum = Arc::new(link.clone());
         let newest = trust.view().history().map_or(&charter.statement, |it| it.charter()).clone();
+        steps::warn(&shelf, (&newest, &config.cluster), &adapters);
         let offline = OfflineTasks::new(&config, &tls, coordinators.client(), &newest)?;
         let (journal, thread) = JournalHandle::spawn(journal).map_err(AgentError::Thread)?;
         let (keeper, inbox, view) =
@@ -249,6 +253,7 @@ impl Agent {
         running.spawn("probe", probes.run(view.clone(), running.stop.clone()));
         let records = Records::new(&config.data_dir);
         let shared = Shared { signer, journal, adapters, quorum, view, clock, permits, records };
+        running.keep_up(&config);
         running.answer_inspections(&config, &shared, link.clone());
         running.work(shared.executor(&config, nonce), stopper, link);
         let monitor = {

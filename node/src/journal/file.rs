@@ -9,6 +9,7 @@ use redb::{Builder, Database, Durability, ReadableDatabase, ReadableTable as _, 
 use thiserror::Error;
 
 use super::table::{Table, open, seal};
+use crate::host::reserve;
 
 /// redb's cache. Its default of 1 GiB is for other uses.
 const CACHE_BYTES: usize = 1 << 20;
@@ -202,7 +203,10 @@ impl File {
     }
 
     fn transact(&self, rows: &[Row]) -> Result<(), JournalFault> {
-        self.try_transact(rows).map_err(|source| disk(&self.path, source))
+        self.try_transact(rows).map_err(|source| disk(&self.path, source))?;
+        // At once, because redb may just have released the space beyond the file's end.
+        reserve::allocate_ahead(&self.path);
+        Ok(())
     }
 
     fn try_transact(&self, rows: &[Row]) -> Result<(), redb::Error> {

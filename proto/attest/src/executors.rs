@@ -50,6 +50,10 @@ impl Placement {
                 Some(member),
             ) => Self::PreferBeside(member),
             (Kind::AdvanceEpoch | Kind::Redistribute, None) => Self::One { except: None },
+            (
+                Kind::Halt | Kind::Resume | Kind::Throttle | Kind::Quiesce | Kind::RepairNetwork,
+                None,
+            ) if target.as_str().starts_with("cluster:") => Self::Each { except: None },
             (_, Some(member)) => Self::Beside(vec![member]),
             (_, None) => Self::Unknown,
         }

@@ -41,6 +41,9 @@ pub(crate) fn shipped() -> Vec<Playbook> {
         "s27-database-down" "s28-cache-down" "s29-malicious-peer"
         "s35-node-crash" "s36-database-corruption" "s37-no-peers"
         "s40-validator-key-compromised" "s41-consensus-stalled" "s43-hot-standby-failover"
+        "s5-moved-data-fails-its-proof" "s9-replayed-state-differs" "s30-events-do-not-propagate"
+        "s31-high-cpu" "s32-memory-leak" "s33-connections-exhausted" "s38-disk-full"
+        "s39-out-of-memory" "s42-quiesce-for-a-backup"
         "s7-replay-from-logs" "view-change"
     };
     texts.into_iter().filter_map(|text| Playbook::parse(text).ok()).collect()

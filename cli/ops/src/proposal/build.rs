@@ -122,6 +122,8 @@ pub fn check_time_to_live(proposal: &Proposal) -> Result<(), Failure> {
             "the time to live of {kind} is one parameter in milliseconds, for example \
              --param {TTL_PARAM}=600000"
         ))
+    } else if matches!(kind, Kind::Halt | Kind::Quiesce | Kind::Throttle) {
+        Failure::usage(format!("{kind} takes its duration as --param for-ms, not {TTL_PARAM}"))
     } else {
         Failure::usage(format!("{kind} does not expire; remove --param {TTL_PARAM}"))
     })
@@ -288,7 +290,7 @@ mod tests {
         assert_eq!(failure.kind, FailureKind::Usage);
         assert_eq!(failure.message, "restart does not expire; remove --param ttl-ms");
         let failure = open(Kind::Quiesce, &["ttl-ms 600000"]).unwrap_err();
-        assert_eq!(failure.message, "quiesce does not expire; remove --param ttl-ms");
+        assert_eq!(failure.message, "quiesce takes its duration as --param for-ms, not ttl-ms");
         assert!(open(Kind::Restart, &[]).is_ok());
         assert!(open(Kind::IsolateMember, &[]).is_ok(), "it may end by itself, it need not");
     }

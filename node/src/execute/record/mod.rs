@@ -28,7 +28,7 @@ use tokio::sync::Notify;
 
 pub(crate) use self::make::record_of;
 pub use self::uploader::{Uploader, UploaderHalt, carry};
-use crate::host::durable;
+use crate::host::{durable, reserve};
 
 // Released names.
 pub use self::uploader::{Uploader as Courier, UploaderHalt as CourierHalt};
@@ -155,7 +155,7 @@ fn put_aside(path: &Path, aside: &Path, directory: &Path) -> io::Result<()> {
 }
 
 fn make_directory(path: &Path) -> io::Result<()> {
-    match std::fs::create_dir(path) {
+    match reserve::with_space(path, || std::fs::create_dir(path)) {
         Ok(()) => match path.parent() {
             Some(parent) => quorate_proto::file::sync_directory(parent),
             None => Ok(()),

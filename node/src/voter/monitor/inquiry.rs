@@ -40,7 +40,8 @@ impl Inquiry {
                     proposal.target
                 ));
             }
-            self.preconditions().await
+            let needed = adapter.is_needed(action, MEASURE);
+            tokio::try_join!(needed, self.preconditions()).map(drop)
         })
         .await
     }

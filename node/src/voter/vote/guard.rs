@@ -130,7 +130,7 @@ impl Guard {
             self.commit(&files)?;
         }
         if let Some(own) = &self.own {
-            file::check_writable(file::parent(own))
+            crate::host::durable::check_writable(file::parent(own))
                 .map_err(|why| failed(own, Unusable::Io(why)))?;
         }
         Ok(warnings)

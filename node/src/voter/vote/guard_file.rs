@@ -18,6 +18,8 @@ pub(super) use quorate_attest::hex;
 use quorate_attest::id::Digest;
 use quorate_proto::file::{self, GUARD_BYTES_MAX};
 
+use crate::host::reserve;
+
 /// The line that closes a torn end.
 const TORN: &str = "torn";
 /// The question of the first line.
@@ -164,7 +166,8 @@ impl GuardFile {
         if length > GUARD_BYTES_MAX {
             return Err(too_large());
         }
-        self.file.write_all_at(lines.as_bytes(), self.length).map_err(Unusable::Io)?;
+        let write = || self.file.write_all_at(lines.as_bytes(), self.length);
+        reserve::with_space(&self.path, write).map_err(Unusable::Io)?;
         (self.length, self.is_torn) = (length, false);
         Ok(())
     }

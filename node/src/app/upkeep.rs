@@ -1,0 +1,53 @@
+//! Keeps what must be in place before it is needed: the disk reserve and the undo timers.
+
+use std::time::Duration;
+
+use super::Running;
+use crate::adapters::{cleans_disks, undo_timer};
+use crate::config::Config;
+use crate::host::reserve;
+
+const EVERY: Duration = Duration::from_secs(5);
+
+/// Sets disk space aside if the agent can clean a disk. Call it before anything is written.
+pub(super) fn set_space_aside(config: &Config) {
+    if !cleans_disks(&config.adapter) {
+        return reserve::remove(&config.data_dir);
+    }
+    if let Err(why) = reserve::fill(&config.data_dir) {
+        tracing::warn!(%why, "cannot fill the disk reserve; a full disk may stop this agent");
+    }
+    reserve::allocate_ahead(&config.journal());
+}
+
+impl Running {
+    /// Refills the reserve and restarts undo timers, now and periodically.
+    pub(super) fn keep_up(&mut self, config: &Config) {
+        let (data_dir, has_reserve) = (config.data_dir.clone(), cleans_disks(&config.adapter));
+        let is_configured = ["host", "modes"].iter().any(|it| config.adapter.contains_key(*it));
+        if !is_configured && !undo_timer::is_used(&data_dir) {
+            return;
+        }
+        let upkeep = async move {
+            let mut reported = Vec::new();
+            loop {
+                let problems = undo_timer::restart_timers(&data_dir).await;
+                for why in problems.iter().filter(|why| !reported.contains(*why)) {
+                    tracing::error!(why, "an undo has no timer");
+                }
+                reported = problems;
+                if has_reserve {
+                    let data_dir = data_dir.clone();
+                    let fill = move || reserve::fill(&data_dir).is_ok();
+                    let _still_full = quorate_proto::blocking::run(fill).await;
+                }
+                tokio::time::sleep(EVERY).await;
+            }
+        };
+        let stop = self.stop.clone();
+        self.spawn("upkeep", async move {
+            let _stopped: Option<()> = stop.run_until_cancelled(Box::pin(upkeep)).await;
+            Ok(())
+        });
+    }
+}
