@@ -315,3 +315,33 @@ async fn run_until_done(undo: &Undo, path: &Path, is_armed: impl Fn() -> bool) {
         pause = (pause * 2).min(pause_max);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const FROZEN: &str = include_str!("../../tests/fixtures/undo-v1.json");
+
+    #[test]
+    fn version_1_reads_and_is_written_unchanged() {
+        let undo = Undo::parse(FROZEN.as_bytes()).unwrap();
+        assert_eq!(undo.remaining(), Some(Duration::ZERO));
+        assert_eq!(SiteCommand::from(&undo.command).name(), "redis-cli");
+        assert!(undo.proposal.parse::<ProposalId>().is_ok());
+        assert_eq!(serde_json::to_string_pretty(&undo).unwrap(), FROZEN.trim_end());
+    }
+
+    #[test]
+    fn a_newer_or_damaged_file_is_refused_with_the_next_step() {
+        let data = tempfile::tempdir().unwrap();
+        let file = UndoFile::new(data.path(), "mode-a");
+        assert_eq!(file.read(), Ok(None));
+        std::fs::create_dir(data.path().join(FOLDER)).unwrap();
+        let newer = FROZEN.replace("\"version\": 1", "\"version\": 2");
+        for (text, cause) in [(newer.as_str(), "version 2"), (&FROZEN[..40], "EOF"), ("", "EOF")] {
+            std::fs::write(file.path(), text).unwrap();
+            let why = file.read().unwrap_err();
+            assert!(why.contains(cause) && why.ends_with("undo by hand and delete it"), "{why}");
+        }
+    }
+}

@@ -94,3 +94,28 @@ fn is_full<T>(result: &io::Result<T>) -> bool {
     let kind = result.as_ref().err().map(io::Error::kind);
     matches!(kind, Some(ErrorKind::StorageFull | ErrorKind::QuotaExceeded))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_write_gets_no_more_of_the_reserve_than_it_needs_and_the_reserve_grows_back() {
+        let data = tempfile::tempdir().unwrap();
+        let (path, reserve) = (data.path().join("a/b.json"), data.path().join(NAME));
+        let released = || reserve.metadata().map_or(0, |it| BYTES - it.len());
+        // A fake of a full disk: only what the reserve has released is free.
+        let write = |needed: u64| {
+            with_space(&path, || match released() {
+                free if free >= needed => Ok(free),
+                _ => Err(ErrorKind::StorageFull.into()),
+            })
+        };
+        assert!(is_full(&write(1)), "there is no reserve yet");
+        fill(data.path()).unwrap();
+        assert_eq!(write(1).unwrap(), STEP_BYTES);
+        assert_eq!(write(STEP_BYTES + 1).unwrap(), 3 * STEP_BYTES);
+        assert!(is_full(&write(BYTES + 1)));
+        assert_eq!(released(), 0);
+    }
+}

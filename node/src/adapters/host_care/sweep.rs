@@ -248,3 +248,99 @@ fn unlink(root: &Root, file: &Match) -> Result<(), String> {
     }
     unlinkat(&parent, name, AtFlags::empty()).map_err(|why| why.to_string())
 }
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::symlink;
+
+    use super::*;
+
+    const DAY: Duration = Duration::from_secs(86_400);
+
+    struct Place {
+        _directory: tempfile::TempDir,
+        root: PathBuf,
+    }
+
+    impl Place {
+        /// Creates the files, each with its age in days.
+        fn with(files: &[(&str, u32)]) -> Self {
+            let directory = tempfile::tempdir().unwrap();
+            let root = directory.path().canonicalize().unwrap();
+            for (name, days) in files {
+                let path = root.join(name);
+                std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+                File::create(path).unwrap().set_modified(SystemTime::now() - DAY * *days).unwrap();
+            }
+            Self { _directory: directory, root }
+        }
+
+        fn rule(&self, folder: &str) -> Rule {
+            Rule {
+                folder: self.root.join(folder),
+                pattern: glob::Pattern::new("*.log.*").unwrap(),
+                older_than: 7 * DAY,
+                keep: 0,
+                protected: Protected {
+                    trees: vec![self.root.join("logs/agent")],
+                    folders: vec![self.root.join("logs/member")],
+                },
+            }
+        }
+    }
+
+    fn find(rule: &Rule) -> Result<Found, String> {
+        rule.find(Instant::now() + DAY)
+    }
+
+    fn names(rule: &Rule) -> Vec<String> {
+        find(rule).unwrap().files.iter().map(|file| file.path.display().to_string()).collect()
+    }
+
+    #[test]
+    fn only_old_matching_files_beyond_those_kept_are_selected() {
+        let files =
+            [("logs/a.log.1", 1), ("logs/a.log.2", 8), ("logs/b/a.log.3", 9), ("logs/a.log", 30)];
+        let place = Place::with(&files);
+        let rule = place.rule("logs");
+        assert_eq!(names(&rule), ["b/a.log.3", "a.log.2"]);
+        assert_eq!(names(&Rule { keep: 2, ..rule.clone() }), ["b/a.log.3"]);
+        assert!(rule.find(Instant::now()).unwrap().is_partial);
+    }
+
+    #[test]
+    fn links_backups_and_data_are_left_alone() {
+        let place = Place::with(&[
+            ("outside/a.log.1", 9),
+            ("logs/agent/inner/a.log.1", 9),
+            ("logs/member/a.log.1", 9),
+            ("logs/member/log/a.log.1", 9),
+            ("logs/store/.quorate-backups", 9),
+            ("logs/store/n1/a.log.1", 9),
+            ("logs/db.quorate-old/a.log.1", 9),
+        ]);
+        symlink(place.root.join("outside"), place.root.join("logs/link")).unwrap();
+        symlink(place.root.join("outside/a.log.1"), place.root.join("logs/l.log.1")).unwrap();
+        assert_eq!(names(&Rule { older_than: Duration::ZERO, ..place.rule("logs") }), [""; 0]);
+        for folder in ["agent", "agent/inner", "member", "store", "store/n1", "db.quorate-old"] {
+            let why = find(&place.rule(&format!("logs/{folder}"))).unwrap_err();
+            assert!(why.ends_with("name another"), "{folder}: {why}");
+        }
+        assert!(find(&place.rule("logs/link")).unwrap_err().contains("its real path"));
+        assert_eq!(names(&place.rule("logs/member/log")), ["a.log.1"]);
+    }
+
+    #[test]
+    fn what_changes_after_the_search_is_not_deleted() {
+        let place = Place::with(&[("logs/a.log.1", 9), ("logs/b.log.1", 9), ("logs/c/a.log.1", 9)]);
+        let (rule, path) = (place.rule("logs"), |name: &str| place.root.join(name));
+        let found = find(&rule).unwrap();
+        std::fs::write(path("logs/b.log.1"), "in use again").unwrap();
+        std::fs::rename(path("logs/c"), path("outside")).unwrap();
+        symlink(path("outside"), path("logs/c")).unwrap();
+        let deleted = rule.delete(&found, || false);
+        assert_eq!((deleted.files, deleted.left), (1, 2), "{deleted}");
+        assert!(!path("logs/a.log.1").exists());
+        assert!(path("logs/b.log.1").exists() && path("outside/a.log.1").exists());
+    }
+}
