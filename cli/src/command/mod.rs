@@ -4,6 +4,7 @@ mod action;
 mod agent;
 mod automation;
 mod backup;
+mod board;
 mod budget;
 mod charter;
 mod completions;
@@ -119,6 +120,8 @@ pub(crate) enum Command {
     Playbook(playbook::Verb),
     /// Show the health of the coordinators and clusters, and the next recovery step
     Status(status::StatusArgs),
+    /// Serve the read-only web board on this host
+    Board(board::BoardArgs),
     /// Check whether this deployment could recover right now, and name each fix
     Doctor(doctor::DoctorArgs),
     /// Override one named rule for one proposal
@@ -165,6 +168,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Charter(verb) => block_on(charter::run(verb, &env)),
         Command::Quorum(verb) => block_on(quorum::run(verb, &env)),
         Command::Recover(verb) => recover::run(verb, &env),
+        Command::Board(args) => block_on(board::run(args, &env)),
         Command::Budget(verb) => block_on(budget::run(verb, &env)),
         Command::Doctor(args) => block_on(doctor::run(args, &env)),
         Command::Status(args) => block_on(status::run(args, &env)),

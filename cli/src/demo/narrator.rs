@@ -92,12 +92,14 @@ impl Narrator {
             faults => format!("{faults} of them may be Byzantine."),
         };
         let (short, default) = (&deployment.policy, Policy::real(members.len()));
+        let board = format!("http://{}/", cluster.ports.reader());
         let text = format!(
             "Quorate {version} demo. NOT FOR PRODUCTION: its signatures are valid nowhere else.\n\
              The members {members} are a toy blockchain. Everything else is the real Quorate.\n\
              Each member has an agent that observes, votes and acts. The operators are {operators}.\n\
              {threshold} of {count} coordinators must sign each decision. {tolerance}\n\
              Timers are shortened, for example the veto window from {default_veto} to {veto}.\n\
+             Watch in a browser: {board}\n\
              Watch from another shell: {status}",
             version = env!("CARGO_PKG_VERSION"),
             members = list(&members),
@@ -111,6 +113,7 @@ impl Narrator {
         let facts = json!({
             "seed": seed,
             "reader": cluster.ports.reader().to_string(),
+            "board": board,
             "endpoints": endpoints,
             "coordinators": count,
             "threshold": threshold,

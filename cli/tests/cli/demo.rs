@@ -71,7 +71,7 @@ fn four_coordinators_execute_the_three_decisions_in_order() {
     // Each event in the order of the scenario, with the keys that programs read.
     let mut rest = events.iter();
     for expected in [
-        "banner seed reader endpoints coordinators threshold faults directory config",
+        "banner seed reader board endpoints coordinators threshold faults directory config",
         "up",
         "lie",
         "proposed proposal kind target votes",

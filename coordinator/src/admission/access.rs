@@ -149,13 +149,27 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/readyz", Admits::Anyone, Lane::Free),
     ("/tlog/checkpoint", Admits::Roles(READERS), Lane::Questions),
     ("/tlog/tile/", Admits::Roles(READERS), Lane::Questions),
+    // The board.
+    ("/", Admits::Roles(READERS), Lane::Questions),
+    ("/assets/", Admits::Roles(READERS), Lane::Free),
+    ("/clusters/", Admits::Roles(READERS), Lane::Questions),
+    ("/events", Admits::Roles(READERS), Lane::Free),
+    ("/help", Admits::Roles(READERS), Lane::Questions),
+    ("/incidents", Admits::Roles(READERS), Lane::Questions),
+    ("/incidents/", Admits::Roles(READERS), Lane::Questions),
+    ("/log", Admits::Roles(READERS), Lane::Questions),
+    ("/log/", Admits::Roles(READERS), Lane::Questions),
+    ("/members", Admits::Roles(READERS), Lane::Questions),
+    ("/proofs/", Admits::Roles(READERS), Lane::Questions),
+    ("/proposals/", Admits::Roles(READERS), Lane::Questions),
+    ("/verify", Admits::Roles(READERS), Lane::Questions),
+    ("/verify/offline", Admits::Roles(READERS), Lane::Questions),
 ];
 
-/// Returns the row of a path. A row that ends in `/` covers everything below it.
+/// Returns the row of a path. A row that ends in `/` covers everything below it, except the root.
 fn row(path: &str) -> Option<&'static (&'static str, Admits, Lane)> {
-    PATHS
-        .iter()
-        .find(|(known, _, _)| *known == path || (known.ends_with('/') && path.starts_with(known)))
+    let covers = |known: &str| known != "/" && known.ends_with('/') && path.starts_with(known);
+    PATHS.iter().find(|(known, _, _)| *known == path || covers(known))
 }
 
 /// Returns the table's path for use as a metric label, so that callers cannot create label values.

@@ -1,5 +1,6 @@
-//! The gRPC services and HTTP routes.
+//! The gRPC services, the HTTP routes and the web board.
 
+pub mod board;
 pub(crate) mod directory;
 pub mod grpc;
 pub mod http;

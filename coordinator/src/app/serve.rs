@@ -26,6 +26,7 @@ use tower::layer::util::Stack;
 use crate::{
     admission::{AdmissionLayer, access::Caller},
     api::{
+        board,
         directory::DirectoryLayer,
         grpc::{self, Context},
         http::{self, HttpState},
@@ -133,7 +134,8 @@ impl Plan<'_> {
             peers: local(&*peers)?,
             reader: reader.as_deref().map(local).transpose()?,
         };
-        let routes = self.public_routes()?;
+        let routes = self.public_routes()?.into_axum_router();
+        let pages = board::embedded(self.context.clone());
         let tls = self.tls.server_config(ClientAuth::Optional)?;
         let limits = Limits::public(
             self.config.limits.connections,
@@ -142,7 +144,7 @@ impl Plan<'_> {
         let authentication = Authentication::Tls(tls);
         self.clients.spawn(
             "public",
-            self.public(routes.clone()),
+            self.public(routes.clone().merge(pages.clone()).into()),
             public,
             authentication,
             limits,
@@ -153,7 +155,7 @@ impl Plan<'_> {
             let authentication = Authentication::Plain(caller);
             self.clients.spawn(
                 "reader",
-                self.public(routes),
+                self.public(routes.merge(board::local_hosts_only(pages, Vec::new())).into()),
                 listener,
                 authentication,
                 limits,

@@ -2,12 +2,15 @@
 //!
 //! * [`process`]: child processes. [`wait`]: polling with a deadline.
 //! * [`ports`]: free ports. [`namespaces`]: hosts with addresses of their own.
+//! * [`browser`]: headless Chromium. [`board`]: a running `quorate board`.
 //! * [`neo`]: four real neo-go validators, alone or guarded by Quorate.
 //! * [`redis`]: three real Redis servers, guarded by a [`deployment`].
 //!
 //! A function that returns no `Result` panics with the facts if it cannot go on. The crate depends on no
 //! other crate of the workspace, so it turns on none of their test-only features in the benchmarks.
 
+pub mod board;
+pub mod browser;
 pub mod deployment;
 pub mod namespaces;
 pub mod neo;

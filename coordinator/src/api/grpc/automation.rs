@@ -195,6 +195,8 @@ impl Automation for Context {
         &self,
         request: Request<ListIncidentsRequest>,
     ) -> Result<Response<ListIncidentsResponse>, Status> {
+        let is_active_only = request.metadata().contains_key(super::ACTIVE_ONLY);
+        let scanned = if is_active_only { 0 } else { leaves::SCAN_MAX };
         let request = request.into_inner();
         let cluster = request.cluster.clone();
         let filter = format!("incidents {cluster}");
@@ -203,8 +205,8 @@ impl Automation for Context {
         let open = self.open_incidents(&cluster).await?;
         let unclosed = self.unclosed_incidents(&cluster)?;
         let view = self.view()?;
-        let searched_from = view.size().get().saturating_sub(leaves::SCAN_MAX);
-        let all = blocking::run(move || incidents::all(&view, open, unclosed, &cluster));
+        let searched_from = view.size().get().saturating_sub(scanned);
+        let all = blocking::run(move || incidents::all(&view, scanned, open, unclosed, &cluster));
         let all = all.await.map_err(|error| Status::internal(error.to_string()))?;
         let skip = page.after_index()?.map_or(0, |after| after + 1);
         let skip = usize::try_from(skip).unwrap_or(usize::MAX);

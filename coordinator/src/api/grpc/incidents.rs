@@ -96,9 +96,11 @@ fn fill(shown: &mut pb::Incident, incident: &Incident, now: LogTime) {
     shown.ladder_ended = incident.has_ended(now);
 }
 
-/// Lists the `open` incidents, those of the newest leaves, newest first, and then the `unclosed` ones.
+/// Lists the `open` incidents, those of the newest `scanned` leaves, newest first, and then the
+/// `unclosed` ones.
 pub(super) fn all(
     view: &LeavesView,
+    scanned: u64,
     open: Vec<pb::Incident>,
     unclosed: Vec<pb::Incident>,
     cluster: &str,
@@ -117,7 +119,7 @@ pub(super) fn all(
         known.since = incident.since.or(known.since);
     };
     open.into_iter().for_each(&mut note);
-    leaves::backwards(view, view.size().get(), leaves::SCAN_MAX, |_, bytes| {
+    leaves::backwards(view, view.size().get(), scanned, |_, bytes| {
         if let Some(incident) = incident_of(bytes)
             && (cluster.is_empty() || incident.cluster == cluster)
         {

@@ -77,6 +77,8 @@ pub(crate) const AGENT_BYTES_MAX: usize = RECORD_BYTES_MAX + 4 * 1024;
 pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024;
 /// The largest response.
 pub(crate) const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The request header with which `ListIncidents` leaves out the incidents that are over.
+pub(crate) const ACTIVE_ONLY: &str = "quorate-active-only";
 /// Between two updates of the gRPC health service.
 const HEALTH_EVERY: Duration = Duration::from_millis(500);
 

@@ -1,0 +1,72 @@
+//! The header of every page: the deployment, its mode and the age of the data.
+
+use quorate_proto::pb::v1 as pb;
+
+use super::{
+    Board,
+    error::PageError,
+    source::is_current,
+    widgets::{Chip, Time, Tone, lasts, millis},
+};
+
+/// The data of `base.html`.
+pub(super) struct Frame {
+    pub(super) status: pb::GetStatusResponse,
+    pub(super) title: String,
+    pub(super) now_ms: u64,
+    /// The origin without its incarnation.
+    pub(super) network: String,
+    pub(super) mode: Chip,
+    /// The end of the pauses, if all of them have one.
+    pub(super) paused_until: Option<Time>,
+    /// `DEMO` or `DRILL` where the signatures are valid nowhere else.
+    pub(super) exercise: Option<&'static str>,
+    pub(super) is_current: bool,
+    /// The last time at which the replica was known to be current.
+    pub(super) as_of: Option<Time>,
+    pub(super) certified: u64,
+    /// The id of the charter that `quorate board` was given, or nothing.
+    pub(super) pin: String,
+}
+
+impl Frame {
+    pub(super) async fn read(board: &Board, title: impl Into<String>) -> Result<Self, PageError> {
+        let status = board.source.status().await?;
+        let now_ms = board.source.now_ms();
+        let network = status.origin.rsplit_once('/').map_or("", |(network, _)| network).to_owned();
+        let has_part = |wanted: &str| network.split('/').any(|part| part == wanted);
+        let exercise = has_part("drill").then_some("DRILL").or(has_part("demo").then_some("DEMO"));
+        let age = millis(status.read.as_ref().and_then(|read| read.age));
+        let is_current = is_current(&status);
+        let ends: Option<Vec<_>> = status.pauses.iter().map(|pause| pause.until).collect();
+        let until = ends.and_then(|ends| ends.into_iter().max()).filter(|_| is_current);
+        Ok(Self {
+            title: title.into(),
+            now_ms,
+            mode: mode(&status, is_current),
+            paused_until: Time::of(until, now_ms),
+            exercise,
+            is_current,
+            as_of: age.and_then(|age| now_ms.checked_sub(age)).map(|ms| Time::at(ms, now_ms)),
+            certified: status.head.as_ref().map_or(0, |head| head.size),
+            pin: board.options.pin.map(|id| id.to_string()).unwrap_or_default(),
+            network,
+            status,
+        })
+    }
+}
+
+fn mode(status: &pb::GetStatusResponse, is_current: bool) -> Chip {
+    if !is_current {
+        return Chip::new(Tone::Bad, "NO QUORUM");
+    }
+    if status.pauses.is_empty() {
+        return Chip::new(Tone::Good, "AUTOMATIC");
+    }
+    let pause = |pause: &pb::Pause| match pause.cluster.as_str() {
+        "*" => format!("by {}", lasts(&pause.operators)),
+        cluster => format!("in {cluster} by {}", lasts(&pause.operators)),
+    };
+    let pauses: Vec<_> = status.pauses.iter().map(pause).collect();
+    Chip::new(Tone::Warn, format!("PAUSED {}", pauses.join("; ")))
+}

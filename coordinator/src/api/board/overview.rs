@@ -1,0 +1,350 @@
+//! The overview of the deployment or of one cluster, and the page of all hosts.
+
+use askama::{Template, filters::HtmlSafe};
+use axum::extract::{Path, State};
+use quorate_attest::shell;
+use quorate_proto::pb::v1::{self as pb, AgentState, CoordinatorRole, MemberState, ProposalState};
+
+use super::{
+    Board,
+    cards::{self, DecisionRow, IncidentCard, ProposalCard},
+    error::{Page, PageError, render},
+    frame::Frame,
+    source::PAGE_MAX,
+    widgets::{Badge, Chip, Command, Facts, Time, Tone, lasts, millis, span, word},
+};
+
+/// The newest decisions on the overview.
+const RECENT: i32 = 8;
+/// The newest decisions on a cluster's page.
+const RECENT_OF_CLUSTER: i32 = 30;
+
+#[derive(Template)]
+#[template(path = "overview.html")]
+struct Overview {
+    frame: Frame,
+    /// The cluster that the page is limited to, or nothing.
+    only: String,
+    alarms: Vec<Notice>,
+    actions: Vec<ActionCard>,
+    proposals: Vec<ProposalCard>,
+    has_more_proposals: bool,
+    incidents: Vec<IncidentCard>,
+    clusters: Vec<Members>,
+    coordinators: Coordinators,
+    budgets: Vec<BudgetRow>,
+    unused_budgets: Vec<BudgetRow>,
+    decisions: Vec<DecisionRow>,
+}
+
+#[derive(Template)]
+#[template(path = "members.html")]
+struct MembersPage {
+    frame: Frame,
+    clusters: Vec<Members>,
+    coordinators: Coordinators,
+}
+
+pub(super) async fn all(State(board): State<Board>) -> Page {
+    Box::pin(overview(&board, String::new())).await
+}
+
+pub(super) async fn cluster(State(board): State<Board>, Path(name): Path<String>) -> Page {
+    Box::pin(overview(&board, name)).await
+}
+
+pub(super) async fn members(State(board): State<Board>) -> Page {
+    let frame = Frame::read(&board, "Members").await?;
+    let coordinators =
+        Coordinators::new(board.source.coordinators(frame.is_current).await?, &frame);
+    let clusters = frame.status.clusters.iter().map(|it| Members::new(it, &frame, true)).collect();
+    render(&MembersPage { frame, clusters, coordinators })
+}
+
+async fn overview(board: &Board, only: String) -> Page {
+    let frame = Frame::read(board, if only.is_empty() { "Overview" } else { &only }).await?;
+    let is_shown = |cluster: &str| only.is_empty() || only == cluster;
+    let clusters: Vec<_> = frame.status.clusters.iter().filter(|it| is_shown(&it.name)).collect();
+    if clusters.is_empty() && !only.is_empty() {
+        return Err(PageError::not_found(format!("the charter has no cluster {only}")));
+    }
+    let source = &board.source;
+    let (proposals, incidents, budgets, recent, coordinators) = tokio::try_join!(
+        source.list_proposals(pb::ListProposalsRequest {
+            page_size: PAGE_MAX,
+            cluster: only.clone(),
+            states: vec![ProposalState::Open.into(), ProposalState::Approved.into()],
+            view: pb::View::Full.into(),
+            ..Default::default()
+        }),
+        source.active_incidents(&only),
+        source.list_budgets(pb::ListBudgetsRequest { cluster: only.clone(), consistency: 0 }),
+        source.list_decisions(pb::ListDecisionsRequest {
+            page_size: if only.is_empty() { RECENT } else { RECENT_OF_CLUSTER },
+            cluster: only.clone(),
+            ..Default::default()
+        }),
+        source.coordinators(frame.is_current),
+    )?;
+    let mut decisions = recent.decisions;
+    decisions
+        .extend(frame.status.unacknowledged.iter().filter(|it| is_shown(&it.cluster)).cloned());
+    decisions.sort_by_key(|it| std::cmp::Reverse(it.leaf_index));
+    decisions.dedup_by_key(|it| it.leaf_index);
+    decisions.sort_by_key(|it| it.acknowledged);
+    // The others have no deadlines, and their proposals are on the page.
+    let incidents = incidents.incidents.into_iter().filter(|it| !it.playbook.is_empty());
+    let budgets = budgets.budgets.into_iter().map(|budget| BudgetRow::new(budget, &frame));
+    let (budgets, unused_budgets) = budgets.partition(|row| row.is_used);
+    let card = |proposal| ProposalCard::new(proposal, &frame, &board.options);
+    render(&Overview {
+        alarms: notices(&frame),
+        actions: clusters
+            .iter()
+            .filter_map(|it| ActionCard::new(it.action.as_ref()?, &frame))
+            .collect(),
+        has_more_proposals: !proposals.next_page_token.is_empty(),
+        proposals: proposals.proposals.into_iter().map(card).collect(),
+        incidents: incidents.map(|incident| IncidentCard::new(incident, &frame)).collect(),
+        clusters: clusters.iter().map(|it| Members::new(it, &frame, false)).collect(),
+        coordinators: Coordinators::new(coordinators, &frame),
+        budgets,
+        unused_budgets,
+        decisions: decisions.into_iter().map(|it| DecisionRow::new(it, &frame)).collect(),
+        only: only.clone(),
+        frame,
+    })
+}
+
+/// An alarm or a pause.
+struct Notice {
+    chip: Chip,
+    message: String,
+    facts: Facts,
+}
+
+fn notices(frame: &Frame) -> Vec<Notice> {
+    let alarms = frame.status.alarms.iter().map(|alarm| Notice {
+        chip: Chip::new(Tone::Bad, alarm.name.as_str()),
+        message: alarm.message.clone(),
+        facts: Facts::default().time("Since", alarm.since, frame.now_ms),
+    });
+    let pauses = frame.status.pauses.iter().map(|pause| Notice {
+        chip: Chip::new(Tone::Warn, "paused"),
+        message: format!(
+            "{} paused {}: {}",
+            lasts(&pause.operators),
+            if pause.cluster == "*" { "every cluster" } else { &pause.cluster },
+            pause.reason
+        ),
+        facts: Facts::default().time("Ends", pause.until, frame.now_ms),
+    });
+    alarms.chain(pauses).collect()
+}
+
+/// The action that holds a cluster's slot.
+struct ActionCard {
+    decision: pb::Decision,
+    state: Chip,
+    badge: Badge,
+    facts: Facts,
+    commands: Vec<Command>,
+}
+
+impl ActionCard {
+    fn new(action: &pb::Action, frame: &Frame) -> Option<Self> {
+        let (decision, now) = (action.decision.clone()?, frame.now_ms);
+        let is_ahead = Time::of(decision.not_before, now).is_some_and(|start| start.ms > now);
+        let facts = Facts::default()
+            .text("Decision", format!("{}/{}", decision.cluster, decision.number))
+            .time("Since", action.since, now)
+            .time("Starts", decision.not_before.filter(|_| is_ahead), now)
+            .time("Deadline", action.deadline, now)
+            .text("Executors", cards::executions(&decision).join("; "));
+        let commands = [
+            Command::unless_empty("Once its executor is back", &action.command),
+            Command::unless_empty("If it never returns", &action.last_resort),
+        ];
+        Some(Self {
+            state: if action.stuck {
+                Chip::new(Tone::Bad, "stuck")
+            } else {
+                cards::outcome(&decision)
+            },
+            badge: cards::badge(&decision, frame),
+            facts,
+            commands: commands.into_iter().flatten().collect(),
+            decision,
+        })
+    }
+}
+
+/// The members of one cluster, problems first.
+#[derive(Template)]
+#[template(path = "parts/members.html")]
+struct Members {
+    name: String,
+    adapter: String,
+    survivor: String,
+    summary: Chip,
+    tiles: Vec<Tile>,
+    next: Option<Command>,
+}
+
+impl HtmlSafe for Members {}
+
+struct Tile {
+    name: String,
+    state: Chip,
+    is_silent: bool,
+    /// The fencing token of the decision that declared it dead.
+    tombstoned_by: String,
+    facts: Option<Facts>,
+}
+
+impl Members {
+    fn new(cluster: &pb::ClusterStatus, frame: &Frame, is_detailed: bool) -> Self {
+        let tiles = cluster.members.iter().map(|member| Tile::new(member, frame, is_detailed));
+        let mut tiles: Vec<_> = tiles.collect();
+        tiles.sort_by_key(Tile::tone);
+        let up = tiles.iter().filter(|tile| tile.state.tone == Tone::Good).count();
+        let worst = tiles.first().map_or(Tone::Quiet, Tile::tone);
+        let next = Command::new("For the next step", shell::quorate("status"));
+        Self {
+            name: cluster.name.clone(),
+            adapter: cluster.adapter.clone(),
+            survivor: cluster.survivor.clone(),
+            summary: Chip::new(worst, format!("{up} of {} up", tiles.len())),
+            tiles,
+            next: (worst <= Tone::Warn).then_some(next),
+        }
+    }
+}
+
+impl Tile {
+    fn new(member: &pb::MemberStatus, frame: &Frame, is_detailed: bool) -> Self {
+        // A released coordinator sends only the state that the rules see.
+        let is_known = member.health() != MemberState::Unspecified;
+        let state = match if is_known { member.health() } else { member.state() } {
+            _ if member.removed => Chip::new(Tone::Quiet, "removed"),
+            MemberState::Up => Chip::new(Tone::Good, "up"),
+            MemberState::Down => Chip::new(Tone::Bad, "down"),
+            MemberState::Dead | MemberState::Fenced => Chip::new(Tone::Bad, "declared dead"),
+            MemberState::Unreachable => Chip::new(Tone::Warn, "unreachable"),
+            MemberState::Unspecified => Chip::new(Tone::Quiet, "unknown"),
+        };
+        let facts = || {
+            Facts::default()
+                .text("Position", member.position.map(|it| it.to_string()).unwrap_or_default())
+                .time("Agent heard", member.agent_heard, frame.now_ms)
+                .time("Observed", member.seen, frame.now_ms)
+        };
+        Self {
+            name: member.member.clone(),
+            state,
+            is_silent: member.agent_state() == AgentState::Silent && !member.removed,
+            tombstoned_by: member.tombstoned_by.clone(),
+            facts: is_detailed.then(facts),
+        }
+    }
+
+    fn tone(&self) -> Tone {
+        if self.is_silent { self.state.tone.min(Tone::Warn) } else { self.state.tone }
+    }
+}
+
+/// The coordinators, as one of them sees the others.
+#[derive(Template)]
+#[template(path = "parts/coordinators.html")]
+struct Coordinators {
+    summary: Option<Chip>,
+    rows: Vec<CoordinatorRow>,
+    /// Only the leader knows how far the others are.
+    is_leaders_view: bool,
+    facts: Facts,
+}
+
+impl HtmlSafe for Coordinators {}
+
+struct CoordinatorRow {
+    id: u64,
+    address: String,
+    state: Chip,
+    detail: String,
+}
+
+impl Coordinators {
+    fn new(listed: pb::ListCoordinatorsResponse, frame: &Frame) -> Self {
+        let read = listed.read.unwrap_or_default();
+        let is_leaders_view = frame.is_current && read.coordinator_id == listed.leader_id;
+        let row = |one: pb::Coordinator| {
+            let role = word(one.role().as_str_name());
+            let is_known = is_leaders_view || one.id == read.coordinator_id;
+            let state = match (is_known, one.reachable) {
+                (true, true) if frame.is_current => Chip::new(Tone::Good, role),
+                (true, true) => Chip::new(Tone::Warn, "cut off"),
+                (true, false) => Chip::new(Tone::Bad, "unreachable"),
+                (false, _) if frame.is_current => Chip::new(Tone::Quiet, role),
+                (false, _) => Chip::new(Tone::Quiet, "unknown"),
+            };
+            let mut detail = vec![format!("cosigned {}", one.cosigned_size)];
+            if is_leaders_view && one.role() != CoordinatorRole::Leader {
+                detail.push(format!("trails leader by {}", one.trails_by));
+                let silent = millis(one.last_contact).filter(|_| !one.reachable);
+                detail.extend(silent.map(|ms| format!("last contact {} ago", span(ms))));
+            }
+            CoordinatorRow {
+                id: one.id,
+                address: one.client_address,
+                state,
+                detail: detail.join(", "),
+            }
+        };
+        let summary = match listed.can_lose {
+            0 => Chip::new(Tone::Warn, "can lose no more"),
+            count => Chip::new(Tone::Good, format!("can lose {count} more")),
+        };
+        let log = format!("{} entries, {} certified", frame.status.log_size, frame.certified);
+        Self {
+            summary: is_leaders_view.then_some(summary),
+            rows: listed.coordinators.into_iter().map(row).collect(),
+            is_leaders_view,
+            facts: Facts::default()
+                .text("Raft", format!("term {}, applied {}", listed.term, read.applied_index))
+                .text("Log", log),
+        }
+    }
+}
+
+/// One budget key.
+#[derive(Template)]
+#[template(path = "parts/budget.html")]
+struct BudgetRow {
+    budget: pb::Budget,
+    is_used: bool,
+    period: String,
+    next_allowed: Option<Time>,
+    facts: Facts,
+}
+
+impl HtmlSafe for BudgetRow {}
+
+impl BudgetRow {
+    fn new(budget: pb::Budget, frame: &Frame) -> Self {
+        let attempts = (budget.attempts > 0)
+            .then(|| format!("{} of {}", budget.attempts, budget.attempts_max));
+        // Shown without a second unit of zero, as in `1h 0m`.
+        let period = millis(budget.period).map(span).unwrap_or_default();
+        let next_allowed = Time::of(budget.next_allowed, frame.now_ms);
+        Self {
+            is_used: budget.used > 0 || budget.attempts > 0 || next_allowed.is_some(),
+            period: period.split(" 0").next().unwrap_or_default().to_owned(),
+            next_allowed,
+            facts: Facts::default()
+                .time("Cooldown ends", budget.cooldown_until, frame.now_ms)
+                .text("Last used by", budget.last_used_by.as_str())
+                .text("Attempts", attempts.unwrap_or_default()),
+            budget,
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! The small parts of every page: times, states, commands and badges.
+
+use askama::{Template, filters::HtmlSafe};
+use quorate_attest::log_time::LogTime;
+use quorate_proto::wkt::{Duration, Timestamp};
+
+/// A time, shown relative to now and in UTC. The script keeps the relative part running.
+#[derive(Debug, Clone, Template)]
+#[template(path = "parts/time.html")]
+pub(super) struct Time {
+    pub(super) ms: u64,
+    relative: String,
+    utc: String,
+}
+
+impl HtmlSafe for Time {}
+
+impl Time {
+    pub(super) fn at(ms: u64, now_ms: u64) -> Self {
+        let distance = span(ms.abs_diff(now_ms));
+        let relative =
+            if ms > now_ms { format!("in {distance}") } else { format!("{distance} ago") };
+        let seconds = i64::try_from(ms / 1_000).unwrap_or(i64::MAX);
+        Self { ms, relative, utc: Timestamp { seconds, nanos: 0 }.to_string() }
+    }
+
+    pub(super) fn of(time: Option<Timestamp>, now_ms: u64) -> Option<Self> {
+        let time = LogTime::try_from(time?).ok()?;
+        Some(Self::at(time.get(), now_ms))
+    }
+}
+
+/// Formats milliseconds in at most two units, such as `4m 12s`.
+pub(super) fn span(ms: u64) -> String {
+    let seconds = ms / 1_000;
+    let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
+    match (days, hours, minutes) {
+        (0, 0, 0) => format!("{seconds}s"),
+        (0, 0, _) => format!("{minutes}m {}s", seconds % 60),
+        (0, _, _) => format!("{hours}h {}m", minutes % 60),
+        _ => format!("{days}d {}h", hours % 24),
+    }
+}
+
+/// Converts a duration; `None` if it is unset, negative or stands for "never".
+pub(super) fn millis(duration: Option<Duration>) -> Option<u64> {
+    let Duration { seconds, nanos } = duration?;
+    let whole = u64::try_from(seconds).ok()?.checked_mul(1_000)?;
+    whole.checked_add(u64::try_from(nanos).ok()? / 1_000_000)
+}
+
+/// The urgency of a state, most urgent first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Tone {
+    Bad,
+    Warn,
+    Busy,
+    Quiet,
+    Good,
+}
+
+impl Tone {
+    /// Returns the CSS class.
+    pub(super) const fn class(self) -> &'static str {
+        match self {
+            Self::Bad => "bad",
+            Self::Warn => "warn",
+            Self::Busy => "busy",
+            Self::Quiet => "quiet",
+            Self::Good => "good",
+        }
+    }
+
+    /// Returns the sign, so that colour never carries the meaning alone.
+    pub(super) const fn sign(self) -> &'static str {
+        match self {
+            Self::Bad => "✖",
+            Self::Warn => "▲",
+            Self::Busy => "●",
+            Self::Quiet => "○",
+            Self::Good => "✔",
+        }
+    }
+}
+
+/// A state as a sign, a word and a colour.
+#[derive(Debug, Clone, Template)]
+#[template(path = "parts/chip.html")]
+pub(super) struct Chip {
+    pub(super) tone: Tone,
+    pub(super) text: String,
+}
+
+impl HtmlSafe for Chip {}
+
+impl Chip {
+    pub(super) fn new(tone: Tone, text: impl Into<String>) -> Self {
+        Self { tone, text: text.into() }
+    }
+}
+
+/// A command to paste, with a button that copies it.
+#[derive(Debug, Clone, Template)]
+#[template(path = "parts/command.html")]
+pub(super) struct Command {
+    label: String,
+    line: String,
+}
+
+impl HtmlSafe for Command {}
+
+impl Command {
+    pub(super) fn new(label: impl Into<String>, line: impl Into<String>) -> Self {
+        Self { label: label.into(), line: line.into() }
+    }
+
+    /// Returns `None` for the empty line that the API sends where there is no command.
+    pub(super) fn unless_empty(label: &str, line: &str) -> Option<Self> {
+        (!line.is_empty()).then(|| Self::new(label, line))
+    }
+}
+
+/// The place for the browser's verdict on a decision. The server claims nothing. It lists the facts
+/// that the page shows, and the script compares them with the signed leaf.
+#[derive(Debug, Clone, Template)]
+#[template(path = "parts/badge.html")]
+pub(super) struct Badge {
+    pub(super) index: u64,
+    pub(super) is_certified: bool,
+    pub(super) cluster: String,
+    pub(super) token: String,
+    pub(super) kind: String,
+    pub(super) target: String,
+    /// The key name of one approver, if the badge is for that vote.
+    pub(super) voter: String,
+}
+
+impl HtmlSafe for Badge {}
+
+/// Returns the last part of a key name, such as `ana`.
+pub(super) fn last(name: &str) -> &str {
+    name.rsplit('/').next().unwrap_or(name)
+}
+
+/// Joins the last parts of key names.
+pub(super) fn lasts<'a>(names: impl IntoIterator<Item = &'a String>) -> String {
+    names.into_iter().map(|name| last(name)).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the first twelve digits of a digest, which every command accepts.
+pub(super) fn short(id: &str) -> &str {
+    let hex = id.strip_prefix("sha256:").unwrap_or(id);
+    hex.get(..12).unwrap_or(hex)
+}
+
+/// Turns the name of a protobuf value, such as `PROPOSAL_STATE_EPOCH_ENDED`, into `epoch ended`.
+pub(super) fn word(name: &str) -> String {
+    match name.splitn(3, '_').nth(2) {
+        None | Some("UNSPECIFIED") => "unknown".to_owned(),
+        Some(word) => word.to_lowercase().replace('_', " "),
+    }
+}
+
+/// A `<dl>` of a card. Empty values are left out.
+#[derive(Debug, Default, Template)]
+#[template(path = "parts/facts.html")]
+pub(super) struct Facts {
+    rows: Vec<Fact>,
+}
+
+#[derive(Debug)]
+struct Fact {
+    name: &'static str,
+    text: String,
+    time: Option<Time>,
+}
+
+impl HtmlSafe for Facts {}
+
+impl Facts {
+    pub(super) fn text(mut self, name: &'static str, text: impl Into<String>) -> Self {
+        let text = text.into();
+        self.rows.extend((!text.is_empty()).then_some(Fact { name, text, time: None }));
+        self
+    }
+
+    pub(super) fn time(mut self, name: &'static str, time: Option<Timestamp>, now_ms: u64) -> Self {
+        let time = Time::of(time, now_ms);
+        self.rows.extend(time.map(|time| Fact { name, text: String::new(), time: Some(time) }));
+        self
+    }
+}
