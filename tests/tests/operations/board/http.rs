@@ -1,0 +1,63 @@
+//! The board without a browser: who may read it, its headers, and bad requests.
+
+use quorate_tests::deployment::Options;
+use reqwest::RequestBuilder;
+
+use super::{Site, assert_has};
+
+/// Returns the status, and the headers and body as text.
+async fn fetch(request: RequestBuilder) -> (u16, String) {
+    let response = request.send().await.expect("a response");
+    let (status, headers) = (response.status().as_u16(), format!("{:?}", response.headers()));
+    (status, headers + &response.text().await.expect("a body"))
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn coordinators_and_the_command_serve_the_same_read_only_pages() {
+    let site = Site::start(Options::of(3)).await;
+    site.halt(1);
+    site.deployment.certified(3).await;
+    let (board, client) = (site.board(&[]), site.client());
+    let embedded = format!("https://{}", site.deployment.coordinators[&1].endpoint.address);
+    let cluster = format!("/clusters/{}", site.cluster);
+    for base in [embedded, board.url("")] {
+        for (path, status, words) in [
+            ("/", 200, "service:s1"),
+            (&cluster, 200, "service:s1"),
+            ("/members", 200, "n3"),
+            ("/incidents", 200, "decisions: 1"),
+            ("/log?q=MAINTENANCE+o2&kind=decision", 200, "halt service:s1"),
+            ("/log?q=nothing-has-this", 200, "No match"),
+            ("/log/1", 200, "quorate-vote/v1"),
+            ("/log/1.json", 200, "LEAF_KIND_DECISION"),
+            ("/log/1.bin", 200, "quorate-decision/v1\n"),
+            ("/log/1.tlog-proof", 200, "c2sp.org/tlog-proof@v1\n"),
+            ("/proofs/charters/1", 200, "quorate-charter/v1\n"),
+            ("/verify/offline", 200, "attachment"),
+            ("/help", 200, "Badges"),
+            ("/assets/board.js", 200, "text/javascript"),
+            ("/log/99", 400, "the log has 3 leaves"),
+            ("/log/1.exe", 404, ".tlog-proof"),
+            ("/proposals/xyz", 400, "id"),
+            ("/clusters/%3Cscript%3E", 404, "no cluster &#60;script&#62;"),
+        ] {
+            let (found, text) = fetch(client.get(format!("{base}{path}"))).await;
+            assert_eq!(found, status, "{base}{path}: {text}");
+            assert_has(
+                &text,
+                &[words, "default-src 'none'; script-src 'self'", "nosniff", "no-referrer"],
+            );
+        }
+        assert_eq!(fetch(client.post(format!("{base}/"))).await.0, 405);
+    }
+
+    let (status, text) = fetch(client.get(board.url("/")).header("host", "other.test")).await;
+    assert!(status == 403 && !text.contains(&site.cluster), "{status}: {text}");
+    assert_has(&text, &["--allow-host"]);
+    let taken = board.url("").replace("http://", "");
+    for (listen, code, words) in [("0.0.0.0:0", 2, "loopback only"), (&taken, 1, "another port")] {
+        let output = site.deployment.quorate("o1", &["board", "--listen", listen]);
+        assert_eq!(output.status.code(), Some(code), "{output:?}");
+        assert_has(&String::from_utf8_lossy(&output.stderr), &[words]);
+    }
+}
