@@ -66,9 +66,8 @@ async fn measure(
     let world = Arc::new(World::of_directory(root)?);
     let replicas = deployment.replicas()?;
     eprintln!("filling two stores with {decisions} decisions");
-    let pace = Pace { start: start(decisions)?, step: STEP, open_for: OPEN_FOR };
     let (absent, present) = replicas.split_last().context("a coordinator")?;
-    let filled = fill(Arc::clone(&world), present, pace, decisions).await?;
+    let filled = fill(Arc::clone(&world), present, pace(decisions)?, decisions).await?;
     let disk = Bytes::of(&replicas[0])?;
     eprintln!("measuring with {decisions} decisions");
     let operator = Operator::open(&deployment, &world)?;
@@ -122,9 +121,9 @@ fn ratio(bytes: u64, count: u64) -> f64 {
     bytes as f64 / count as f64
 }
 
-/// When a history of `decisions` has to begin to end [`AGO`] before now.
-fn start(decisions: u64) -> Result<LogTime> {
+/// Returns the pace at which a history of `decisions` ends [`AGO`] before now.
+pub(crate) fn pace(decisions: u64) -> Result<Pace> {
     let length = STEP.get().checked_mul(decisions + 1).context("too many decisions")?;
     let start = now()?.get().checked_sub(length + AGO.get()).context("too many decisions")?;
-    Ok(LogTime::new(start)?)
+    Ok(Pace { start: LogTime::new(start)?, step: STEP, open_for: OPEN_FOR })
 }

@@ -2,7 +2,7 @@
 //! processes. A function fails if anything that its figures depend on fails.
 //!
 //! * Measurements: [`votes`], [`decisions`], [`failover`], [`steady`], [`idle`], [`limits`], [`growth`], [`overload`],
-//!   [`hot`], [`instructions`], [`recover`] and [`members`]. `bench/README.md` describes them.
+//!   [`hot`], [`instructions`], [`recover`], [`members`] and [`board`]. `bench/README.md` describes them.
 //! * [`all`] runs them into [`results`], and [`summary`] compares those with their targets.
 //! * Inputs: [`world`] is a charter with its keys, [`history`] its decisions, and [`fill`] writes them to stores.
 //! * Processes: [`deployment`], [`shape`] and [`etcd`], on the hosts of [`topology`].
@@ -10,6 +10,7 @@
 
 pub mod all;
 pub mod binary;
+pub mod board;
 pub mod decisions;
 pub mod deployment;
 pub mod etcd;

@@ -10,7 +10,7 @@ use clap::{Args, Parser, Subcommand, ValueEnum as _};
 use quorate_bench::all::{self, Item, Sizes};
 use quorate_bench::instructions::Instructions;
 use quorate_bench::results::Results;
-use quorate_bench::{binary, growth, hot, members, overload, recover, summary};
+use quorate_bench::{binary, board, growth, hot, members, overload, recover, summary};
 use serde::Serialize;
 use tempfile::TempDir;
 
@@ -39,6 +39,8 @@ enum Command {
     Recover(RecoverArgs),
     /// Compare `init`, coordinator start, `status` and memory at 20 and at 200 members
     Members(MembersArgs),
+    /// Measure the board's first paint in Chromium, with a long log and 200 members
+    Board(BoardArgs),
     /// Instruction counts, compared with the committed baseline
     Instructions(InstructionsArgs),
     /// Does one pure path and says how often: what callgrind looks at
@@ -137,6 +139,18 @@ struct MembersArgs {
 }
 
 #[derive(Debug, Args)]
+struct BoardArgs {
+    /// Decisions in the log
+    #[arg(long, default_value_t = 10_000, value_name = "N")]
+    decisions: u64,
+    /// End with 1 if the median first paint takes over a second
+    #[arg(long)]
+    assert: bool,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+#[derive(Debug, Args)]
 struct GrowthArgs {
     /// Decisions in the longest log
     #[arg(long, default_value_t = 200_000, value_name = "N")]
@@ -178,6 +192,7 @@ fn run(command: &Command) -> Result<()> {
         Command::Overload(args) => wait(overload(args)),
         Command::Recover(args) => wait(recover(args)),
         Command::Members(args) => wait(members(args)),
+        Command::Board(args) => wait(board(args)),
         Command::Report(args) => report(args),
         Command::Instructions(args) => instructions(args),
         Command::Hot { name } => hot(name),
@@ -311,6 +326,15 @@ async fn members(args: &MembersArgs) -> Result<()> {
     write(&args.common, &report)?;
     let missed = report.missed();
     ensure!(!args.assert || missed.is_empty(), "above the limit: {}", missed.join("; "));
+    Ok(())
+}
+
+async fn board(args: &BoardArgs) -> Result<()> {
+    let place = Place::of(&args.common)?;
+    let report = board::run(&place.binary, &place.directory, args.decisions).await?;
+    report.print(&mut std::io::stdout().lock())?;
+    write(&args.common, &report)?;
+    ensure!(!args.assert || report.holds(), "the first paint is above the limit");
     Ok(())
 }
 

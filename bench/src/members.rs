@@ -115,7 +115,7 @@ fn peak_bytes(deployment: &Deployment) -> Result<u64> {
 
 /// Has every agent report that every member is up, until all reports are replicated. Like a real
 /// agent, a scripted one reports again if its observation got lost.
-async fn observe(deployment: &Deployment, world: &World) -> Result<()> {
+pub(crate) async fn observe(deployment: &Deployment, world: &World) -> Result<()> {
     let (client, begun) = (deployment.client(deployment.ids())?, Instant::now());
     loop {
         let clusters = client.get_status(GetStatusRequest::default()).await?.clusters;

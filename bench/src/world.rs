@@ -142,7 +142,7 @@ fn generous() -> BudgetLimit {
     BudgetLimit { burst: 1_000, period: Span::from_millis(1), cooldown: Span::from_millis(0) }
 }
 
-fn sign(charter: Charter, operators: &[NoteSigner]) -> Signed<Charter> {
+pub(crate) fn sign(charter: Charter, operators: &[NoteSigner]) -> Signed<Charter> {
     let lines = operators.iter().map(|operator| operator.sign(&charter)).collect();
     Signed::new(charter, lines)
 }
