@@ -28,13 +28,15 @@ mod window;
 
 // Released path.
 pub use self::tracker as book;
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use quorate_attest::{
     agent_statement::Observe,
+    checkpoint::Checkpoint,
     head::CosignedHead,
     id::{ClusterId, ProposalId},
     log_time::{CosignTime, LogTime},
+    note::SignatureLine,
     refusal::Refusal,
     signed::Signed,
     vote::Veto,
@@ -55,6 +57,9 @@ pub use self::{
 /// Messages that wait for the signer. Senders wait; nothing is lost.
 const QUEUE_MAX: usize = 256;
 
+/// The longest wait for this coordinator to cosign a head that others certified first.
+const COSIGN_WAIT: Duration = Duration::from_millis(500);
+
 /// A request to the signer's task.
 enum Message {
     /// A note with cosignature lines, from a peer.
@@ -73,6 +78,8 @@ enum Message {
     HeadAt(u64, oneshot::Sender<Option<CosignedHead>>),
     /// The largest head that a coordinator has cosigned.
     NewestOf(u64, oneshot::Sender<Option<CosignedHead>>),
+    /// Requests this coordinator's log line for a certified checkpoint.
+    LogLine(Checkpoint, oneshot::Sender<SignatureLine>),
     /// Requests the held statements, for the leader to propose.
     Held(oneshot::Sender<HeldCopy>),
 }
@@ -169,6 +176,19 @@ impl SignerHandle {
     /// head.
     pub async fn head_at(&self, size: u64) -> Option<CosignedHead> {
         self.ask(|answer| Message::HeadAt(size, answer)).await.flatten()
+    }
+
+    /// Encodes a certified head for auditors: with this coordinator's log line, which tools without
+    /// cosignatures verify. The line is missing if this coordinator has not cosigned that far.
+    pub(crate) async fn checkpoint_note(&self, certified: &Certified) -> Vec<u8> {
+        let (mut head, mut state) = (certified.head.clone(), self.state());
+        let signed = async {
+            drop(state.wait_for(|state| state.signed >= certified.size).await);
+            self.ask(|answer| Message::LogLine(head.checkpoint.clone(), answer)).await
+        };
+        let line = tokio::time::timeout(COSIGN_WAIT, signed).await.ok().flatten();
+        head.lines = line.into_iter().chain(head.lines).collect();
+        head.to_bytes()
     }
 
     /// Returns the largest head that coordinator `id` has cosigned.

@@ -329,6 +329,15 @@ impl Task {
                 let newest = self.key_of(id).and_then(|key| self.tracker.newest_of(&key));
                 drop(answer.send(newest));
             }
+            Message::LogLine(checkpoint, answer) => {
+                let Ok(view) = self.handle.leaves().view() else { return };
+                let sign_once = self.sign_once.clone();
+                tokio::spawn(async move {
+                    if let Ok(Some(line)) = sign_once.log_line(checkpoint, view).await {
+                        drop(answer.send(line));
+                    }
+                });
+            }
             Message::Held(answer) => drop(answer.send(HeldCopy {
                 vetoes: self.held.vetoes().cloned().collect(),
                 observations: self.held.observations().cloned().collect(),

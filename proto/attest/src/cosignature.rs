@@ -14,6 +14,7 @@
 use thiserror::Error;
 
 use crate::checkpoint::Checkpoint;
+use crate::id::Origin;
 use crate::key::{CosignSigner, KeyId, KeyType, LogSigner, VerifierKey};
 use crate::log_time::CosignTime;
 use crate::note::SignatureLine;
@@ -141,6 +142,32 @@ impl CosignSigner {
             key_id: self.vkey().id(),
             time,
             signature: self.secret.sign_bytes(message(time, text).as_bytes()),
+        }
+    }
+}
+
+impl VerifierKey {
+    /// Returns a coordinator's public key as a log key of `origin`: type 0x01, named like the
+    /// origin. It verifies [`CosignSigner::log_line`], and is not listed in the charter.
+    #[must_use]
+    pub fn as_log_key(&self, origin: &Origin) -> Self {
+        Self::new(origin.key_name(), KeyType::Note, self.public().clone())
+    }
+}
+
+impl CosignSigner {
+    /// Signs the bare checkpoint, for tools that know no cosignatures, such as Go's `sumdb/note`.
+    /// **Only the sign-once store may call this.**
+    ///
+    /// Everything else that this key signs begins with `cosignature/v1`, which is not an origin, so
+    /// neither kind of signature can pass for the other.
+    #[must_use]
+    pub fn log_line(&self, checkpoint: &Checkpoint) -> SignatureLine {
+        let key = self.vkey().as_log_key(&checkpoint.origin);
+        SignatureLine {
+            name: key.name().as_str().to_owned(),
+            key_id: key.id(),
+            payload: self.secret.sign_bytes(checkpoint.body().as_bytes()).to_vec(),
         }
     }
 }

@@ -23,7 +23,9 @@ pub(super) async fn run(args: &ExportArgs, env: &Env) -> Done {
         let policy = charter
             .head_policy()
             .map_err(|error| Failure::unverified(format!("invalid charter: {error}")))?;
-        env.printer.raw(write_policy(&policy, None).as_bytes())?;
+        let log_keys = policy.coordinators().map(|key| key.as_log_key(policy.origin()));
+        let log_lines: Vec<String> = log_keys.map(|key| format!("log {key}\n")).collect();
+        env.printer.raw((log_lines.concat() + &write_policy(&policy, None)).as_bytes())?;
         return Ok(Exit::Ok);
     }
     let size = export_to(&session, &mut |bytes| env.printer.document(bytes)).await?;

@@ -169,7 +169,9 @@ pub(crate) fn routes(
     let builder = || {
         let builder = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(pb::FILE_DESCRIPTOR_SET)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            // The `google.rpc` types, without which grpcurl prints error details as base64.
+            .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET);
         served.iter().fold(builder, |builder, name| builder.with_service_name(*name))
     };
     // Clients in the field still ask v1alpha: with v1 alone they fail.

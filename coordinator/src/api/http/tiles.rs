@@ -27,7 +27,7 @@ pub(super) async fn checkpoint(State(state): State<HttpState>) -> Response {
                 (header::CONTENT_TYPE, "text/plain; charset=utf-8"),
                 (header::CACHE_CONTROL, FOR_A_MOMENT),
             ];
-            (headers, certified.head.to_bytes()).into_response()
+            (headers, state.signer.checkpoint_note(&certified).await).into_response()
         }
         None => (StatusCode::NOT_FOUND, "no head is certified yet\n").into_response(),
     }

@@ -12,6 +12,7 @@ use quorate_attest::key::{CosignSigner, VerifierKey};
 use quorate_attest::log_time::CosignTime;
 use quorate_attest::merkle::{Hash, HashReader, root_at};
 use quorate_attest::mutant;
+use quorate_attest::note::SignatureLine;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::refusal::Refusal;
 use quorate_attest::signed::Signed;
@@ -121,6 +122,28 @@ impl SignOnceFile {
                 Err(refused.into())
             }
         }
+    }
+
+    /// Signs `checkpoint` with a plain log line, if it is a prefix of the head that was cosigned
+    /// last. Every later head extends that one, so the line needs no record of its own.
+    ///
+    /// # Errors
+    /// [`SignRefused::Diverged`], or the fault.
+    pub fn log_line(
+        &mut self,
+        checkpoint: &Checkpoint,
+        tree: &impl HashReader,
+    ) -> Result<Option<SignatureLine>, SignOnceError> {
+        let transaction = self.begin()?;
+        self.check_not_diverged(&transaction)?;
+        let is_own = |size, root| root_at(tree, size).ok() == Some(root);
+        let is_covered = self.head_in(&transaction)?.is_some_and(|last| {
+            checkpoint.origin == self.origin
+                && checkpoint.size <= last.size
+                && is_own(last.size, last.root)
+                && is_own(checkpoint.size, checkpoint.root)
+        });
+        Ok(is_covered.then(|| self.signer.log_line(checkpoint)))
     }
 
     /// Signs the refusal of one decision, or returns the one signed first for that leaf.

@@ -20,6 +20,7 @@ use quorate_attest::checkpoint::Checkpoint;
 use quorate_attest::cosignature::Cosignature;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::log_time::CosignTime;
+use quorate_attest::note::SignatureLine;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::refusal::Refusal;
 use quorate_attest::signed::Signed;
@@ -64,6 +65,11 @@ enum Request {
         dates: Dates,
         tree: Box<LeavesView>,
         answer: Answer<Cosignature>,
+    },
+    LogLine {
+        checkpoint: Checkpoint,
+        tree: Box<LeavesView>,
+        answer: Answer<Option<SignatureLine>>,
     },
     Refuse {
         refusal: Refusal,
@@ -112,6 +118,20 @@ impl SignOnce {
     ) -> Result<Cosignature, SignRefused> {
         let tree = Box::new(tree);
         self.ask(|answer| Request::Cosign { request, dates: Dates::Any, tree, answer }).await
+    }
+
+    /// Signs `checkpoint` with a plain log line, or returns `None` unless it is a prefix of the head
+    /// that was cosigned last.
+    ///
+    /// # Errors
+    /// [`SignRefused::Diverged`] after final evidence, or the fault.
+    pub async fn log_line(
+        &self,
+        checkpoint: Checkpoint,
+        tree: LeavesView,
+    ) -> Result<Option<SignatureLine>, SignRefused> {
+        let tree = Box::new(tree);
+        self.ask(|answer| Request::LogLine { checkpoint, tree, answer }).await
     }
 
     /// Signs the refusal of one decision, or returns the refusal of that leaf which was signed
@@ -242,6 +262,9 @@ impl Owner {
                 let signed = self.guarded(|file| file.cosign_dated(&request, dates, &*tree));
                 // The signature is stored, so a caller that went away can ask again.
                 drop(answer.send(signed));
+            }
+            Request::LogLine { checkpoint, tree, answer } => {
+                drop(answer.send(self.guarded(|file| file.log_line(&checkpoint, &*tree))));
             }
             Request::Refuse { refusal, time, answer } => {
                 let refused = self.guarded(|file| file.refuse(refusal, time));

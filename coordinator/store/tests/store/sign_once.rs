@@ -81,6 +81,29 @@ async fn heads_grow_and_every_signature_is_found_again() {
 }
 
 #[tokio::test]
+async fn a_log_line_is_given_only_for_a_prefix_of_the_cosigned_head() {
+    let directory = tempfile::tempdir().unwrap();
+    let store = with_leaves(directory.path(), 8).await;
+    let line = async |store: &Store, head| {
+        store.sign_once.log_line(head, store.leaves.view().unwrap()).await.unwrap()
+    };
+    assert_eq!(line(&store, own_head(&store, 3)).await, None, "nothing is cosigned yet");
+    cosign(&store, own_head(&store, 5), 1).await.unwrap();
+    for size in [3, 5] {
+        let given = line(&store, own_head(&store, size)).await.unwrap();
+        assert_eq!(given.key_id, store.sign_once.key().as_log_key(&origin()).id());
+        let forged = Checkpoint { root: leaf_hash(b"forged"), ..own_head(&store, size) };
+        assert_eq!(line(&store, forged).await, None);
+    }
+    assert_eq!(line(&store, own_head(&store, 6)).await, None);
+
+    // A tree that does not hold the cosigned head proves nothing about its prefixes.
+    let store = restart(store, directory.path(), 4).await;
+    assert_eq!(line(&store, own_head(&store, 3)).await, None);
+    close(store).await;
+}
+
+#[tokio::test]
 async fn smaller_sizes_and_earlier_times_are_refused() {
     let directory = tempfile::tempdir().unwrap();
     let store = with_leaves(directory.path(), 8).await;

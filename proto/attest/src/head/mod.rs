@@ -305,6 +305,23 @@ mod tests {
         }
     }
 
+    /// The frozen line was made with `openssl pkeyutl -sign -rawin`.
+    #[test]
+    fn a_coordinators_log_line_is_frozen_and_counts_as_no_cosignature() {
+        let key = coordinator(1);
+        let line = key.log_line(&checkpoint());
+        let head = |lines| CosignedHead { checkpoint: checkpoint(), lines };
+        let frozen = include_bytes!("../../tests/frozen/log-line.note");
+        assert_eq!(head(vec![line.clone()]).to_bytes(), frozen);
+
+        let policy = HeadPolicy::new(origin(1), [key.vkey().clone()], [], 1).unwrap();
+        let verify = |lines| head(lines).verify(&policy, CosignTime::MAX);
+        let refused = HeadRefused::TooFewCosignatures { found: 0, threshold: 1 };
+        assert_eq!(verify(vec![line.clone()]), Err(refused));
+        assert!(verify(vec![line, key.cosign(&checkpoint(), CosignTime::MIN).to_line()]).is_ok());
+        assert!("cosignature/v1".parse::<Origin>().is_err());
+    }
+
     #[test]
     fn a_log_line_is_verified_and_gives_no_authority() {
         let (key, log) = (coordinator(1), LogSigner::new(&origin(1), secret(9)));
