@@ -16,6 +16,7 @@
 //! * [`log`]: requests to the coordinators, and verification of their log.
 //! * [`adapters`]: the built-in adapters.
 //! * [`config`]: the configuration file.
+//! * `telemetry`: the agent's metrics and health endpoints.
 //! * [`offline`]: peer statements and emergency permits, for starts while the coordinators are down.
 //! * [`gate`]: decides whether the member may start, and keeps it stopped.
 //! * [`voter`]: observations, automatic proposals and votes.
@@ -37,6 +38,7 @@ pub mod log;
 pub mod offline;
 pub mod playbook;
 pub mod probe;
+mod telemetry;
 pub mod transport;
 pub mod voter;
 

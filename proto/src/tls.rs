@@ -121,6 +121,12 @@ impl TlsMaterial {
         &self.identity
     }
 
+    /// Returns a summary of the certificate that is presented now, renewals included.
+    #[must_use]
+    pub fn certificate_in_use(&self) -> Option<CertificateInfo> {
+        CertificateInfo::of(self.chain_in_use().first()?).ok()
+    }
+
     /// Builds a listener's configuration, with ALPN `h2` and `http/1.1`.
     ///
     /// # Errors
@@ -155,6 +161,9 @@ impl TlsMaterial {
         Ok(Arc::new(config))
     }
 }
+
+/// The DNS name in every agent's certificate, which Prometheus verifies when it scrapes an agent.
+pub const AGENT_DNS_NAME: &str = "agent.quorate.internal";
 
 /// Returns the name under which every client checks the certificate of coordinator `node_id`.
 #[must_use]

@@ -182,7 +182,8 @@ impl Plan<'_> {
             records: self.context.records.clone(),
             catalog: self.context.catalog.clone(),
         };
-        grpc::routes(Routes::from(http::router(state)), &self.context, self.config.reflection)
+        let router = http::router(state).layer(axum::Extension(self.context.presence.clone()));
+        grpc::routes(Routes::from(router), &self.context, self.config.reflection)
             .map_err(|error| StartError::Reflection(error.to_string()))
     }
 

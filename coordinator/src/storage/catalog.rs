@@ -6,7 +6,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use metrics::counter;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::charter::Charter;
 use quorate_attest::leaf::{Assembler, CharterPart, Leaf, LeafKind};
@@ -47,6 +46,18 @@ struct Index {
     late: BTreeMap<(String, u64), Vec<u64>>,
     /// By cluster or `*`: when this process learnt of the newest pause, in ms.
     paused_ms: BTreeMap<String, u64>,
+    counts: Counts,
+}
+
+/// Counts of leaves, from the start of the log.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Counts {
+    /// Outcomes, by verified effect.
+    pub(crate) outcomes: BTreeMap<String, u64>,
+    /// Effective outcomes whose report names no record.
+    pub(crate) unrecorded: u64,
+    /// Evidence leaves.
+    pub(crate) equivocations: u64,
 }
 
 /// Finds decisions. Cheap to clone.
@@ -106,6 +117,13 @@ impl Catalog {
     /// Returns when this process learnt of the newest pause of a cluster (or `*`), in milliseconds.
     pub fn paused_ms(&self, cluster: &str) -> Option<u64> {
         self.index.borrow().paused_ms.get(cluster).copied()
+    }
+
+    /// Returns the counts once at least `size` leaves are indexed, or `None` if that takes long.
+    pub(crate) async fn counts(&self, size: u64) -> Option<Counts> {
+        let mut index = self.index.clone();
+        let current = tokio::time::timeout(CATCH_UP, index.wait_for(|index| index.size >= size));
+        Some(current.await.ok()?.ok()?.counts.clone())
     }
 
     /// Leaf indexes of all charters, oldest first; for a charter in parts, that of the last part.
@@ -199,6 +217,7 @@ struct Found {
     about: Vec<((String, u64), u64)>,
     acknowledged: Vec<(String, u64)>,
     paused: Vec<String>,
+    counts: Counts,
 }
 
 fn scan(view: &LeavesView, from: u64) -> Option<Found> {
@@ -223,12 +242,10 @@ fn scan(view: &LeavesView, from: u64) -> Option<Found> {
             }
             Some(LeafKind::Outcome) => {
                 let verdict = field(text, "effect").unwrap_or("unknown").to_owned();
-                counter!("quorate_outcomes_total", "verdict" => verdict).increment(1);
-                if is_unrecorded(text) {
-                    counter!("quorate_outcome_records_missing_total").increment(1);
-                }
+                *found.counts.outcomes.entry(verdict).or_default() += 1;
+                found.counts.unrecorded += u64::from(is_unrecorded(text));
             }
-            Some(LeafKind::Evidence) => counter!("quorate_equivocations_total").increment(1),
+            Some(LeafKind::Evidence) => found.counts.equivocations += 1,
             Some(LeafKind::Act) => found.acknowledged.extend(acknowledged(text)),
             Some(LeafKind::Pause) => {
                 found.paused.extend(field(text, "cluster").map(str::to_owned));
@@ -287,6 +304,11 @@ impl Index {
     fn take(&mut self, found: Found, now_ms: u64) {
         (self.size, self.is_behind) = (found.end, found.is_behind);
         self.charters.extend(found.charters);
+        for (effect, count) in found.counts.outcomes {
+            *self.counts.outcomes.entry(effect).or_default() += count;
+        }
+        self.counts.unrecorded += found.counts.unrecorded;
+        self.counts.equivocations += found.counts.equivocations;
         self.paused_ms.extend(found.paused.into_iter().map(|cluster| (cluster, now_ms)));
         for (cluster, number, leaf) in found.decisions {
             let open = self.unacknowledged.entry(cluster.clone()).or_default();

@@ -2,6 +2,7 @@
 
 mod layer;
 mod table;
+mod zero;
 
 use std::{sync::OnceLock, time::Duration};
 
@@ -9,6 +10,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::zero::register_peer;
 pub use self::{
     layer::Timed,
     table::{METRICS, Metric, reference},
@@ -30,8 +32,20 @@ pub fn recorder() -> &'static PrometheusHandle {
             tracing::warn!("another metrics recorder is installed: /metrics will be empty");
         }
         table::describe();
+        zero::register();
         handle
     })
+}
+
+/// Renders the metrics that `record` sets, apart from the process's recorder. A series that it no
+/// longer sets disappears, instead of keeping its last value. No metric may be set in both.
+pub(crate) fn render_snapshot(record: impl FnOnce()) -> String {
+    let snapshot = PrometheusBuilder::new().build_recorder();
+    metrics::with_local_recorder(&snapshot, || {
+        table::describe();
+        record();
+    });
+    snapshot.handle().render()
 }
 
 /// The most bytes of log lines that a daemon queues for a slow destination.

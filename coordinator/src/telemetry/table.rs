@@ -62,12 +62,12 @@ use self::{Kind::*, Where::*};
 /// The table, alphabetical.
 #[rustfmt::skip]
 pub const METRICS: &[Metric] = &[
-    row("quorate_agent_last_seen_timestamp_seconds", Gauge, &["agent"], Replicated, "Log time of the newest observation or report of an agent."),
+    row("quorate_agent_last_seen_timestamp_seconds", Gauge, &["agent", "cluster", "member"], Each, "Time of an agent's newest check-in with this coordinator, or of its newest observation; 0 if there is neither."),
     row("quorate_approval_waiting_seconds", Gauge, &["cluster", "waiting_for"], Replicated, "How long the oldest approved proposal has waited, by what it waits for (slot, budget, rule, veto)."),
     row("quorate_automation_paused", Gauge, &["cluster"], Replicated, "1 while automation is paused; cluster `*` is the whole deployment."),
     row("quorate_automation_paused_timestamp_seconds", Gauge, &["cluster"], Replicated, "When this coordinator learnt of the pause; 0 while none is in force."),
-    row("quorate_breaker_open", Gauge, &["cluster", "target"], Replicated, "1 while a target's breaker refuses further attempts."),
-    row("quorate_budget_next_allowed_timestamp_seconds", Gauge, &["key"], Replicated, "When a spent budget allows the next action."),
+    row("quorate_breaker_open", Gauge, &["cluster", "target"], Replicated, "1 while a target's breaker refuses further attempts. A target without attempts has no series."),
+    row("quorate_budget_next_allowed_timestamp_seconds", Gauge, &["key"], Replicated, "When a spent budget allows the next action; 0 while it allows one."),
     row("quorate_call_seconds", Histogram, &["method"], Each, "Time from a call's headers to its answer's headers."),
     row("quorate_calls_limited_total", Counter, &["reason"], Each, "Calls refused before Raft: CALLER_LIMITED or OVERLOADED."),
     row("quorate_calls_total", Counter, &["method", "code"], Each, "Calls answered, by method and gRPC or HTTP code."),
@@ -143,7 +143,9 @@ pub fn reference() -> String {
         "# Metrics\n\n<!-- Generated from coordinator/src/telemetry/table.rs: \
          UPDATE_REFERENCE=1 cargo test -p quorate-coordinator reference -->\n\n\
          `GET /metrics` on the public port, role `reader` or above. *Where*: each coordinator for itself, \
-         the replicated state (equal everywhere up to replication lag), or the leader only.\n\n\
+         the replicated state (equal everywhere up to replication lag), or the leader only. Counters start at 0, except \
+         that those of the replicated state appear once the coordinator has read its log. Agents have \
+         [their own metrics](agent-metrics.md).\n\n\
          | name | kind | labels | where | meaning |\n|--|--|--|--|--|\n",
     );
     for metric in METRICS {

@@ -246,14 +246,16 @@ impl Agent {
         running.spawn("gate", async move { gate.run(stop).await.map_err(text) });
         running.spawn("tail", coordinators.run(inbox, view.clone(), running.stop.clone()));
         let (probes, readings) = Probes::new(&config, adapters.clone(), clock.clone());
+        let probed = probes.readings();
         running.spawn("probe", probes.run(view.clone(), running.stop.clone()));
         let records = Records::new(&config.data_dir);
         let shared = Shared { signer, journal, adapters, quorum, view, clock, permits, records };
         running.answer_inspections(&config, &shared, link.clone());
+        let telemetry = shared.telemetry(&config, &running.reloader.tls, &link, probed);
         running.work(shared.executor(&config, nonce), stopper, link);
         let monitor = {
             let fenced = running.fences(&config);
-            offline.start(&mut running, &shared, fenced.clone());
+            offline.start(&mut running, &shared, fenced.clone(), telemetry);
             shared.monitor(config, shelf, standstill, tells, fenced)
         };
         let stop = running.stop.clone();

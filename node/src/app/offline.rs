@@ -16,6 +16,7 @@ use super::{AgentError, Running};
 use crate::config::Config;
 use crate::host::GateConfig;
 use crate::offline::{Confirmer, Giver, PermitFiles, Server, Statements, TlsPeers, log_permits};
+use crate::telemetry::Telemetry;
 
 /// The tasks, prepared and not yet started.
 pub(super) struct OfflineTasks {
@@ -65,6 +66,7 @@ impl OfflineTasks {
         running: &mut Running,
         shared: &Shared,
         fenced: watch::Receiver<BTreeMap<MemberId, Digest>>,
+        telemetry: Telemetry,
     ) {
         let Self { server, statements, permits, client, place, confirmer } = self;
         let (stop, wait, view) = (running.stopper(), confirmer.wait.clone(), shared.view.clone());
@@ -81,7 +83,7 @@ impl OfflineTasks {
         let giver = Giver::new(Arc::clone(&shared.signer), statements, shared.view.clone(), fenced);
         let stop = running.stopper();
         running.spawn("statements", async move {
-            stop.run_until_cancelled(server.run(giver.on_host(place), wait)).await;
+            stop.run_until_cancelled(server.run(giver.on_host(place), wait, telemetry)).await;
             Ok(())
         });
     }

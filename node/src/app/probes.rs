@@ -14,6 +14,7 @@ use crate::config::Config;
 use crate::host::clock::Clock;
 use crate::log::trust::View;
 use crate::probe::{Examination, Probe};
+use crate::telemetry::Readings;
 use crate::voter::monitor::Seen;
 
 /// The agent's probes. Each member has its own task, so that one that hangs delays no other.
@@ -31,6 +32,7 @@ struct Prober {
     timeout: Duration,
     clock: Clock,
     seen: mpsc::Sender<Seen>,
+    readings: Readings,
 }
 
 impl Probes {
@@ -49,9 +51,14 @@ impl Probes {
             own: config.member.clone(),
             configured: own.into_iter().chain(config.probe.peers.iter().cloned()).collect(),
             adapters,
-            prober: Prober { interval, timeout, clock, seen },
+            prober: Prober { interval, timeout, clock, seen, readings: Readings::default() },
         };
         (probes, readings)
+    }
+
+    /// Returns the newest readings, for the metrics.
+    pub(super) fn readings(&self) -> Readings {
+        self.prober.readings.clone()
     }
 
     /// Probes until `stop`, and follows the members that amendments add or move.
@@ -122,7 +129,9 @@ impl Prober {
         let mut warned = None;
         loop {
             tick.tick().await;
+            let began = tokio::time::Instant::now();
             let Examination { reading, warning } = probe.examine(self.timeout).await;
+            self.readings.record(&member, reading, warning.is_some(), began.elapsed());
             if let Some(why) = warning.as_ref().filter(|_| warning != warned) {
                 tracing::warn!(%member, %why, "the member is alive, but its health cannot be checked");
             }

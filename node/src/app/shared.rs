@@ -9,6 +9,7 @@ use quorate_attest::id::{Digest, MemberId, Nonce};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::signed::Signed;
+use quorate_proto::tls::TlsMaterial;
 use tokio::sync::watch;
 
 use super::AgentError;
@@ -21,10 +22,12 @@ use crate::execute::{Deadlines, Executor};
 use crate::host::clock::Clock;
 use crate::host::hold::{Standstill, Told};
 use crate::journal::{Journal, JournalHandle};
+use crate::log::link::Link;
 use crate::log::quorum::Quorum;
 use crate::log::trust::{Anchor, Trust, View};
 use crate::playbook::Registry;
 use crate::probe::detect::Settings;
+use crate::telemetry::{Readings, Telemetry};
 use crate::voter::monitor::Monitor;
 
 /// Handles to the agent's shared state. Clones are cheap and see the same state.
@@ -59,6 +62,27 @@ impl Shared {
             },
             permits: self.permits.clone(),
             records: self.records.clone(),
+        }
+    }
+
+    /// Returns the source of the metrics and health endpoints.
+    pub(super) fn telemetry(
+        &self,
+        config: &Config,
+        tls: &TlsMaterial,
+        link: &Link,
+        readings: Readings,
+    ) -> Telemetry {
+        Telemetry {
+            name: config.name.clone(),
+            cluster: config.cluster.clone(),
+            member: config.member.clone(),
+            tls: tls.clone(),
+            link: link.clone(),
+            journal: self.journal.clone(),
+            view: self.view.clone(),
+            clock: self.clock.clone(),
+            readings,
         }
     }
 

@@ -55,6 +55,8 @@ pub struct Link {
     progress: Arc<watch::Sender<Option<pb::Progress>>>,
     /// The coordinators that are waiting for an inspection of this host.
     pub(crate) inspection_requests: Arc<watch::Sender<BTreeSet<u64>>>,
+    /// The number of submissions, by kind and by whether a coordinator accepted them.
+    submitted: Arc<watch::Sender<BTreeMap<(&'static str, bool), u64>>>,
 }
 
 impl Link {
@@ -62,7 +64,17 @@ impl Link {
     #[must_use]
     pub fn new(client: Client) -> Self {
         let quick = client.clone().with_deadline(QUICK);
-        Self { client, quick, progress: Arc::default(), inspection_requests: Arc::default() }
+        let (progress, inspection_requests, submitted) = Default::default();
+        Self { client, quick, progress, inspection_requests, submitted }
+    }
+
+    /// Returns how many submissions of a kind were accepted, or were not.
+    pub(crate) fn submitted(&self, kind: &'static str, is_accepted: bool) -> u64 {
+        self.submitted.borrow().get(&(kind, is_accepted)).copied().unwrap_or(0)
+    }
+
+    fn count(&self, kind: &'static str, is_accepted: bool) {
+        self.submitted.send_modify(|all| *all.entry((kind, is_accepted)).or_default() += 1);
     }
 
     /// Keeps every call away from coordinators that the verified charter does not list. A removed
@@ -211,7 +223,9 @@ impl Quorum for Link {
 
     async fn report(&self, note: &[u8]) -> Result<(), Asked> {
         let request = pb::ReportRequest { note: note.to_vec(), request_id: String::new() };
-        self.client.report(request).await.map(drop).map_err(asked)
+        let answer = self.client.report(request).await;
+        self.count("report", answer.is_ok());
+        answer.map(drop).map_err(asked)
     }
 
     async fn report_everywhere(&self, note: &[u8]) {
@@ -232,6 +246,7 @@ impl Quorum for Link {
             }
         }
         let taken = || answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+        self.count("observation", taken().next().is_some());
         Taken {
             held: taken().count(),
             replicated: taken().filter(|answer| answer.replicated).count(),
@@ -268,13 +283,17 @@ impl Quorum for Link {
             view: pb::View::Basic.into(),
             ..pb::SubmitVoteRequest::default()
         };
-        self.client.submit_vote(request).await.map(drop).map_err(asked)
+        let answer = self.client.submit_vote(request).await;
+        self.count("vote", answer.is_ok());
+        answer.map(drop).map_err(asked)
     }
 
     async fn open(&self, proposal: &Proposal) -> Result<ProposalId, Asked> {
         let text = proposal.text().into_bytes();
         let request = pb::OpenProposalRequest { text, ..pb::OpenProposalRequest::default() };
-        let answer = self.client.open_proposal(request).await.map_err(asked)?;
+        let answer = self.client.open_proposal(request).await;
+        self.count("proposal", answer.is_ok());
+        let answer = answer.map_err(asked)?;
         let id = answer.proposal.and_then(|proposal| proposal.id.parse().ok());
         id.ok_or_else(|| unreadable("the proposal's id"))
     }

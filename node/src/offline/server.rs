@@ -1,4 +1,7 @@
 //! The listener at which other members' gates ask this agent for statements.
+//!
+//! It also serves the metrics and health endpoints, so that an agent needs one port. A request that
+//! begins with a capital letter is HTTP.
 
 use std::io;
 use std::net::SocketAddr;
@@ -17,6 +20,7 @@ use tokio_rustls::TlsAcceptor;
 
 use super::wire::{EXCHANGE, HostsRequest, LINE_BYTES_MAX};
 use super::{Giver, StatementReply, StatementRequest};
+use crate::telemetry::Telemetry;
 
 /// The most open connections. One more closes the oldest, so idle ones cannot lock a gate out. After a
 /// power loss the gates of all other members ask at once.
@@ -33,13 +37,18 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Prepares a listener that admits only certificates of the deployment's authority.
+    /// Prepares a listener that admits only certificates of the deployment's authority. A caller
+    /// without one reaches only the health endpoints.
     pub(crate) fn new(listen: SocketAddr, tls: &TlsMaterial) -> Result<Self, TlsError> {
-        Ok(Self { listen, acceptor: TlsAcceptor::from(tls.server_config(ClientAuth::Required)?) })
+        let mut config = Arc::unwrap_or_clone(tls.server_config(ClientAuth::Optional)?);
+        // HTTP clients get HTTP/1.1. Gates offer only `h2`, and then send a JSON line.
+        config.alpn_protocols = vec![b"http/1.1".to_vec(), b"h2".to_vec()];
+        Ok(Self { listen, acceptor: TlsAcceptor::from(Arc::new(config)) })
     }
 
     /// Serves until the future is dropped.
-    pub(crate) async fn run(self, giver: Giver, wait: Wait) {
+    pub(crate) async fn run(self, giver: Giver, wait: Wait, telemetry: Telemetry) {
+        let telemetry = Arc::new(telemetry);
         let (listener, giver) = (self.bind().await, Arc::new(giver));
         let mut exchanges = JoinSet::new();
         let mut open: Vec<AbortHandle> = Vec::new();
@@ -57,8 +66,8 @@ impl Server {
             if open.len() >= CONNECTIONS_MAX {
                 open.remove(0).abort();
             }
-            let exchange =
-                exchange(stream, self.acceptor.clone(), Arc::clone(&giver), wait.clone());
+            let (giver, telemetry) = (Arc::clone(&giver), Arc::clone(&telemetry));
+            let exchange = exchange(stream, self.acceptor.clone(), giver, wait.clone(), telemetry);
             open.push(exchanges.spawn(async move {
                 if let Ok(Err(why)) = tokio::time::timeout(EXCHANGE, exchange).await {
                     tracing::debug!(%from, %why, "a request for a peer statement failed");
@@ -97,13 +106,17 @@ async fn exchange(
     acceptor: TlsAcceptor,
     giver: Arc<Giver>,
     wait: Wait,
+    telemetry: Arc<Telemetry>,
 ) -> io::Result<()> {
     let stream = acceptor.accept(stream).await?;
     let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
-    let certificate = certificate.ok_or_else(|| io::Error::other("no client certificate"))?;
-    // The key name holds network and role; the giver looks it up among the charter's agents.
-    let caller = Identity::of_certificate(certificate).map_err(io::Error::other)?.key_name();
+    let caller = certificate.and_then(|certificate| Identity::of_certificate(certificate).ok());
     let mut stream = BufReader::new(stream);
+    if stream.fill_buf().await?.first().is_some_and(u8::is_ascii_uppercase) {
+        return Box::pin(telemetry.serve(stream, caller)).await;
+    }
+    // The key name holds network and role; the giver looks it up among the charter's agents.
+    let caller = caller.ok_or_else(|| io::Error::other("no usable client certificate"))?.key_name();
     let mut line = Vec::new();
     (&mut stream).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await?;
     let mut line = match serde_json::from_slice(&line) {

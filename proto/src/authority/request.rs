@@ -13,8 +13,8 @@ use x509_parser::prelude::{FromDer, GeneralName, ParsedExtension, X509Certificat
 use zeroize::Zeroizing;
 
 use crate::file;
-use crate::identity::{Identity, IdentityError};
-use crate::tls::{coordinator_dns_name, info};
+use crate::identity::{Identity, IdentityError, Role};
+use crate::tls::{AGENT_DNS_NAME, coordinator_dns_name, info};
 
 /// The longest common name that X.509 allows. Other authorities refuse a request with a longer one.
 const COMMON_NAME_MAX: usize = 64;
@@ -123,7 +123,7 @@ impl Request {
             [uri] => uri.parse(),
             several => Err(IdentityError::SeveralUriNames { count: several.len() }),
         }?;
-        let internal = identity.node_id().map(coordinator_dns_name);
+        let internal = internal_name(&identity);
         let hosts = checked(hosts.into_iter().filter(|host| Some(host) != internal.as_ref()))?;
         Ok(Self { identity, hosts, public_key, pem: pem.as_str().to_owned() })
     }
@@ -179,15 +179,21 @@ fn checked(hosts: impl Iterator<Item = String>) -> Result<Vec<String>, RequestEr
     Ok(all)
 }
 
-/// Returns the names and usages of a certificate. Only a coordinator's is valid for a TLS server.
+/// Returns the reserved DNS name of a coordinator or an agent. No other role runs a TLS server.
+fn internal_name(identity: &Identity) -> Option<String> {
+    let agent = || (identity.role() == Role::Agent).then(|| AGENT_DNS_NAME.to_owned());
+    identity.node_id().map(coordinator_dns_name).or_else(agent)
+}
+
+/// Returns the names and usages of a certificate.
 pub(super) fn extensions(
     identity: &Identity,
     hosts: &[String],
 ) -> Result<(Vec<SanType>, Vec<ExtendedKeyUsagePurpose>), rcgen::Error> {
     let mut names = vec![SanType::URI(identity.uri().try_into()?)];
     let mut usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-    if let Some(node_id) = identity.node_id() {
-        names.push(SanType::DnsName(coordinator_dns_name(node_id).try_into()?));
+    if let Some(name) = internal_name(identity) {
+        names.push(SanType::DnsName(name.try_into()?));
         usages.push(ExtendedKeyUsagePurpose::ServerAuth);
     }
     for host in hosts {

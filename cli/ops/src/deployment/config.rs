@@ -221,6 +221,7 @@ fn peer_statements(own: &str, agents: &[AgentAt]) -> String {
     format!(
         "\n# While the coordinators are down, a member starts if every other agent confirms that it\n\
          # was not declared dead. Mutual TLS; open this port between the members' hosts.\n\
+         # It also serves /metrics, /livez and /readyz over HTTPS.\n\
          [peer_statements]\nlisten = \"{listen}\"\npeers = [\n{peers}]\n"
     )
 }

@@ -70,6 +70,21 @@ impl Retries {
         }
     }
 
+    /// Returns each target that has attempts, and whether its breaker refuses any kind of action.
+    pub(crate) fn breakers(
+        &self,
+        cluster: &ClusterId,
+        cap: RetryCap,
+        now: LogTime,
+    ) -> Vec<(&Word, bool)> {
+        let own = self.on.iter().filter(|((of, _), _)| of == cluster);
+        own.map(|((_, target), attempts)| {
+            let is_refused = |kind: &Kind| self.check(cluster, target, *kind, cap, now).is_err();
+            (target, attempts.by_kind.keys().any(is_refused))
+        })
+        .collect()
+    }
+
     /// Checks that one more attempt is allowed.
     pub(crate) fn check(
         &self,

@@ -36,6 +36,14 @@ impl Ledger {
         own.unwrap_or(&self.budgets).left(&limits, now)
     }
 
+    /// Returns each target of `cluster` that has attempts, and whether its breaker is open.
+    #[must_use]
+    pub fn breakers(&self, cluster: &ClusterId, now: LogTime) -> Vec<(String, bool)> {
+        let cap = retry_cap(self.history.charter(), cluster);
+        let all = cap.into_iter().flat_map(|cap| self.retries.breakers(cluster, cap, now));
+        all.map(|(target, is_open)| (target.to_string(), is_open)).collect()
+    }
+
     /// Returns the breaker, if it is open for this action.
     #[must_use]
     pub fn breaker(&self, proposal: &Proposal, now: LogTime) -> Option<Rejection> {

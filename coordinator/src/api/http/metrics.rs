@@ -1,6 +1,8 @@
 //! `/metrics`. Gauges of the replicated state are set on each scrape.
 
-use axum::{extract::State, http::header, response::IntoResponse};
+use std::collections::BTreeSet;
+
+use axum::{Extension, extract::State, http::header, response::IntoResponse};
 use metrics::{counter, gauge};
 use quorate_attest::{
     history::{History, Timer},
@@ -8,35 +10,84 @@ use quorate_attest::{
     log_time::LogTime,
     remediation::Kind,
 };
-use quorate_core::{Machine, OpenProposal, Rejection};
+use quorate_core::{Machine, Rejection};
 
 use super::HttpState;
-use crate::telemetry;
+use crate::{storage::catalog::Counts, tasks::presence::Presence, telemetry};
 
 /// Prometheus text.
-pub(super) async fn metrics(State(state): State<HttpState>) -> impl IntoResponse {
+pub(super) async fn metrics(
+    State(state): State<HttpState>,
+    presence: Option<Extension<Presence>>,
+) -> impl IntoResponse {
+    // Counts that rose again while a restarted replica reads its log would look like new events.
+    let counts = match state.readiness.is_ready() {
+        true => state.catalog.counts(state.handle.leaves().size().get()).await,
+        false => None,
+    };
+    for peer in state.handle.peers().ids() {
+        telemetry::register_peer(&peer.to_string());
+    }
+    let snapshot = telemetry::render_snapshot(|| {
+        record_replica(&state);
+        let now = state.handle.clock().now();
+        // A replica that has stopped shows no replicated state.
+        drop(state.handle.machine(|machine| {
+            record(machine, now);
+            record_agents(machine, presence.as_deref());
+        }));
+        if let Some(counts) = &counts {
+            record_counts(counts);
+        }
+    });
+    let recorder = telemetry::recorder();
+    recorder.run_upkeep();
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], recorder.render() + &snapshot)
+}
+
+/// Sets the gauges that do not come from the state machine.
+fn record_replica(state: &HttpState) {
     state.handle.record_raft();
     gauge!("quorate_log_applied_size").set(float(state.handle.leaves().size().get()));
     let usage = state.store.usage();
     gauge!("quorate_store_bytes").set(float(usage.used));
     gauge!("quorate_records_bytes").set(float(state.records.bytes()));
     gauge!("quorate_store_quota_bytes").set(float(usage.quota));
-    let now = state.handle.clock().now();
-    // A replica that has stopped still shows what it last recorded.
-    drop(state.handle.machine(move |machine| record(machine, now)));
-    for (cluster, open) in state.catalog.unacknowledged() {
-        gauge!("quorate_decisions_unacknowledged", "cluster" => cluster)
-            .set(float(open.len() as u64));
-    }
+    let unacknowledged = state.catalog.unacknowledged();
     for cluster in state.handle.in_force().iter().flat_map(|known| &known.charter.cluster) {
         let name = cluster.name.to_string();
+        let open = unacknowledged.get(&name).map_or(0, BTreeSet::len);
+        gauge!("quorate_decisions_unacknowledged", "cluster" => name.clone())
+            .set(float(open as u64));
         let own = state.catalog.paused_ms(&name);
         let since = own.max(state.catalog.paused_ms("*")).map_or(0.0, |ms| float(ms) / 1_000.0);
         gauge!("quorate_automation_paused_timestamp_seconds", "cluster" => name).set(since);
     }
-    let recorder = telemetry::recorder();
-    recorder.run_upkeep();
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], recorder.render())
+}
+
+fn record_counts(counts: &Counts) {
+    for verdict in ["effective", "ineffective", "harmful", "inconclusive", "none"] {
+        counter!("quorate_outcomes_total", "verdict" => verdict)
+            .absolute(counts.outcomes.get(verdict).copied().unwrap_or(0));
+    }
+    counter!("quorate_outcome_records_missing_total").absolute(counts.unrecorded);
+    counter!("quorate_equivocations_total").absolute(counts.equivocations);
+}
+
+/// An idle agent sends no observations, so its check-ins count too.
+fn record_agents(machine: &Machine, presence: Option<&Presence>) {
+    for agent in machine.state().ledger().iter().flat_map(|ledger| &ledger.charter().agent) {
+        let name = agent.key.name();
+        let observed = machine.state().observations().latest(name).map(|seen| seen.observed);
+        let checked_in = presence.and_then(|presence| presence.liveness(name, false).1);
+        let labels = [
+            ("agent", name.to_string()),
+            ("cluster", agent.cluster.to_string()),
+            ("member", agent.member.to_string()),
+        ];
+        gauge!("quorate_agent_last_seen_timestamp_seconds", &labels)
+            .set(observed.max(checked_in).map_or(0.0, seconds));
+    }
 }
 
 /// Converts a count for Prometheus; exact up to 2^53.
@@ -97,16 +148,14 @@ fn record(machine: &Machine, now: LogTime) {
         } else {
             0.0
         });
-        for open in &open {
-            record_waiting(machine, open, now);
+        for (target, is_open) in ledger.breakers(cluster, now) {
+            gauge!("quorate_breaker_open", "cluster" => name.clone(), "target" => target)
+                .set(u8::from(is_open));
         }
-        for agent in ledger.charter().agents(cluster) {
-            if let Some(seen) = machine.state().observations().latest(agent.key.name()) {
-                let labels = [("agent", agent.key.name().to_string())];
-                gauge!("quorate_agent_last_seen_timestamp_seconds", &labels)
-                    .set(seconds(seen.observed));
-            }
-        }
+    }
+    for (left, next_allowed) in ledger.budgets(None, now) {
+        gauge!("quorate_budget_next_allowed_timestamp_seconds", "key" => left.key.to_string())
+            .set(next_allowed.map_or(0.0, seconds));
     }
 }
 
@@ -123,24 +172,6 @@ fn record_incidents(history: &History, cluster: &ClusterId, now: LogTime) {
         let (cluster, timer) = (name.clone(), timer.as_str());
         gauge!("quorate_incidents_overdue", "cluster" => cluster, "timer" => timer)
             .set(float(missed as u64));
-    }
-}
-
-/// Budgets and breakers that hold an open proposal back.
-fn record_waiting(machine: &Machine, open: &OpenProposal, now: LogTime) {
-    let Some(standing) = machine.standing(now, &open.id()) else { return };
-    let is_broken =
-        standing.waiting_for.iter().any(|reason| matches!(reason, Rejection::BreakerOpen { .. }));
-    let labels = [
-        ("cluster", open.proposal().cluster.to_string()),
-        ("target", open.proposal().target.to_string()),
-    ];
-    gauge!("quorate_breaker_open", &labels).set(if is_broken { 1.0 } else { 0.0 });
-    for reason in &standing.waiting_for {
-        if let Rejection::BudgetExhausted { key, next_allowed, .. } = reason {
-            gauge!("quorate_budget_next_allowed_timestamp_seconds", "key" => key.to_string())
-                .set(seconds(*next_allowed));
-        }
     }
 }
 

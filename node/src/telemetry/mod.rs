@@ -1,0 +1,64 @@
+//! The agent's metrics and health endpoints. They only read the agent's state.
+
+mod http;
+mod metrics;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::id::{ClusterId, KeyName, MemberId};
+use quorate_proto::tls::TlsMaterial;
+use tokio::sync::watch;
+
+use crate::host::clock::Clock;
+use crate::journal::JournalHandle;
+use crate::log::link::Link;
+use crate::log::trust::View;
+use crate::probe::Reading;
+
+/// The state that the endpoints report.
+pub(crate) struct Telemetry {
+    pub(crate) name: KeyName,
+    pub(crate) cluster: ClusterId,
+    pub(crate) member: MemberId,
+    pub(crate) tls: TlsMaterial,
+    pub(crate) link: Link,
+    pub(crate) journal: JournalHandle,
+    pub(crate) view: watch::Receiver<View>,
+    pub(crate) clock: Clock,
+    pub(crate) readings: Readings,
+}
+
+/// The newest probe of each member, and the counts of all probes. Cheap to clone.
+#[derive(Clone, Default)]
+pub(crate) struct Readings(Arc<watch::Sender<Probed>>);
+
+#[derive(Default)]
+struct Probed {
+    newest: BTreeMap<MemberId, Newest>,
+    /// By the reading's word.
+    counts: BTreeMap<&'static str, u64>,
+}
+
+struct Newest {
+    reading: Reading,
+    has_warning: bool,
+    took: Duration,
+}
+
+impl Readings {
+    /// Records one probe. `has_warning` says that the member is alive but could not be checked.
+    pub(crate) fn record(
+        &self,
+        member: &MemberId,
+        reading: Reading,
+        has_warning: bool,
+        took: Duration,
+    ) {
+        self.0.send_modify(|probed| {
+            probed.newest.insert(member.clone(), Newest { reading, has_warning, took });
+            *probed.counts.entry(reading.word()).or_default() += 1;
+        });
+    }
+}
