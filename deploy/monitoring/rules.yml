@@ -1,0 +1,199 @@
+# Alert rules for Quorate. See docs/how-to/monitor.md; test with `promtool test rules rules.test.yml`.
+# Values of the replicated state are aggregated, so that one event is one alert.
+groups:
+  - name: quorate
+    rules:
+      # The quorate_* labels open a draft. They would be ignored on an alert named Quorate*.
+      - alert: GuardedMemberDown
+        expr: |
+          avg by (cluster, member) (quorate_agent_member_up) < 0.5
+          unless max by (cluster, member) (quorate_agent_member_tombstoned) == 1
+        for: 30s
+        labels:
+          severity: critical
+          quorate_cluster: '{{ $labels.cluster }}'
+          quorate_target: '{{ $labels.member }}'
+        annotations:
+          summary: 'Member {{ $labels.member }} of {{ $labels.cluster }} is down'
+          runbook_url: docs/how-to/respond-to-alerts.md#guardedmemberdown
+      - alert: QuorateNoLeader
+        expr: max without (instance, pod) (quorate_raft_has_leader) == 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'No coordinator knows a leader'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratenoleader
+      - alert: QuorateInsufficientMembers
+        expr: |
+          sum without (instance, pod) (up{job="quorate-coordinator"})
+          < floor(count without (instance, pod) (up{job="quorate-coordinator"}) / 2) + 1
+        for: 3m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Fewer than a majority of the coordinators are up'
+          runbook_url: docs/how-to/respond-to-alerts.md#quorateinsufficientmembers
+      - alert: QuorateMemberDown
+        expr: up{job="quorate-coordinator"} == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Coordinator {{ $labels.instance }} is down'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratememberdown
+      - alert: QuorateLeaderFlapping
+        expr: max without (instance, pod) (increase(quorate_raft_leader_changes_total[15m])) > 3
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The leader changed more than three times in 15 minutes'
+          runbook_url: docs/how-to/respond-to-alerts.md#quorateleaderflapping
+      - alert: QuorateMemberLagging
+        expr: quorate_raft_trails_leader_entries > 1000
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Coordinator {{ $labels.peer }} trails the leader'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratememberlagging
+      - alert: QuorateCertificationLag
+        expr: |
+          quorate_log_applied_size - quorate_log_certified_size > 0
+          and changes(quorate_log_certified_size[1m]) == 0
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'The log on {{ $labels.instance }} is not being certified'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratecertificationlag
+      - alert: QuorateLogDivergence
+        expr: |
+          increase(quorate_log_divergence_total[1h]) > 0
+          or quorate_agent_log_split_view == 1
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.instance }} saw contradicting log heads'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratelogdivergence
+      - alert: QuorateEquivocation
+        expr: max without (instance, pod) (increase(quorate_equivocations_total[1h])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: 'A validator signed conflicting statements'
+          runbook_url: docs/how-to/respond-to-alerts.md#quorateequivocation
+      - alert: QuorateActionStuck
+        expr: max without (instance, pod) (quorate_slot_held_seconds > (quorate_slot_deadline_seconds > 0))
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'An action on {{ $labels.cluster }} is past its deadline'
+          runbook_url: docs/how-to/respond-to-alerts.md#quorateactionstuck
+      - alert: QuorateRemediationNotEffective
+        expr: max without (instance, pod) (increase(quorate_outcomes_total{verdict=~"ineffective|harmful|inconclusive"}[15m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: 'A remediation was {{ $labels.verdict }}'
+          runbook_url: docs/how-to/respond-to-alerts.md#quorateremediationnoteffective
+      - alert: QuorateApprovalWaiting
+        expr: max without (instance, pod) (quorate_approval_waiting_seconds) > 900
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'An approved proposal for {{ $labels.cluster }} is held back ({{ $labels.waiting_for }})'
+          runbook_url: docs/how-to/respond-to-alerts.md#quorateapprovalwaiting
+      - alert: QuorateBudgetExhausted
+        expr: max without (instance, pod) (quorate_budget_next_allowed_timestamp_seconds) - time() > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The budget {{ $labels.key }} is spent'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratebudgetexhausted
+      - alert: QuorateBreakerOpen
+        expr: max without (instance, pod) (quorate_breaker_open) == 1
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The breaker of {{ $labels.target }} in {{ $labels.cluster }} is open'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratebreakeropen
+      - alert: QuorateUnacknowledgedDecision
+        expr: max without (instance, pod) (quorate_decisions_unacknowledged) > 0
+        for: 30m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Decisions on {{ $labels.cluster }} are not acknowledged'
+          runbook_url: docs/how-to/respond-to-alerts.md#quorateunacknowledgeddecision
+      - alert: QuoratePauseForgotten
+        expr: |
+          time() - min without (instance, pod) (
+            quorate_automation_paused_timestamp_seconds > 0 and quorate_automation_paused == 1
+          ) > 86400
+        labels:
+          severity: warning
+        annotations:
+          summary: 'Automation of {{ $labels.cluster }} has been paused for a day'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratepauseforgotten
+      - alert: QuorateDrillLeftRunning
+        expr: max without (instance, pod) (quorate_drill_running) == 1
+        for: 4h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A drill on {{ $labels.cluster }} has run for four hours'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratedrillleftrunning
+      - alert: QuorateAgentSilent
+        expr: time() - max without (instance, pod) (quorate_agent_last_seen_timestamp_seconds) > 120
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The agent of {{ $labels.member }} in {{ $labels.cluster }} is silent'
+          runbook_url: docs/how-to/respond-to-alerts.md#quorateagentsilent
+      - alert: QuorateClockSkew
+        expr: abs(quorate_clock_offset_seconds) > 1
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The clocks of {{ $labels.instance }} and coordinator {{ $labels.peer }} differ'
+          runbook_url: docs/how-to/respond-to-alerts.md#quorateclockskew
+      - alert: QuorateStorageQuota
+        expr: quorate_store_bytes / quorate_store_quota_bytes > 0.7
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} has used 70% of its storage quota'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratestoragequota
+      - alert: QuorateFsyncSlow
+        expr: histogram_quantile(0.99, rate(quorate_store_fsync_seconds_bucket[5m])) > 0.25
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The disk of {{ $labels.instance }} is slow'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratefsyncslow
+      - alert: QuorateTlsCertificateExpiry
+        expr: quorate_tls_certificate_not_after_timestamp_seconds - time() < 14 * 86400
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The TLS certificate of {{ $labels.instance }} expires within 14 days'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratetlscertificateexpiry
+      - alert: QuorateNotificationsFailing
+        expr: |
+          max without (instance, pod) (quorate_notification_oldest_pending_seconds) > 300
+          or max without (instance, pod) (increase(quorate_notifications_dropped_total[1h])) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Notifications to {{ $labels.sink }} are not delivered'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratenotificationsfailing
