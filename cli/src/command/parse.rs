@@ -269,6 +269,18 @@ mod tests {
     }
 
     #[test]
+    fn every_command_in_the_alert_runbook_parses() {
+        let page = include_str!("../../../docs/how-to/respond-to-alerts.md");
+        let commands: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
+        assert!(commands.len() > 60, "only {} commands", commands.len());
+        let refused = |command: &&str| {
+            let error = Cli::try_parse_from(words(command)).err()?;
+            Some(format!("{command}: {error}"))
+        };
+        assert_eq!(commands.iter().filter_map(refused).collect::<Vec<_>>(), [""; 0]);
+    }
+
+    #[test]
     fn a_broken_command_line_still_gets_the_format_it_asks_for() {
         let typed = |line: &str| format_typed(line.split(' ').map(str::to_owned));
         assert_eq!(typed("status -o json --nonsense"), Some(Format::Json));

@@ -18,17 +18,20 @@ pub struct Deployment {
     coordinators: Vec<Daemon>,
     program: PathBuf,
     dir: PathBuf,
+    port: u16,
 }
 
 impl Deployment {
     /// Runs `quorate init` with `options` in `dir`, and waits until the coordinators answer.
-    pub(crate) fn start(quorate: &Path, dir: &Path, options: &[&str]) -> Self {
+    #[must_use]
+    pub fn start(quorate: &Path, dir: &Path, options: &[&str]) -> Self {
         let mut this = Self {
             coordinators: Vec::new(),
             program: quorate.canonicalize().expect("the quorate program"),
             dir: dir.canonicalize().expect("an existing directory"),
+            port: crate::ports::block(10),
         };
-        let port = crate::ports::block(10).to_string();
+        let port = this.port.to_string();
         let output = this.quorate(&[&["init", "quorate", "--port", &port], options].concat());
         assert!(output.status.success(), "init: {}", String::from_utf8_lossy(&output.stderr));
         this.coordinators = ["1", "2", "3"].map(|id| this.run(&[], "coordinator", id)).into();
@@ -37,8 +40,32 @@ impl Deployment {
         this
     }
 
+    /// Returns the path of a file that `init` wrote.
+    #[must_use]
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.dir.join("quorate").join(name)
+    }
+
+    /// Returns the first port. The coordinators take six from there, and the agents the next ones.
+    #[must_use]
+    pub const fn port(&self) -> u16 {
+        self.port
+    }
+
+    /// Kills coordinator `id` with SIGKILL.
+    pub fn kill_coordinator(&mut self, id: usize) {
+        self.coordinators[id - 1].kill();
+    }
+
+    /// Kills coordinator `id` if it runs, and starts it again.
+    pub fn restart_coordinator(&mut self, id: usize) {
+        self.kill_coordinator(id);
+        self.coordinators[id - 1] = self.run(&[], "coordinator", &id.to_string());
+    }
+
     /// Starts the coordinator or agent `id` behind the command `prefix`.
-    pub(crate) fn run(&self, prefix: &[String], role: &str, id: &str) -> Daemon {
+    #[must_use]
+    pub fn run(&self, prefix: &[String], role: &str, id: &str) -> Daemon {
         let config = self.dir.join(format!("quorate/{role}-{id}/{role}.toml"));
         let (program, config) = (self.program.to_string_lossy(), config.to_string_lossy());
         let log = self.dir.join(format!("{role}-{id}.log"));

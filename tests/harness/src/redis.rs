@@ -32,6 +32,12 @@ impl Guarded {
     /// Starts everything in `dir`. `variables`, each `NAME=value`, are set for the agents.
     #[must_use]
     pub fn start(quorate: &Path, dir: &Path, variables: &[&str]) -> Self {
+        Self::start_with(quorate, dir, variables, &[])
+    }
+
+    /// Like [`Self::start`], with `more` options for `quorate init`.
+    #[must_use]
+    pub fn start_with(quorate: &Path, dir: &Path, variables: &[&str], more: &[&str]) -> Self {
         let (dir, first_port) = (dir.canonicalize().expect("a directory"), ports::block(3));
         let each = || MEMBERS.into_iter().zip(first_port..);
         let members: Vec<_> =
@@ -40,6 +46,7 @@ impl Guarded {
             (members.join(","), format!("redis-server {}/{{member}}.conf", dir.display()));
         let mut options = vec!["--network", "example.org/redis", "--cluster", "cache"];
         options.extend(["--members", &members, "--command", &command]);
+        options.extend(more);
         let deployment = Deployment::start(quorate, &dir, &options);
         let mut this = Self { agents: Vec::new(), deployment, dir, first_port };
         let prefix: Vec<String> = ["env"].iter().chain(variables).map(|it| (*it).into()).collect();
@@ -82,6 +89,11 @@ impl Guarded {
     /// Freezes a member with SIGSTOP.
     pub fn freeze(&self, member: &str) {
         self.signal(member, Signal::STOP).expect("a running member");
+    }
+
+    /// Kills a member with SIGKILL.
+    pub fn kill(&self, member: &str) {
+        self.signal(member, Signal::KILL).expect("a running member");
     }
 
     fn signal(&self, member: &str, signal: Signal) -> Option<()> {
