@@ -51,6 +51,9 @@ impl Guarantee for Authority {
                 self.overridden_late.extend(self.voted.get(leaf.word("scope")).cloned());
                 Ok(())
             }
+            Event::CharterTrusted { signatures, operators } if signatures * 2 <= *operators => {
+                Err(format!("a charter is trusted with {signatures} of {operators} signatures"))
+            }
             Event::Started(action) => {
                 let found = self.decisions.iter().find(|(number, _)| *number == action.number);
                 let Some((_, index)) = found else {

@@ -60,6 +60,13 @@ pub enum Event<'a> {
         /// The text that was signed.
         text: &'a str,
     },
+    /// A client accepted a charter as the successor of its pinned one.
+    CharterTrusted {
+        /// The number of operators who signed it.
+        signatures: usize,
+        /// The number of operators in the pinned charter.
+        operators: usize,
+    },
     /// A write was acknowledged to a client.
     Acknowledged(&'a Act),
     /// An agent begins to act.

@@ -30,6 +30,7 @@ mod forgery;
 mod funeral;
 mod gates;
 mod homecoming;
+mod joining;
 mod lagging;
 mod late_undo;
 mod late_vote;
@@ -64,7 +65,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 38] = [
+pub const ALL: &[Scene] = &[
     scene("debate", "all parties propose, vote, veto and report concurrently", debate::play),
     scene("rush", "every proposal is approved at once, and only the budget refuses", rush::play),
     scene("rush-and-reset", "the same, across resets of the log's time", rush::across_resets),
@@ -172,6 +173,8 @@ pub const ALL: [Scene; 38] = [
         offline::newcomer,
     ),
     scene("permits", "operators are asked for a permit for a dead member", offline::permits),
+    scene("wiped-disk", "a coordinator's disk is wiped, and its key survives", joining::wiped_disk),
+    scene("false-successor", "coordinators show `join` forged charters", joining::false_successor),
     scene("old-majority", "two of three shared hosts return after a recovery", old_majority::play),
     scene("two-recoveries", "two survivors plan a recovery each", two_recoveries::play),
     scene("second-thoughts", "a validator changes its mind after a restart", second_thoughts::play),
@@ -181,7 +184,7 @@ impl Scene {
     /// The scene of that name.
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
-        ALL.into_iter().find(|scene| scene.name == name)
+        ALL.iter().copied().find(|scene| scene.name == name)
     }
 
     /// Runs it with this seed, and returns the violations.

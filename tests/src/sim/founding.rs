@@ -123,7 +123,13 @@ impl Founding {
     /// The configuration of a coordinator, read from its file.
     #[must_use]
     pub fn config(&self, id: u64) -> Config {
-        Config::load(&self.folder(id).join("coordinator.toml")).expect("a configuration")
+        Config::load(&self.config_path(id)).expect("a configuration")
+    }
+
+    /// Returns the path of a coordinator's configuration.
+    #[must_use]
+    pub fn config_path(&self, id: u64) -> PathBuf {
+        self.folder(id).join("coordinator.toml")
     }
 
     /// Returns the TLS transport of `label`.

@@ -10,6 +10,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::id::CharterId;
 use quorate_attest::key::VerifierKey;
+use quorate_attest::mutant;
 use quorate_attest::signed::Signed;
 use quorate_coordinator::Coordinator;
 use quorate_node::Agent;
@@ -85,7 +86,7 @@ pub fn create_store(config: &Path) -> Result<(), Failure> {
     let failed = |error: &dyn std::error::Error| Failure::file(config, chain(error));
     let loaded = quorate_coordinator::Config::load(config).map_err(|error| failed(&error))?;
     key_file::load(&loaded.cosign_key)?;
-    if !key_file::unused_path(&loaded.cosign_key).exists() {
+    if !key_file::unused_path(&loaded.cosign_key).exists() && !mutant::is("used-key-gets-store") {
         return Err(used(&loaded.cosign_key));
     }
     if has_files(&loaded.data_dir) {

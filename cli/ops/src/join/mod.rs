@@ -18,5 +18,5 @@ pub use cluster::{Cluster, Describe, Place, Query};
 pub use draft::{Draft, Removal, Standing};
 pub use grant::{Grant, Issuer};
 pub use keys::{Roles, replacement_steps, request};
-pub use remote::{enrol, signed_charter, standing};
+pub use remote::{check_successor, enrol, signed_charter, standing};
 pub use request::{AgentRole, CoordinatorRole, MemberName, Request};

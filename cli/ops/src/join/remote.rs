@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_attest::charter::{Charter, CoordinatorAddress};
 use quorate_attest::history::verify_amendment;
+use quorate_attest::mutant;
 use quorate_attest::operator_statement::{Act, ActKind};
 use quorate_attest::quorum::Electorate;
 use quorate_attest::signed::Signed;
@@ -78,7 +79,10 @@ pub async fn standing(session: &Session, in_force: &Signed<Charter>) -> Result<S
 }
 
 /// Checks that the operators of `old` signed `new` as its amendment, or as the charter of a recovery.
-fn check_successor(old: &Charter, new: &Signed<Charter>) -> Result<(), String> {
+///
+/// # Errors
+/// The reason why `new` is neither.
+pub fn check_successor(old: &Charter, new: &Signed<Charter>) -> Result<(), String> {
     let next = &new.statement;
     if next.origin == old.origin {
         return verify_amendment(old, new).map_err(|error| chain(&error));
@@ -89,7 +93,7 @@ fn check_successor(old: &Charter, new: &Signed<Charter>) -> Result<(), String> {
     let is_won = Electorate::of_charter(old).is_some_and(|operators| {
         operators.tally(&signers, &BTreeSet::new(), &BTreeSet::new()).is_won()
     });
-    if is_won && next.previous == Some(old.id()) {
+    if (is_won || mutant::is("join-trusts-any-recovery")) && next.previous == Some(old.id()) {
         return Ok(());
     }
     Err(format!(

@@ -448,7 +448,8 @@ impl<'a> Situation<'a> {
         if !has_agent(member) {
             let why = format!(
                 "If the host of {name} is gone, install the folder agent-{name} from `quorate init` \
-                 on a new host, and run there as an operator (on the old host, only the second line):"
+                 on a new host, and run there as an operator (on the old host, only the second line). \
+                 Without that folder, begin with `quorate join request --agent {name}` instead:"
             );
             let agent = last(&member.agent);
             let words = ["quorate", "agent", "enrol", agent, "--new-journal", AGENT_CONFIG];

@@ -5,7 +5,7 @@ mod formats;
 mod restarts;
 mod returning;
 
-use std::process::Output;
+use std::process::{Command, Output};
 use std::time::Duration;
 
 use quorate_tests::deployment::{Deployment, Holds, Options};
@@ -103,6 +103,22 @@ impl Site {
     /// Returns the option that restricts a command to coordinator `id`.
     fn only(&self, id: u64) -> String {
         format!("--endpoints {id}={}", self.0.coordinators[&id].endpoint.address)
+    }
+
+    /// Returns the page `/readyz` of a coordinator, followed by its status code.
+    fn readiness(&self, id: u64, query: &str) -> String {
+        let url = format!("https://{}/readyz?{query}", self.0.coordinators[&id].endpoint.address);
+        let mut curl = Command::new("curl");
+        curl.args([
+            "--silent",
+            "--insecure",
+            "--noproxy",
+            "*",
+            "--write-out",
+            "%{http_code}",
+            &url,
+        ]);
+        said(&curl.output().expect("curl"))
     }
 
     fn coordinator_report(&self, id: u64) -> Value {

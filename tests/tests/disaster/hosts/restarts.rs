@@ -54,6 +54,9 @@ fn after_a_power_loss_two_permits_replace_the_missing_host() {
     assert!(alarms.contains(WAITING_FOR_3) && alarms.contains("hosts permit"), "{alarms}");
     assert!(site.coordinator(1).log_text().contains(WAITING_FOR_3));
     assert!(site.agent(1).log_text().contains(WAITING_FOR_3));
+    let page = site.readiness(1, "verbose");
+    assert!(page.contains("[-]hosts") && page.ends_with("503"), "{page}");
+    site.until("ready but for the hosts", || site.readiness(1, "exclude=hosts").ends_with("200"));
     let keys = "--key @operators/o1/key.pem --key @operators/o2/key.pem --confirm";
     let network = &site.0.network;
     site.fails(
@@ -75,6 +78,7 @@ fn after_a_power_loss_two_permits_replace_the_missing_host() {
     site.good(2, "hosts permit --confirm");
     site.until_open(&[1, 2]);
     site.certifies(2);
+    site.until("ready", || site.readiness(2, "verbose").ends_with("200"));
     // The permit is passed on like a confirmation.
     site.power_off(&[2]);
     site.boot(&[2]);

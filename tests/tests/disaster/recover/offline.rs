@@ -56,6 +56,45 @@ fn two_conflicting_recoveries_cannot_both_be_signed() {
 }
 
 #[test]
+fn an_abort_signed_with_a_key_of_the_new_plan_releases_nobody() {
+    let copy = WorkingCopy::new();
+    let console = Console::of_released(&copy);
+    console.collect(1);
+    console.signed_plan("@c1", "one");
+
+    // A stranger repeats the survivor's public suspension under a key of its own.
+    let key = "coordinator-1/cosign.pem";
+    fs::remove_file(console.path(key)).expect("the key");
+    drop(fs::remove_file(console.path(format!("{key}.vkey"))));
+    let name = "example.org/released/coordinator/1";
+    console.json(&format!("key generate --name {name} --purpose cosign --out @{key}"));
+    console.json(&format!("recover abort {} --out @forged", config(1)));
+    console.collect(1);
+    console.json("recover plan @c1 --out @two");
+
+    let sign = format!("{} --abort @forged", console.sign_line("two"));
+    console.fails(0, &sign, UNVERIFIED, "no coordinator of the charter signed it");
+}
+
+#[test]
+fn a_survivor_cannot_abort_once_its_agent_has_learned_of_the_new_incarnation() {
+    let copy = WorkingCopy::new();
+    let console = Console::of_released(&copy);
+    console.collect(1);
+    let agent = "--agent-config @agent-n2/agent.toml";
+    console.json(&format!("recover collect {} {agent} --out @c2", config(2)));
+    console.signed_plan("@c1 @c2", "plan");
+    console.json(&apply(1, "plan"));
+    // The agent of host 2 reaches host 1, and stores the same record.
+    let record = console.path("coordinator-1/data/host.state");
+    fs::copy(record, console.path("agent-n2/data/host.state")).expect("a copy");
+
+    let abort = format!("recover abort {}", config(2));
+    console.fails(0, &abort, REFUSED, "another survivor has already replaced");
+    assert_eq!(console.json(&apply(2, "plan"))["repeated"], false);
+}
+
+#[test]
 fn altered_truncated_and_foreign_files_are_refused() {
     let copy = WorkingCopy::new();
     let console = Console::of_released(&copy);
