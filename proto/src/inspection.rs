@@ -1,11 +1,14 @@
 //! The checks that every daemon makes of its own host for `quorate doctor`.
 
+use std::fs::File;
+use std::io::Write as _;
 use std::path::Path;
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
 use quorate_attest::id::Digest;
 use quorate_attest::preflight::printable;
 use quorate_attest::shell;
+use rustix::fs::{Mode, OFlags};
 
 use crate::file;
 use crate::pb::v1::{HostCheck, HostCheckResult, Inspection};
@@ -24,6 +27,10 @@ const EXPIRY_WARNING: Duration = Duration::from_secs(30 * DAY_SECONDS);
 const FREE_WARNING_MIB: u64 = 512;
 /// Less free space is a failure: a journal or a store may be unable to grow.
 const FREE_MIN_MIB: u64 = 32;
+/// Slower durable writes are a warning: they approach Raft's election timeout.
+const FSYNC_WARNING: Duration = Duration::from_millis(250);
+/// A slow write is repeated, so that a short burst of other writes causes no warning.
+const FSYNC_ATTEMPTS: usize = 3;
 
 impl HostCheck {
     /// Returns a check that passed.
@@ -115,6 +122,36 @@ pub fn disk(directory: &Path) -> HostCheck {
     }
 }
 
+/// Checks the time that a durable write takes in `directory`. The file has no name, so none remains.
+///
+/// Returns `None` if the file system has no such files or refuses the write, which other checks report.
+pub fn fsync(directory: &Path) -> Option<HostCheck> {
+    let fastest = || -> std::io::Result<Duration> {
+        let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
+        let mut file = File::from(rustix::fs::open(directory, flags, Mode::RUSR | Mode::WUSR)?);
+        let mut fastest = Duration::MAX;
+        for _ in 0..FSYNC_ATTEMPTS {
+            let began = Instant::now();
+            file.write_all(&[0; 4096])?;
+            file.sync_data()?;
+            fastest = fastest.min(began.elapsed());
+            if fastest <= FSYNC_WARNING {
+                break;
+            }
+        }
+        Ok(fastest)
+    };
+    fastest().ok().map(|time| judge_fsync(directory, time))
+}
+
+fn judge_fsync(directory: &Path, time: Duration) -> HostCheck {
+    let fact = format!("a durable write takes {} ms in {}", time.as_millis(), directory.display());
+    if time > FSYNC_WARNING {
+        return HostCheck::warning("fsync", fact, "use a faster disk, or one with less other load");
+    }
+    HostCheck::passed("fsync", fact)
+}
+
 /// Checks the validity of a TLS certificate and of its authority.
 ///
 /// `files` are the certificate, its key and the authorities. A running daemon passes `in_use`,
@@ -179,5 +216,16 @@ fn validity(name: &str, certificate: Option<&CertificateInfo>, fix: &str) -> Hos
                 HostCheck::passed(name, fact)
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_slow_disk_is_a_warning() {
+        let result = |ms| judge_fsync(Path::new("data"), Duration::from_millis(ms)).result();
+        assert_eq!([result(250), result(251)], [HostCheckResult::Passed, HostCheckResult::Warning]);
     }
 }

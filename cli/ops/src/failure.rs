@@ -157,6 +157,15 @@ impl std::ops::DerefMut for Failure {
     }
 }
 
+/// Returns the valid key that is closest to the unknown one in a parser's message, if it looks like a typo.
+fn nearest_key(message: &str) -> Option<&str> {
+    let (unknown, expected) =
+        message.split_once("unknown field `")?.1.split_once("`, expected ")?;
+    let keys = expected.lines().next()?.split('`').skip(1).step_by(2);
+    let distances = keys.map(|key| (strsim::damerau_levenshtein(unknown, key), key));
+    distances.min().filter(|(distance, _)| *distance <= unknown.len().div_ceil(3)).map(|it| it.1)
+}
+
 impl Failure {
     /// Creates a failure without metadata.
     pub fn bare(kind: FailureKind, code: &str, reason: &str, message: impl Into<String>) -> Self {
@@ -174,6 +183,10 @@ impl Failure {
 
     /// Creates a failure detected on this host.
     pub fn local(reason: LocalReason, message: impl Into<String>) -> Self {
+        let mut message = message.into();
+        if let Some(key) = nearest_key(&message) {
+            message = format!("{}; did you mean `{key}`?", message.trim_end());
+        }
         Self::bare(reason.kind(), "LOCAL", reason.word(), message)
     }
 

@@ -291,6 +291,22 @@ fn a_key_that_others_can_read_is_refused_in_the_same_words_whatever_it_is_for() 
 }
 
 #[test]
+fn a_misspelt_key_is_refused_with_the_nearest_valid_one() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let prod = init(directory.path());
+    for (server, folder) in [("coordinator", "coordinator-1"), ("agent", "agent-n1")] {
+        let config = prod.join(folder).join(format!("{server}.toml"));
+        let original = fs::read_to_string(&config).expect("a configuration");
+        let run = [server, "run", "--check", "--config", text(&config), "-o", "json"];
+        for (key, is_typo) in [("data_dri", true), ("zebra", false)] {
+            fs::write(&config, format!("{key} = \"x\"\n{original}")).expect("a file");
+            let message = quorate(&run).refused(2, "CONFIG_INVALID")["message"].to_string();
+            assert_eq!(message.contains("did you mean `data_dir`?"), is_typo, "{message}");
+        }
+    }
+}
+
+#[test]
 fn a_server_that_does_not_start_names_its_files_and_the_remedy() {
     let directory = tempfile::tempdir().expect("a directory");
     let missing = directory.path().join("none.toml");

@@ -78,6 +78,7 @@ pub fn inspect(config: &Config, tls: Option<&TlsMaterial>) -> Inspection {
     };
     let TlsFiles { certificate, key, ca } = &config.tls;
     let mut checks = vec![files, inspection::disk(&config.data_dir)];
+    checks.extend(inspection::fsync(&config.data_dir));
     checks.extend(inspection::certificates(tls, [certificate, key, ca]));
     Inspection::of_this_host(checks)
 }

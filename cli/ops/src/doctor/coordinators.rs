@@ -39,6 +39,19 @@ pub(super) fn check(survey: &Survey, charter: &Charter, findings: &mut Findings)
     quorum(survey, findings);
     certification(survey, charter, findings);
     alarms(survey, findings);
+    versions(survey, findings);
+}
+
+/// Warns if the coordinators and this program are not all of one release.
+fn versions(survey: &Survey, findings: &mut Findings) {
+    const OWN: &str = env!("CARGO_PKG_VERSION");
+    for (id, answers) in survey.answered() {
+        let version = &answers.status.version;
+        let result = if version == OWN { Outcome::Passed } else { Outcome::Warning };
+        let message = format!("it runs version {version}, and this command is version {OWN}");
+        let fix = "finish the upgrade, one process at a time";
+        findings.add(result, "version", &format!("coordinator/{id}"), message, fix);
+    }
 }
 
 /// Checks the configured coordinators when no charter is known.

@@ -6,7 +6,7 @@ use serde::Serialize;
 use crate::failure::Failure;
 
 /// The names of the checks.
-pub const CHECKS: [&str; 26] = [
+pub const CHECKS: &[&str] = &[
     "adapter",
     "agent",
     "alarm",
@@ -20,6 +20,7 @@ pub const CHECKS: [&str; 26] = [
     "declare-dead",
     "disk",
     "files",
+    "fsync",
     "gate",
     "hosts",
     "inspection",
@@ -33,6 +34,7 @@ pub const CHECKS: [&str; 26] = [
     "recovery-time",
     "restart",
     "slot",
+    "version",
 ];
 
 /// The result of one check, worst first.

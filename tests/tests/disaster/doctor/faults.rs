@@ -126,6 +126,7 @@ async fn faults_of_files_and_certificates_are_found_on_every_host() {
             ("files:coordinator/2", "failed", "cosign.pem"),
             ("files:agent/n2", "failed", "typo"),
             ("files:agent/n3", "passed", ""),
+            ("version:coordinator/1", "passed", "it runs version"),
             ("key:client", "warning", "cannot sign here"),
             ("gate:agent/n3", "warning", "starts without the gate"),
         ],
@@ -211,6 +212,7 @@ async fn it_stays_useful_while_the_daemons_are_lost_one_by_one() {
         ],
     )
     .await;
+    assert!(findings(&healthy).iter().any(|it| it["check"] == "fsync"), "{healthy}");
     let passed = |subject: &str| {
         findings(&lost).iter().any(|it| it["subject"] == subject && it["result"] == "passed")
     };
