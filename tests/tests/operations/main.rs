@@ -2,3 +2,4 @@
 //! programs.
 
 mod board;
+mod monitoring;
