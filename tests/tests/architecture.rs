@@ -45,7 +45,7 @@ const LAYERS: &[(&str, &str)] = &[
         "bench/src",
         "binary topology place report world halt history load proof shape figures fill hot limits \
          deployment instructions etcd leader members texts decisions failover growth idle overload \
-         recover steady votes results all summary",
+         recover steady votes board results all summary",
     ),
     ("cli/src", "exit failpoint output view args confirm env service demo command"),
     (
@@ -68,8 +68,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "node/src",
-        "host transport probe action playbook journal log adapters config offline gate voter \
-         execute app",
+        "host transport probe action playbook journal log adapters config telemetry offline gate \
+         voter execute app",
     ),
     (
         "tests/src",

@@ -4,6 +4,7 @@ mod action;
 mod agent;
 mod automation;
 mod backup;
+mod board;
 mod budget;
 mod charter;
 mod completions;
@@ -19,6 +20,7 @@ mod init;
 mod join;
 mod key;
 mod log;
+mod man;
 mod overrides;
 mod parse;
 mod permit;
@@ -119,6 +121,8 @@ pub(crate) enum Command {
     Playbook(playbook::Verb),
     /// Show the health of the coordinators and clusters, and the next recovery step
     Status(status::StatusArgs),
+    /// Serve the read-only web board on this host
+    Board(board::BoardArgs),
     /// Check whether this deployment could recover right now, and name each fix
     Doctor(doctor::DoctorArgs),
     /// Override one named rule for one proposal
@@ -127,8 +131,9 @@ pub(crate) enum Command {
     /// Show this help, a command's help, or the table of `exit-codes` or `reasons`
     Help(help::HelpArgs),
     /// Print a completion script for a shell
-    #[command(hide = true)]
     Completions(completions::CompletionsArgs),
+    /// Write a man page for each command
+    Man(man::ManArgs),
 }
 
 /// Runs the parsed command.
@@ -140,6 +145,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
     match cli.command {
         Command::Help(args) => help::run(&args, &env),
         Command::Completions(args) => completions::run(&args, &env),
+        Command::Man(args) => man::run(&args, &env),
         Command::Key(verb) => key::run(verb, &env),
         Command::Tls(verb) => tls::run(verb, &env),
         Command::Init(args) => init::run(args, &env),
@@ -165,6 +171,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Charter(verb) => block_on(charter::run(verb, &env)),
         Command::Quorum(verb) => block_on(quorum::run(verb, &env)),
         Command::Recover(verb) => recover::run(verb, &env),
+        Command::Board(args) => block_on(board::run(args, &env)),
         Command::Budget(verb) => block_on(budget::run(verb, &env)),
         Command::Doctor(args) => block_on(doctor::run(args, &env)),
         Command::Status(args) => block_on(status::run(args, &env)),

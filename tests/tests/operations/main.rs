@@ -2,3 +2,5 @@
 //! programs.
 
 mod host;
+mod board;
+mod monitoring;
