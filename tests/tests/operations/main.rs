@@ -2,3 +2,6 @@
 //! programs.
 
 mod package;
+mod host;
+mod board;
+mod monitoring;
