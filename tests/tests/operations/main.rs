@@ -1,7 +1,7 @@
 //! Running Quorate in production and the runbooks' procedures, through the command line and on real
 //! programs.
 
-mod package;
-mod host;
 mod board;
+mod host;
 mod monitoring;
+mod package;
