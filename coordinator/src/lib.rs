@@ -9,12 +9,13 @@
 //! * only [`replica::raft`] and [`replica::handle`] name openraft's types.
 //!
 //! Each module imports only from those before it: [`runtime`], [`admission`], [`telemetry`],
-//! [`transport`], [`replica`], [`signer`], [`storage`], [`tasks`], [`api`], [`app`]. Start reading at
-//! [`app`], which starts and stops the rest.
+//! [`transport`], [`replica`], [`signer`], [`storage`], [`tasks`], [`notify`], [`api`], [`app`].
+//! Start reading at [`app`], which starts and stops the rest.
 
 pub mod admission;
 pub mod api;
 pub mod app;
+pub mod notify;
 pub mod replica;
 pub mod runtime;
 pub mod signer;

@@ -51,15 +51,15 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "cli/ops/src",
         "failure names clock files tls session signing amendment audit evidence checklist deployment join proposal \
-         recovery recover hosts upgrade backup doctor",
+         recovery draft recover hosts upgrade backup doctor",
     ),
     (
         "coordinator/src",
-        "runtime admission telemetry transport replica signer storage tasks api app",
+        "runtime admission telemetry transport replica signer storage tasks notify api app",
     ),
     (
         "coordinator/core/src",
-        "encoding message observation ledger rule proposal state evaluate step machine",
+        "encoding notify message observation ledger rule proposal state evaluate step machine",
     ),
     (
         "coordinator/store/src",

@@ -6,6 +6,7 @@ mod evaluate;
 mod ledger;
 mod machine;
 mod message;
+pub mod notify;
 mod observation;
 mod proposal;
 mod rule;

@@ -236,6 +236,7 @@ impl Step<'_> {
             Body::Cancel { cluster, number } => self.cancel(&cluster, number),
             Body::Preflight(signed) => self.preflight(signed),
             Body::Position(signed) => self.position(signed),
+            Body::Notify(change) => self.notify(change),
         }
     }
 }

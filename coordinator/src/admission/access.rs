@@ -76,6 +76,8 @@ const COORDINATORS: &[Role] = &[Coordinator];
 /// Every path of the two ports with its roles and its lane, alphabetical by service.
 #[rustfmt::skip]
 pub const PATHS: &[(&str, Admits, Lane)] = &[
+    // Its handler checks a token or a certificate, and limits itself.
+    ("/api/v1/alertmanager", Admits::Anyone, Lane::Free),
     ("/grpc.health.v1.Health/Check", Admits::Anyone, Lane::Free),
     ("/grpc.health.v1.Health/Watch", Admits::Anyone, Lane::Free),
     ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Admits::Roles(READERS), Lane::Free),
@@ -134,6 +136,11 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/quorate.v1.Log/ListLeaves", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Log/WatchDecisions", Admits::Roles(READERS), Lane::Free),
     ("/quorate.v1.Log/WatchLog", Admits::Roles(READERS), Lane::Free),
+    ("/quorate.v1.Notifications/DismissDraft", Admits::Roles(OPERATORS), Lane::Texts),
+    ("/quorate.v1.Notifications/InspectSinks", Admits::Roles(READERS), Lane::Questions),
+    ("/quorate.v1.Notifications/ListDrafts", Admits::Roles(READERS), Lane::Questions),
+    ("/quorate.v1.Notifications/ListNotifications", Admits::Roles(READERS), Lane::Questions),
+    ("/quorate.v1.Notifications/TestSink", Admits::Roles(OPERATORS), Lane::Questions),
     ("/quorate.v1.Proposals/GetProposal", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Proposals/ListProposals", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Proposals/OpenProposal", Admits::Roles(PROPOSERS), Lane::Texts),

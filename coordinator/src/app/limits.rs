@@ -341,6 +341,39 @@ fn memory() -> Section {
     Section { title: "Memory", rows }
 }
 
+fn notifications() -> Section {
+    use quorate_core::notify as state;
+
+    use crate::{api::http::alertmanager as posts, notify};
+    let rows = vec![
+        row("sinks", state::SINKS_MAX, "the coordinator does not start"),
+        row("one attempt", time(notify::ATTEMPT_TIMEOUT), "attempted again"),
+        row("attempts of one delivery", notify::GIVE_UP_AFTER.words(), "given up and counted"),
+        row(
+            "events in the outbox",
+            state::OUTBOX_MAX,
+            "a finished one goes; else one of the longest queue, which is counted",
+        ),
+        row("open topics", state::TOPICS_MAX, "a new one is announced when another closes"),
+        row("a post of Alertmanager", bytes(posts::BODY_BYTES_MAX), "400"),
+        row("alerts in it", posts::ALERTS_MAX, "400"),
+        row("posts at once", posts::POSTS_MAX, "503"),
+        row("drafts", state::DRAFTS_MAX, "503"),
+        row(
+            "alerts that one draft follows",
+            state::DRAFT_ALERTS_MAX,
+            "followed from their next post once there is room",
+        ),
+        row(
+            "bytes of an alert's name and summary",
+            state::SUMMARY_BYTES_MAX,
+            "cut, and marked with `…`",
+        ),
+        row("a draft without a post of its alerts", state::DRAFT_SILENCE_MAX.words(), "closed"),
+    ];
+    Section { title: "Notifications and drafts", rows }
+}
+
 fn files() -> Section {
     let file = |what, max| row(what, bytes(usize::try_from(max).unwrap()), "refused unread");
     let rows = vec![
@@ -376,6 +409,7 @@ fn reference() -> String {
         answers(),
         work(),
         memory(),
+        notifications(),
     ] {
         write!(page, "\n## {title}\n\n| what | at most | beyond it |\n|--|--|--|\n").expect("text");
         for [what, most, beyond] in rows {

@@ -35,6 +35,7 @@ pub use crate::runtime::Readiness;
 use crate::{
     admission::{AdmissionLayer, Verifiers, Watches},
     api::grpc::{Context, feed::Feed},
+    notify::{self, Notifier},
     replica::{
         authority,
         handle::Handle,
@@ -76,11 +77,23 @@ impl Coordinator {
         config: Config,
         environment: Environment,
     ) -> BoxFuture<'static, Result<Running, StartError>> {
+        Self::start_with(config, environment, notify::Settings::default())
+    }
+
+    /// Starts a coordinator that also sends notifications and takes Alertmanager's token.
+    ///
+    /// # Errors
+    /// As [`Coordinator::start`].
+    pub fn start_with(
+        config: Config,
+        environment: Environment,
+        notify: notify::Settings,
+    ) -> BoxFuture<'static, Result<Running, StartError>> {
         // Boxed here: every program that awaited the bare future would compile all of a coordinator again.
         Box::pin(async {
             telemetry::recorder();
             let files = Files::load(&config)?;
-            let assembled = assemble(config, environment, files).await?;
+            let assembled = assemble(config, environment, files, notify).await?;
             assembled.begin().await
         })
     }
@@ -111,6 +124,7 @@ async fn assemble(
     config: Config,
     environment: Environment,
     files: Files,
+    notify: notify::Settings,
 ) -> Result<Assembled, StartError> {
     let replica = Replica::build(&config, &environment, &files).await?;
     // Before any listener: no peer is accepted by a charter older than the one on this disk.
@@ -143,7 +157,7 @@ async fn assemble(
     );
     let serving =
         Serving { config: &config, environment: &environment, files: &files, replica: &replica };
-    let served = serving.listen(server, signer.clone(), verifiers, &stop).await?;
+    let served = serving.listen(server, signer.clone(), verifiers, notify, &stop).await?;
     let tasks = TaskTracker::new();
     let handle = replica.handle.clone();
     PeerTasks { handle, outbox, signer: signer.clone(), stop: stop.clone(), tasks: tasks.clone() }
@@ -166,6 +180,7 @@ impl Serving<'_> {
         server: RaftServer,
         signer: SignerHandle,
         verifiers: Verifiers,
+        notify: notify::Settings,
         stop: &CancellationToken,
     ) -> Result<Served, StartError> {
         let Self { config, environment, files, replica } = self;
@@ -191,11 +206,14 @@ impl Serving<'_> {
                 stop.clone(),
             ),
             inspections: check::inspections(config.clone(), files.tls.clone()),
+            notifier: Notifier::new(replica.handle.clone(), notify),
             readiness: readiness.clone(),
             news: Arc::clone(&news),
             stop: clients.drain.clone(),
             peers: config.peers.clone(),
         };
+        let watched = context.clone();
+        context.notifier.start(Box::new(move || Box::pin(watched.clone().members_health())), stop);
         let handle = replica.handle.clone();
         let plan = serve::Plan {
             config,

@@ -182,7 +182,10 @@ impl Plan<'_> {
             records: self.context.records.clone(),
             catalog: self.context.catalog.clone(),
         };
-        grpc::routes(Routes::from(http::router(state)), &self.context, self.config.reflection)
+        let notifier = self.context.notifier.clone();
+        let alerts = http::alertmanager::router(state.handle.clone(), notifier.settings.token);
+        let router = http::router(state).layer(axum::Extension(notifier)).merge(alerts);
+        grpc::routes(Routes::from(router), &self.context, self.config.reflection)
             .map_err(|error| StartError::Reflection(error.to_string()))
     }
 

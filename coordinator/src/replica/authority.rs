@@ -94,6 +94,7 @@ pub(crate) fn check_submitter(
         | Body::Pause(_)
         | Body::Amend(_)
         | Body::Continue { .. }
+        | Body::Notify(_)
         | Body::Found(_)
         | Body::Refuse(_)
         | Body::Support { .. }

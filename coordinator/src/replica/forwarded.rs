@@ -1,14 +1,14 @@
 //! Verifies commands that another coordinator forwards, exactly like a client's.
 //!
 //! A peer vouches only for its caller's identity, since mutual TLS ended there. Everything else is
-//! signed, so a Byzantine follower can add nothing that a client could not. The exception is a
-//! re-issue, which is unsigned and can only continue a certified action.
+//! signed, so a Byzantine follower can add nothing that a client could not. The exceptions are
+//! unsigned: a re-issue can only continue a certified action, and a draft authorises nothing.
 
 use quorate_attest::{
     history::Refusers, id::KeyName, key::VerifierKey, note::SignatureLine, refusal::Refusal,
     signed::Signed,
 };
-use quorate_core::Body;
+use quorate_core::{Body, notify::Notify};
 use quorate_proto::{error_code::ErrorCode, problem::Problem};
 use tonic::Status;
 
@@ -91,10 +91,29 @@ pub(crate) async fn verify(
             authority::check_operator(handle, caller).map_err(|refused| *refused)?;
             body
         }
+        Body::Notify(change) => Body::Notify(check_notify(handle, caller, change)?),
         body @ (Body::Found(_) | Body::Tick | Body::Cancel { .. }) => {
             return Err(Status::permission_denied(format!("only a leader proposes: {body}")));
         }
     })
+}
+
+/// Refuses what only a leader proposes, and everything while an older coordinator may be present.
+fn check_notify(
+    handle: &Handle,
+    caller: Option<&KeyName>,
+    change: Notify,
+) -> Result<Notify, Status> {
+    if !verify::in_force(handle)?.charter.is_v2() {
+        return Err(Status::failed_precondition("drafts need rules version 2"));
+    }
+    if let Notify::Dismiss { by, .. } = &change {
+        of_caller(caller, by)?;
+        authority::check_operator(handle, caller).map_err(|refused| *refused)?;
+    } else if !matches!(change, Notify::Alerts(_)) {
+        return Err(Status::permission_denied("only a leader changes the outbox"));
+    }
+    Ok(change)
 }
 
 fn of_caller(caller: Option<&KeyName>, signer: &KeyName) -> Result<(), Status> {

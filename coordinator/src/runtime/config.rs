@@ -202,6 +202,11 @@ struct File {
     /// Read by the program that sets up logging, through [`Config::document`].
     #[serde(rename = "log_level")]
     _log_level: Option<String>,
+    /// Read by `notify::Settings::load`.
+    #[serde(rename = "notify")]
+    _notify: Option<serde::de::IgnoredAny>,
+    #[serde(rename = "alertmanager")]
+    _alertmanager: Option<serde::de::IgnoredAny>,
 }
 
 fn on() -> bool {

@@ -63,6 +63,7 @@ use self::{Kind::*, Where::*};
 #[rustfmt::skip]
 pub const METRICS: &[Metric] = &[
     row("quorate_agent_last_seen_timestamp_seconds", Gauge, &["agent"], Replicated, "Log time of the newest observation or report of an agent."),
+    row("quorate_alertmanager_alerts_total", Counter, &["result"], Each, "Alerts in Alertmanager's posts: accepted, ignored, or invalid because a label does not fit the charter."),
     row("quorate_approval_waiting_seconds", Gauge, &["cluster", "waiting_for"], Replicated, "How long the oldest approved proposal has waited, by what it waits for (slot, budget, rule, veto)."),
     row("quorate_automation_paused", Gauge, &["cluster"], Replicated, "1 while automation is paused; cluster `*` is the whole deployment."),
     row("quorate_automation_paused_timestamp_seconds", Gauge, &["cluster"], Replicated, "When this coordinator learnt of the pause; 0 while none is in force."),
@@ -80,6 +81,7 @@ pub const METRICS: &[Metric] = &[
     row("quorate_cosignatures_total", Counter, &[], Each, "Cosignatures this coordinator made, refreshes included."),
     row("quorate_decisions_total", Counter, &["cluster"], Replicated, "Decisions in the log, from the last number of each cluster."),
     row("quorate_decisions_unacknowledged", Gauge, &["cluster"], Replicated, "Decisions no operator has acknowledged, of the newest 1,000."),
+    row("quorate_drafts_open", Gauge, &[], Replicated, "Drafts that alerts have opened."),
     row("quorate_drill_running", Gauge, &["cluster"], Replicated, "1 while a drill is running."),
     row("quorate_equivocations_total", Counter, &[], Replicated, "Evidence leaves: two conflicting signed statements."),
     row("quorate_escalations", Gauge, &["cluster"], Replicated, "Incidents escalated to operators after their playbook failed, until they are closed."),
@@ -90,6 +92,10 @@ pub const METRICS: &[Metric] = &[
     row("quorate_log_certified_timestamp_seconds", Gauge, &[], Each, "Cosignature time of that head: the k-th newest of its lines."),
     row("quorate_log_divergence_total", Counter, &[], Each, "Heads whose root contradicts this coordinator's own tree."),
     row("quorate_log_lines_dropped_total", Counter, &[], Each, "Lines of this process's own log that were dropped because standard error was closed, full or too slow."),
+    row("quorate_notification_attempts_total", Counter, &["sink", "result"], Each, "Attempts that this coordinator made while it led: delivered, retry, or failed for good."),
+    row("quorate_notification_oldest_pending_seconds", Gauge, &["sink"], Replicated, "How long the oldest undelivered notification has waited; 0 if there is none."),
+    row("quorate_notifications_dropped_total", Counter, &["sink"], Replicated, "Notifications that were given up, or pushed out of the full outbox."),
+    row("quorate_notifications_pending", Gauge, &["sink"], Replicated, "Notifications that wait for delivery."),
     row("quorate_open_proposals", Gauge, &["cluster"], Replicated, "Proposals that have not ended."),
     row("quorate_outcome_records_missing_total", Counter, &[], Replicated, "Effective outcomes whose report names no record."),
     row("quorate_outcomes_total", Counter, &["verdict"], Replicated, "Outcome leaves, by verified effect."),

@@ -120,6 +120,10 @@ reads! {
         "Lists the action in each cluster's slot.";
     automation_client::AutomationClient.list_incidents(ListIncidentsRequest) -> ListIncidentsResponse:
         "Lists a page of incidents.";
+    notifications_client::NotificationsClient.list_drafts(ListDraftsRequest) -> ListDraftsResponse:
+        "Lists the open drafts.";
+    notifications_client::NotificationsClient.list_notifications(ListNotificationsRequest) -> ListNotificationsResponse:
+        "Lists a page of the outbox, newest first.";
     status_client::StatusClient.get_status(GetStatusRequest) -> GetStatusResponse:
         "Returns the state of the deployment.";
 }
@@ -135,6 +139,8 @@ writes! {
         "Claims a decision before its start.";
     agents_client::AgentsClient.report(ReportRequest) -> ReportResponse:
         "Submits a report.";
+    notifications_client::NotificationsClient.dismiss_draft(DismissDraftRequest) -> DismissDraftResponse:
+        "Closes a draft.";
     charters_client::ChartersClient.amend_charter(AmendCharterRequest) -> AmendCharterResponse:
         "Submits or validates an amendment.";
     automation_client::AutomationClient.submit_act(SubmitActRequest) -> SubmitActResponse:

@@ -15,6 +15,7 @@ mod executors;
 mod hosts;
 mod methods;
 mod nodes;
+mod notifications;
 mod round;
 mod watch;
 

@@ -40,6 +40,7 @@ fn there_is_one_service_for_each_noun() {
         "Executors",
         "Hosts",
         "Log",
+        "Notifications",
         "Proposals",
         "Quorum",
         "Status",
@@ -75,8 +76,9 @@ fn a_list_that_can_be_long_has_pages() {
         let paged = has(&request, "page_size");
         assert_eq!(paged, has(&request, "page_token"), "{}", request.name());
         assert_eq!(paged, has(&response, "next_page_token"), "{}", response.name());
-        // Bounded by the charter or by the number of operators' texts in force.
-        let bounded = ["Actions", "Budgets", "Coordinators", "Overrides", "Pauses", "Positions"];
+        // Bounded by a constant, the charter or the number of operators' texts in force.
+        let bounded =
+            ["Actions", "Budgets", "Coordinators", "Drafts", "Overrides", "Pauses", "Positions"];
         assert_eq!(
             !paged,
             bounded.iter().any(|noun| method.name().ends_with(noun)),

@@ -19,6 +19,8 @@ use quorate_attest::refusal::Refusal;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::{Veto, Vote};
 
+use crate::notify::Notify;
+
 /// The position of an entry in the Raft log.
 #[derive(
     Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, BorshSerialize, BorshDeserialize,
@@ -134,6 +136,8 @@ pub enum Body {
     Preflight(Signed<Preflight>),
     /// Record the last known position of a member whose agent no longer renews it. Version 2 only.
     Position(Signed<Position>),
+    /// Change the outbox or the drafts. Version 2 only.
+    Notify(Notify),
 }
 
 /// An error from decoding a command.

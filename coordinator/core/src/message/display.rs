@@ -8,6 +8,7 @@ use crate::message::command::{Body, Command};
 use crate::message::effect::{Alarm, Effect};
 use crate::message::outcome::{Ending, Novelty, Outcome, ProposalStatus, SlotChange};
 use crate::message::rejection::{Lift, RuleRefused};
+use crate::notify::Notify;
 
 /// The names of a note's signers.
 struct Signers<'a>(&'a [quorate_attest::note::SignatureLine]);
@@ -96,6 +97,9 @@ impl Display for Body {
                 write!(f, "support {version} by coordinator {coordinator}")
             }
             Self::Tick => f.write_str("tick"),
+            Self::Notify(Notify::Outbox(_)) => f.write_str("change the outbox"),
+            Self::Notify(Notify::Alerts(alerts)) => write!(f, "{} alerts", alerts.len()),
+            Self::Notify(Notify::Dismiss { draft, by }) => write!(f, "dismiss {draft} by {by}"),
             Self::Cancel { cluster, number } => write!(f, "cancel {cluster} {number}"),
             Self::Preflight(signed) => {
                 write!(f, "preflight {} by {}", signed.statement.proposal, signed.statement.agent)

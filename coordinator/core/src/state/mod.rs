@@ -26,6 +26,7 @@ use quorate_attest::signed::Signed;
 use crate::encoding::borsh_with_v2;
 use crate::ledger::Ledger;
 use crate::message::command::LogId;
+use crate::notify::{Drafts, Outbox};
 use crate::observation::Observations;
 use crate::proposal::open::OpenProposals;
 use crate::proposal::{OPEN_PER_CLUSTER, OPEN_PER_PROPOSER, OpenProposal};
@@ -171,6 +172,18 @@ impl State {
     #[must_use]
     pub fn claims(&self) -> &Claims {
         &self.claims
+    }
+
+    /// Returns the outbox, which is empty under rules version 1.
+    #[must_use]
+    pub fn outbox(&self) -> &Shared<Outbox> {
+        &self.v2.sections.outbox
+    }
+
+    /// Returns the drafts that alerts have opened.
+    #[must_use]
+    pub fn drafts(&self) -> &Drafts {
+        &self.v2.sections.drafts
     }
 
     /// Returns the cached answers.

@@ -1,6 +1,11 @@
 //! Replicated state that only the rules of version 2 keep.
 
+use std::io::{self, Read, Write};
+
 use borsh::{BorshDeserialize, BorshSerialize};
+use quorate_attest::shared::Shared;
+
+use crate::notify::{Drafts, Outbox};
 
 /// The part of the [`State`](crate::State) that version 1 does not have.
 ///
@@ -9,4 +14,50 @@ use borsh::{BorshDeserialize, BorshSerialize};
 pub(crate) struct V2 {
     pub(crate) former_ages: crate::state::start_time::FormerAgeEnds,
     pub(crate) preflights: crate::state::preflight::Preflights,
+    /// Must stay last: it is read to the end of the snapshot.
+    pub(crate) sections: Sections,
+}
+
+/// Defines [`Sections`] and its encoding from `tag => field: Type` rows in ascending order.
+macro_rules! sections {
+    ($($tag:literal => $field:ident: $kind:ty,)+) => {
+        /// Optional state. Each section is stored as its tag and its value, and only if it differs
+        /// from the default, so adding one changes no existing snapshot or state hash. A changed
+        /// layout takes a new tag.
+        #[derive(Debug, Clone, Default, PartialEq, Eq)]
+        pub(crate) struct Sections {
+            $(pub(crate) $field: Shared<$kind>,)+
+        }
+
+        impl BorshSerialize for Sections {
+            fn serialize<W: Write>(&self, writer: &mut W) -> io::Result<()> {
+                $(if *self.$field != <$kind>::default() {
+                    writer.write_all(&[$tag])?;
+                    self.$field.serialize(writer)?;
+                })+
+                Ok(())
+            }
+        }
+
+        impl BorshDeserialize for Sections {
+            fn deserialize_reader<R: Read>(reader: &mut R) -> io::Result<Self> {
+                let (mut sections, mut tag) = (Self::default(), [0]);
+                while reader.read(&mut tag)? == 1 {
+                    match tag[0] {
+                        $($tag => sections.$field = Shared::deserialize_reader(reader)?,)+
+                        unknown => {
+                            let why = format!("unknown section {unknown}; upgrade this coordinator");
+                            return Err(io::Error::new(io::ErrorKind::InvalidData, why));
+                        }
+                    }
+                }
+                Ok(sections)
+            }
+        }
+    };
+}
+
+sections! {
+    1 => outbox: Outbox,
+    2 => drafts: Drafts,
 }

@@ -8,6 +8,7 @@ mod amend;
 mod ballot;
 mod cancel;
 mod decide;
+mod notify;
 mod open;
 mod operators;
 mod preflight;

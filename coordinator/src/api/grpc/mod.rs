@@ -22,6 +22,7 @@ mod incidents;
 mod leaves;
 mod log;
 mod log_watch;
+mod notifications;
 pub(crate) mod proposals;
 mod quorum;
 mod records;
@@ -103,6 +104,8 @@ pub struct Context {
     pub presence: Presence,
     /// The inspections of this host and of the agents' hosts.
     pub(crate) inspections: crate::tasks::inspections::Inspections,
+    /// The sinks and the outbox.
+    pub(crate) notifier: crate::notify::Notifier,
     /// Whether this process serves.
     pub readiness: Readiness,
     /// Notified when a new observation is held.
@@ -123,8 +126,8 @@ pub(crate) fn routes(
         agents_server::AgentsServer, automation_server::AutomationServer,
         charters_server::ChartersServer, evidence_server::EvidenceServer,
         executors_server::ExecutorsServer, hosts_server::HostsServer, log_server::LogServer,
-        proposals_server::ProposalsServer, quorum_server::QuorumServer,
-        status_server::StatusServer, votes_server::VotesServer,
+        notifications_server::NotificationsServer, proposals_server::ProposalsServer,
+        quorum_server::QuorumServer, status_server::StatusServer, votes_server::VotesServer,
     };
     macro_rules! limited {
         ($server:ident, $bytes:expr) => {
@@ -143,6 +146,7 @@ pub(crate) fn routes(
         .add_service(limited!(ExecutorsServer, SMALL_BYTES_MAX))
         .add_service(limited!(HostsServer, SMALL_BYTES_MAX))
         .add_service(limited!(LogServer, REQUEST_BYTES_MAX))
+        .add_service(limited!(NotificationsServer, SMALL_BYTES_MAX))
         .add_service(limited!(ProposalsServer, REQUEST_BYTES_MAX))
         .add_service(limited!(QuorumServer, SMALL_BYTES_MAX))
         .add_service(limited!(StatusServer, SMALL_BYTES_MAX))
@@ -160,6 +164,7 @@ pub(crate) fn routes(
         ExecutorsServer::<Context>::NAME,
         HostsServer::<Context>::NAME,
         LogServer::<Context>::NAME,
+        NotificationsServer::<Context>::NAME,
         ProposalsServer::<Context>::NAME,
         QuorumServer::<Context>::NAME,
         StatusServer::<Context>::NAME,

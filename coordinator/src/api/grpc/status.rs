@@ -249,6 +249,7 @@ impl Context {
             alarms.extend(excesses.iter().map(|it| alarm("charter-limit", it.to_string())));
         }
         alarms.extend(self.machine(escalations)?);
+        alarms.extend(self.notifier.alarms());
         alarms.extend(self.machine(unverified)?);
         alarms.extend(self.machine(unable_agents)?);
         let now = self.now();

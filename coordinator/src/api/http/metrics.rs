@@ -14,7 +14,11 @@ use super::HttpState;
 use crate::telemetry;
 
 /// Prometheus text.
-pub(super) async fn metrics(State(state): State<HttpState>) -> impl IntoResponse {
+pub(super) async fn metrics(
+    State(state): State<HttpState>,
+    notifier: Option<axum::Extension<crate::notify::Notifier>>,
+) -> impl IntoResponse {
+    notifier.inspect(|notifier| notifier.record_metrics());
     state.handle.record_raft();
     gauge!("quorate_log_applied_size").set(float(state.handle.leaves().size().get()));
     let usage = state.store.usage();

@@ -320,6 +320,7 @@ fn lane(body: &Body) -> admission::Lane {
         | Body::Act(_)
         | Body::Pause(_)
         | Body::Amend(_)
+        | Body::Notify(_)
         | Body::Continue { .. } => Lane::Texts,
         // Coordinators submit these for themselves.
         Body::Found(_)

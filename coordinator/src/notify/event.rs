@@ -1,0 +1,117 @@
+//! The types of events, and their construction.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use quorate_attest::{
+    hex,
+    id::{Digest, Origin},
+    ladder::Severity,
+    log_time::LogTime,
+    shell, terminal,
+};
+use quorate_core::notify::Event;
+
+pub(super) const DRAFT_OPENED: &str = "quorate.draft.opened";
+pub(super) const DRAFT_PROPOSED: &str = "quorate.draft.proposed";
+pub(super) const DRAFT_CLOSED: &str = "quorate.draft.closed";
+pub(super) const VOTE_NEEDED: &str = "quorate.vote.needed";
+pub(super) const VETO_OPENED: &str = "quorate.veto.opened";
+pub(super) const PROPOSAL_APPROVED: &str = "quorate.proposal.approved";
+pub(super) const PROPOSAL_CLOSED: &str = "quorate.proposal.closed";
+pub(super) const ACTION_FAILED: &str = "quorate.action.failed";
+pub(super) const ACTION_STUCK: &str = "quorate.action.stuck";
+pub(super) const ACTION_CLOSED: &str = "quorate.action.closed";
+pub(super) const RECOVERY_OVERDUE: &str = "quorate.recovery.overdue";
+pub(super) const RECOVERY_CLOSED: &str = "quorate.recovery.closed";
+pub(super) const TEST: &str = "quorate.test";
+
+/// The first words of topics.
+pub(super) const TOPICS: [&str; 4] = ["draft", "proposal", "action", "recovery"];
+
+/// The most bytes of a summary or a detail. PagerDuty allows a summary 1,024 characters.
+const TEXT_BYTES_MAX: usize = 1_000;
+
+/// Makes `text` one inert line of at most `max` bytes, which ends with `…` if it was cut.
+pub(crate) fn clip(text: &str, max: usize) -> String {
+    let text = terminal::escape(text);
+    if text.len() <= max {
+        return text.into_owned();
+    }
+    let ends = text.char_indices().map(|(at, _)| at);
+    let end = ends.take_while(|at| at + '…'.len_utf8() <= max).last().unwrap_or(0);
+    format!("{}…", &text[..end])
+}
+
+/// Returns the first twelve digits of a digest, which commands accept.
+pub(super) fn short(digest: &Digest) -> String {
+    hex(&digest.as_bytes()[..6])
+}
+
+/// What the events of one topic have in common.
+pub(super) struct Topic<'a> {
+    pub(super) origin: &'a Origin,
+    pub(super) name: String,
+    pub(super) cluster: String,
+    pub(super) since: LogTime,
+    pub(super) severity: Severity,
+}
+
+impl<'a> Topic<'a> {
+    /// Returns the topic of an earlier event.
+    pub(super) fn of(origin: &'a Origin, event: &Event) -> Self {
+        let (name, cluster) = (event.topic.clone(), event.cluster.clone());
+        Self { origin, name, cluster, since: event.since, severity: event.severity }
+    }
+
+    /// Builds an event. `occasion` tells apart the topic's events of this type, and must be the same
+    /// on every coordinator: it determines the id.
+    pub(super) fn event(
+        &self,
+        (kind, occasion): (&str, &dyn Display),
+        time: LogTime,
+        summary: &str,
+        command: shell::Command,
+    ) -> Event {
+        let identity = format!("{}\n{}\n{kind}\n{occasion}\n", self.origin, self.name);
+        Event {
+            id: format!("msg_{}", hex(&Digest::of(identity.as_bytes()).as_bytes()[..16])),
+            kind: kind.to_owned(),
+            topic: self.name.clone(),
+            time,
+            since: self.since,
+            severity: self.severity,
+            cluster: self.cluster.clone(),
+            summary: clip(&format!("{}: {summary}", self.cluster), TEXT_BYTES_MAX),
+            command: command.into(),
+            details: BTreeMap::new(),
+        }
+    }
+}
+
+/// Adds details to an event, except empty ones.
+pub(super) fn with<const N: usize>(mut event: Event, details: [(&str, String); N]) -> Event {
+    let details = details.into_iter().filter(|(_, text)| !text.is_empty());
+    event.details.extend(details.map(|(key, text)| (key.to_owned(), clip(&text, TEXT_BYTES_MAX))));
+    event
+}
+
+/// Builds the event of `quorate notify test`.
+pub(crate) fn test_event(origin: &Origin, by: &str, now: LogTime) -> Event {
+    let (name, cluster) = (format!("test/{now}"), origin.network.to_string());
+    let topic = Topic { origin, name, cluster, since: now, severity: Severity::P4 };
+    let summary = format!("test by {by}; nothing needs to be done");
+    topic.event((TEST, &now), now, &summary, shell::quorate("status"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn long_text_is_cut_visibly_between_characters() {
+        assert_eq!(clip("a\nb", 8), "a\\nb");
+        assert_eq!(clip("ääää", 8), "ääää");
+        assert_eq!(clip("äääää", 8), "ää…");
+    }
+}

@@ -1,0 +1,244 @@
+//! The tables `[notify]` and `[alertmanager]` of `coordinator.toml`, with the secrets that they name.
+
+use std::{
+    collections::BTreeMap,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use quorate_attest::{
+    id::{Digest, ParamKey},
+    log_time::Span,
+};
+use quorate_core::notify::SINKS_MAX;
+use quorate_proto::{file, inspection::causes, key_file};
+use serde::Deserialize;
+use zeroize::Zeroizing;
+
+use super::{
+    event::TOPICS,
+    signature::WebhookKey,
+    sink::{Endpoint, Program, Service, Sink},
+};
+use crate::runtime::config::{Config, ConfigError};
+
+/// The default of `notify.signing_key`.
+pub const SIGNING_KEY_FILE: &str = "webhook.pem";
+/// The default of `alertmanager.token_file`.
+pub const ALERTMANAGER_TOKEN_FILE: &str = "alertmanager.token";
+
+const PAGERDUTY_URL: &str = "https://events.pagerduty.com/v2/enqueue";
+const RECOVERY_TIME_DEFAULT: Span = Span::from_secs(180);
+const TOKEN_BYTES_MIN: usize = 16;
+
+/// Invalid settings.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum SettingsError {
+    /// The file cannot be read or parsed.
+    #[error(transparent)]
+    Config(#[from] ConfigError),
+    /// A value, or the file that it names, cannot be used.
+    #[error("configuration key {key}: {why}")]
+    Value {
+        /// The key.
+        key: String,
+        /// The cause. It holds no secret.
+        why: String,
+    },
+}
+
+fn at(key: impl Into<String>) -> impl FnOnce(String) -> SettingsError {
+    |why| SettingsError::Value { key: key.into(), why }
+}
+
+#[derive(Deserialize)]
+struct File {
+    #[serde(default)]
+    notify: NotifyTable,
+    #[serde(default)]
+    alertmanager: AlertmanagerTable,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct NotifyTable {
+    signing_key: Option<PathBuf>,
+    previous_signing_key: Option<PathBuf>,
+    recovery_time_ms: Option<u64>,
+    sinks: BTreeMap<String, SinkTable>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct AlertmanagerTable {
+    token_file: Option<PathBuf>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SinkTable {
+    #[serde(rename = "type")]
+    kind: String,
+    url: Option<String>,
+    url_file: Option<PathBuf>,
+    ca: Option<PathBuf>,
+    routing_key_file: Option<PathBuf>,
+    command: Option<Vec<String>>,
+    topics: Option<Vec<String>>,
+}
+
+/// Where a coordinator sends notifications, and whose alerts it takes. The default has no sink and
+/// no token.
+#[derive(Clone)]
+pub struct Settings {
+    pub(crate) sinks: Vec<Arc<Sink>>,
+    pub(crate) public_keys: Vec<String>,
+    /// The digest of Alertmanager's bearer token.
+    pub(crate) token: Option<Digest>,
+    pub(super) recovery_time: Span,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        let (sinks, public_keys) = Default::default();
+        Self { sinks, public_keys, token: None, recovery_time: RECOVERY_TIME_DEFAULT }
+    }
+}
+
+impl Settings {
+    /// Reads the settings from a coordinator's configuration file. It contacts no sink.
+    ///
+    /// # Errors
+    /// The first key that is invalid, or whose file is missing or open to other users.
+    pub fn load(path: &Path) -> Result<Self, SettingsError> {
+        let File { notify, alertmanager } = Config::document(path)?;
+        let base = path.parent().unwrap_or(Path::new(""));
+        // A file that is named must exist; one of the default name may be missing.
+        let file = |named: Option<PathBuf>, default: &str| {
+            let default = Some(base.join(default)).filter(|path| path.exists());
+            named.map(|named| base.join(named)).or(default)
+        };
+        let mut keys = Vec::new();
+        for (key, path) in [
+            ("notify.signing_key", file(notify.signing_key, SIGNING_KEY_FILE)),
+            ("notify.previous_signing_key", notify.previous_signing_key.map(|it| base.join(it))),
+        ] {
+            keys.extend(path.as_deref().map(WebhookKey::load).transpose().map_err(at(key))?);
+        }
+        if notify.sinks.len() > SINKS_MAX {
+            return Err(at("notify.sinks")(format!("there may be at most {SINKS_MAX}")));
+        }
+        let mut sinks = Vec::new();
+        for (name, table) in notify.sinks {
+            let key = format!("notify.sinks.{}", name.escape_default());
+            sinks.push(Arc::new(table.sink(name, base, &keys).map_err(at(key))?));
+        }
+        let recovery_time =
+            notify.recovery_time_ms.map_or(RECOVERY_TIME_DEFAULT, Span::from_millis);
+        if recovery_time < Span::from_secs(1) {
+            return Err(at("notify.recovery_time_ms")("it must be at least 1000".to_owned()));
+        }
+        let token = file(alertmanager.token_file, ALERTMANAGER_TOKEN_FILE);
+        let token = token.as_deref().map(token_digest).transpose();
+        Ok(Self {
+            sinks,
+            public_keys: keys.iter().map(WebhookKey::public).collect(),
+            token: token.map_err(at("alertmanager.token_file"))?,
+            recovery_time,
+        })
+    }
+}
+
+/// Reads a secret of one word, without the white space that an editor adds.
+fn secret(path: &Path) -> Result<Zeroizing<String>, String> {
+    let text = key_file::read_secret(path).map_err(|error| causes(&error))?;
+    let text = Zeroizing::new(file::tidy(&text));
+    let word = text.trim();
+    if word.is_empty() || !word.bytes().all(|byte| byte.is_ascii_graphic()) {
+        return Err(format!("{}: must hold one line of ASCII without spaces", path.display()));
+    }
+    Ok(Zeroizing::new(word.to_owned()))
+}
+
+fn token_digest(path: &Path) -> Result<Digest, String> {
+    let token = secret(path)?;
+    if token.len() < TOKEN_BYTES_MIN {
+        return Err(format!("{}: must hold at least {TOKEN_BYTES_MIN} characters", path.display()));
+    }
+    Ok(Digest::of(token.as_bytes()))
+}
+
+impl SinkTable {
+    fn sink(self, name: String, base: &Path, keys: &[WebhookKey]) -> Result<Sink, String> {
+        ParamKey::new(name.as_str())
+            .map_err(|_| "a name has at most 63 lower-case letters, digits, `-` and `_`")?;
+        let service = match self.kind.as_str() {
+            "webhook" => {
+                self.allow(&["url", "url_file", "ca"])?;
+                if keys.is_empty() {
+                    return Err(format!(
+                        "a webhook needs the key {SIGNING_KEY_FILE}; copy it from another \
+                         coordinator, or create it with `quorate notify init`"
+                    ));
+                }
+                Service::Webhook(self.endpoint(base, None)?, keys.to_vec())
+            }
+            "slack" => {
+                // Slack's URL is the secret.
+                self.allow(&["url_file", "ca"])?;
+                self.url_file.as_ref().ok_or("it needs `url_file`")?;
+                Service::Slack(self.endpoint(base, None)?)
+            }
+            "pagerduty" => {
+                self.allow(&["routing_key_file", "url", "ca"])?;
+                let file = self.routing_key_file.as_ref().ok_or("it needs `routing_key_file`")?;
+                let key = secret(&base.join(file))?;
+                Service::PagerDuty(self.endpoint(base, Some(PAGERDUTY_URL))?, key)
+            }
+            "exec" => {
+                self.allow(&["command"])?;
+                Service::Exec(Program::new(
+                    self.command.as_ref().ok_or("it needs `command`")?,
+                    base,
+                )?)
+            }
+            _ => return Err("`type` must be webhook, slack, pagerduty or exec".to_owned()),
+        };
+        let topics = self.topics.unwrap_or_else(|| TOPICS.map(str::to_owned).into());
+        if topics.is_empty() || topics.iter().any(|topic| !TOPICS.contains(&topic.as_str())) {
+            return Err(format!("`topics` must be one or more of {}", TOPICS.join(", ")));
+        }
+        Ok(Sink { name, topics, service })
+    }
+
+    /// Refuses the keys that this type of sink would ignore.
+    fn allow(&self, allowed: &[&str]) -> Result<(), String> {
+        let keys = [
+            ("url", self.url.is_some()),
+            ("url_file", self.url_file.is_some()),
+            ("ca", self.ca.is_some()),
+            ("routing_key_file", self.routing_key_file.is_some()),
+            ("command", self.command.is_some()),
+        ];
+        let other = keys.into_iter().find(|(key, is_set)| *is_set && !allowed.contains(key));
+        other.map_or(Ok(()), |(key, _)| {
+            Err(format!("type {} takes no `{key}`, only {}", self.kind, allowed.join(", ")))
+        })
+    }
+
+    fn endpoint(&self, base: &Path, default: Option<&str>) -> Result<Endpoint, String> {
+        let ca = self.ca.as_ref().map(|ca| base.join(ca));
+        match (self.url.as_deref().or(default), &self.url_file) {
+            (None, Some(file)) => Endpoint::new(&secret(&base.join(file))?, ca.as_deref()),
+            (Some(url), None) => {
+                let endpoint = Endpoint::new(url, ca.as_deref())?;
+                if endpoint.has_credentials() {
+                    return Err("`url` holds credentials; put it into a `url_file`".to_owned());
+                }
+                Ok(endpoint)
+            }
+            (Some(_), Some(_)) | (None, None) => Err("it needs either `url` or `url_file`".into()),
+        }
+    }
+}

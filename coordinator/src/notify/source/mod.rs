@@ -1,0 +1,97 @@
+//! Derives events from the state and the leaves.
+//!
+//! A *condition*, such as a missing vote, is read from the state and compared with the open topics
+//! of the outbox. A failure is read from its leaf, because the state forgets it.
+
+mod actions;
+mod recovery;
+mod votes;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_attest::{
+    id::{ClusterId, MemberId},
+    log_time::{LogTime, Span},
+    shared::Shared,
+    shell,
+};
+use quorate_core::{
+    Ledger, Machine,
+    notify::{Event, Outbox},
+};
+use quorate_store::LeavesView;
+
+use super::event::{self, Topic};
+
+/// Whether each member is up. Members of unknown health are missing.
+pub(crate) type Health = BTreeMap<(ClusterId, MemberId), bool>;
+
+/// The inputs of one look.
+pub(super) struct Scene {
+    pub(super) machine: Machine,
+    pub(super) outbox: Shared<Outbox>,
+    pub(super) health: Health,
+    /// The recovery time of a cluster that has lost its majority, while no playbook states one.
+    pub(super) recovery_time: Span,
+    pub(super) now: LogTime,
+}
+
+impl Scene {
+    /// Returns the newest event of an open topic.
+    fn announced(&self, topic: &str) -> Option<&Event> {
+        self.outbox.open().get(topic).map(|event| &**event)
+    }
+}
+
+/// Returns at most `max` new events, each with whether its topic stays open, and the number of
+/// leaves that they cover. `from` is that number after the last look.
+pub(super) fn events(
+    scene: &Scene,
+    leaves: &LeavesView,
+    from: Option<u64>,
+    max: usize,
+) -> Option<(Vec<(Event, bool)>, u64)> {
+    let ledger = scene.machine.state().ledger()?;
+    let (failures, cursor) = actions::failures(scene, ledger, leaves, from, max / 2)?;
+    let mut conditions = votes::proposals(scene, ledger);
+    conditions.extend(votes::drafts(scene, ledger));
+    conditions.extend(actions::stuck(scene, ledger));
+    conditions.extend(recovery::overdue(scene, ledger));
+    let current: BTreeSet<&String> = conditions.iter().map(|event| &event.topic).collect();
+    let over = scene.outbox.open().values().filter(|last| !current.contains(&last.topic));
+    let closing: Vec<Event> = over.map(|last| closing(scene, ledger, last)).collect();
+    conditions.retain(|now| scene.announced(&now.topic).is_none_or(|last| last.id != now.id));
+    let failures = failures.into_iter().map(|event| (event, false));
+    let events = failures
+        .chain(conditions.into_iter().map(|event| (event, true)))
+        .chain(closing.into_iter().map(|event| (event, false)));
+    Some((events.take(max).collect(), cursor))
+}
+
+/// Builds the event that closes the topic of `last`.
+fn closing(scene: &Scene, ledger: &Ledger, last: &Event) -> Event {
+    let detail = |key: &str| last.details.get(key).map_or("", String::as_str);
+    let (kind, target) = (detail("kind"), detail("target"));
+    let (event, summary, command) = match last.topic.split('/').next() {
+        Some("draft") => {
+            let summary = format!("the draft for {target} is closed");
+            (event::DRAFT_CLOSED, summary, shell::quorate("draft list"))
+        }
+        Some("proposal") => {
+            let command = shell::quorate("proposal show").argument(detail("proposal"));
+            (event::PROPOSAL_CLOSED, format!("the proposal {kind} {target} has ended"), command)
+        }
+        Some("action") => {
+            let command = shell::quorate("decision show").argument(detail("decision"));
+            (event::ACTION_CLOSED, format!("{kind} {target} is no longer stuck"), command)
+        }
+        _ => {
+            let summary = format!("the recovery of {target} is no longer overdue");
+            (event::RECOVERY_CLOSED, summary, shell::quorate("status"))
+        }
+    };
+    let topic = Topic::of(ledger.history().origin(), last);
+    let closing = topic.event((event, &last.id), scene.now, &summary, command);
+    let kept = ["draft", "proposal", "decision", "kind", "target"];
+    event::with(closing, kept.map(|key| (key, detail(key).to_owned())))
+}

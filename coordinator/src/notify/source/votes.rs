@@ -1,0 +1,180 @@
+//! Proposals and drafts that wait for operators.
+
+use quorate_attest::{
+    id::ProposalId,
+    ladder::{Rung, Severity},
+    log_time::{LogTime, Span},
+    proposal::Proposal,
+    remediation::Class,
+    shell,
+};
+use quorate_core::{Ledger, OpenProposal, notify::Event};
+
+use super::Scene;
+use crate::notify::{
+    drafts,
+    event::{self, Topic, short, with},
+};
+
+/// The time for a proposer's own vote to arrive.
+const OWN_VOTE_WITHIN: Span = Span::from_secs(1);
+/// The time for observers to approve what needs no operator.
+const OBSERVERS_WITHIN: Span = Span::from_secs(10);
+
+/// Returns the current event of each proposal that needs operators, or has needed them.
+pub(super) fn proposals(scene: &Scene, ledger: &Ledger) -> Vec<Event> {
+    let open = scene.machine.state().open().values().filter_map(|open| match open.approved() {
+        None => vote_needed(scene, ledger, open),
+        Some(at) => veto_window(scene, ledger, open, at)
+            .or_else(|| approved(scene, ledger, open.id(), open.proposal())),
+    });
+    let running = ledger.all_running();
+    open.chain(
+        running.filter_map(|(_, it)| approved(scene, ledger, it.proposal_id(), it.proposal())),
+    )
+    .collect()
+}
+
+fn topic_name(id: ProposalId) -> String {
+    format!("proposal/{id}")
+}
+
+fn topic<'a>(ledger: &'a Ledger, open: &OpenProposal) -> Topic<'a> {
+    let proposal = open.proposal();
+    let by_class =
+        if proposal.kind.class() == Class::Irreversible { Severity::P1 } else { Severity::P2 };
+    Topic {
+        origin: ledger.history().origin(),
+        name: topic_name(open.id()),
+        cluster: proposal.cluster.to_string(),
+        since: open.opened(),
+        severity: Rung::of(proposal).ok().flatten().map_or(by_class, |rung| rung.severity),
+    }
+}
+
+fn about(event: Event, id: ProposalId, proposal: &Proposal) -> Event {
+    let details = [
+        ("proposal", id.to_string()),
+        ("kind", proposal.kind.to_string()),
+        ("target", proposal.target.to_string()),
+        ("proposer", proposal.proposer.to_string()),
+        ("reason", proposal.reason.to_text()),
+        ("expires", proposal.expires.utc().to_string()),
+    ];
+    with(event, details)
+}
+
+fn vote_needed(scene: &Scene, ledger: &Ledger, open: &OpenProposal) -> Option<Event> {
+    let (id, proposal, age) = (open.id(), open.proposal(), scene.now.since(open.opened()));
+    let last = scene.announced(&topic_name(id));
+    if let Some(last) = last.filter(|last| last.kind == event::VOTE_NEEDED) {
+        return Some(last.clone());
+    }
+    if age < OWN_VOTE_WITHIN {
+        return None;
+    }
+    let standing = scene.machine.standing(scene.now, &id)?;
+    let tally = standing.tally;
+    let operators = standing.may_vote.iter().filter(|it| ledger.charter().operator(it).is_some());
+    let missing: Vec<&str> = operators.filter_map(|it| it.as_str().rsplit('/').next()).collect();
+    let needs_operator = tally.operators_have < tally.operators_need;
+    if missing.is_empty() || (!needs_operator && age < OBSERVERS_WITHIN) {
+        return None;
+    }
+    let summary = format!("{} {} needs an operator's vote", proposal.kind, proposal.target);
+    let command = shell::quorate("vote approve").argument(short(&id.0));
+    // Only after an approval was lost again is there an earlier event.
+    let occasion = last.map_or("", |last| last.id.as_str());
+    let event =
+        topic(ledger, open).event((event::VOTE_NEEDED, &occasion), scene.now, &summary, command);
+    let details = [
+        ("votes", format!("{} of {}", tally.have, tally.need)),
+        ("operators", format!("{} of {}", tally.operators_have, tally.operators_need)),
+        ("missing", missing.join(" ")),
+    ];
+    Some(with(about(event, id, proposal), details))
+}
+
+fn veto_window(
+    scene: &Scene,
+    ledger: &Ledger,
+    open: &OpenProposal,
+    approved: LogTime,
+) -> Option<Event> {
+    let (id, proposal) = (open.id(), open.proposal());
+    let veto = ledger.charter().policy(&proposal.cluster, proposal.kind.class())?.veto;
+    let ends = approved.saturating_add(veto);
+    if veto == Span::ZERO || scene.now >= ends {
+        return None;
+    }
+    // The window is over once every operator has approved.
+    let standing = scene.machine.standing(scene.now, &id)?;
+    let mut rules = standing.waiting_for.iter().filter_map(|blocker| blocker.rule());
+    if !rules.any(|rule| rule.as_str() == "veto-window") {
+        return None;
+    }
+    let (kind, target, ends) = (proposal.kind, &proposal.target, ends.utc());
+    let summary = format!("{kind} {target} is approved and goes ahead unless vetoed by {ends}");
+    let command =
+        shell::quorate("proposal veto").argument(short(&id.0)).option("--reason", "I object");
+    let event =
+        topic(ledger, open).event((event::VETO_OPENED, &approved), approved, &summary, command);
+    Some(with(about(event, id, proposal), [("vetoUntil", ends.to_string())]))
+}
+
+/// Tells those who were called that they are no longer needed.
+fn approved(scene: &Scene, ledger: &Ledger, id: ProposalId, proposal: &Proposal) -> Option<Event> {
+    let last = scene.announced(&topic_name(id))?;
+    if last.kind == event::PROPOSAL_APPROVED {
+        return Some(last.clone());
+    }
+    let summary = format!("{} {} is approved", proposal.kind, proposal.target);
+    let command = shell::quorate("proposal show").argument(short(&id.0));
+    let topic = Topic::of(ledger.history().origin(), last);
+    let event = topic.event((event::PROPOSAL_APPROVED, &last.id), scene.now, &summary, command);
+    Some(about(event, id, proposal))
+}
+
+/// Returns the current event of each draft.
+pub(super) fn drafts(scene: &Scene, ledger: &Ledger) -> Vec<Event> {
+    let mut events = Vec::new();
+    for draft in scene.machine.state().drafts().open(scene.now) {
+        let topic = Topic {
+            origin: ledger.history().origin(),
+            name: format!("draft/{}", draft.id),
+            cluster: draft.subject.cluster.to_string(),
+            since: draft.since,
+            severity: Severity::P2,
+        };
+        let (last, subject) = (scene.announced(&topic.name), drafts::subject(draft));
+        let (_, proposal) = drafts::progress(&scene.machine, draft);
+        let event = match last.zip(proposal) {
+            // A dismissed draft reopens under its id, with another time.
+            None if last.is_none() => {
+                let summary = format!("an alert fires for {subject}; a draft needs your approval");
+                let command = drafts::command(draft);
+                topic.event((event::DRAFT_OPENED, &draft.seen), draft.seen, &summary, command)
+            }
+            Some((last, id)) if last.kind == event::DRAFT_OPENED => {
+                let summary = format!("a step for {subject} has been proposed");
+                let command = shell::quorate("proposal show").argument(short(&id.0));
+                let event =
+                    topic.event((event::DRAFT_PROPOSED, &last.id), scene.now, &summary, command);
+                with(event, [("proposal", id.to_string())])
+            }
+            Some(_) | None => {
+                events.extend(last.cloned());
+                continue;
+            }
+        };
+        let playbook = draft.subject.playbook.as_ref().map(ToString::to_string);
+        let details = [
+            ("draft", draft.id.to_string()),
+            ("target", draft.subject.target.to_string()),
+            ("playbook", playbook.unwrap_or_default()),
+            ("alert", draft.summary.clone()),
+        ];
+        events.push(with(event, details));
+    }
+    events
+}

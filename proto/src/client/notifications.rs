@@ -1,0 +1,31 @@
+//! The methods of the `Notifications` service that concern one coordinator's own configuration.
+
+use tonic::transport::Channel;
+
+use super::{CallError, Client, Route};
+use crate::pb::v1::{self as pb, notifications_client::NotificationsClient};
+
+impl Client {
+    /// Returns the sinks of every coordinator, by id.
+    pub async fn inspect_sinks(&self) -> Vec<(u64, Result<pb::InspectSinksResponse, CallError>)> {
+        let send = |channel: Channel, request| async move {
+            NotificationsClient::new(channel).inspect_sinks(request).await
+        };
+        self.call_each(pb::InspectSinksRequest {}, send).await
+    }
+
+    /// Has coordinator `id` send a test event to `sink`.
+    ///
+    /// # Errors
+    /// A refusal, or no answer in time.
+    pub async fn test_sink(
+        &self,
+        id: u64,
+        sink: String,
+    ) -> Result<pb::TestSinkResponse, CallError> {
+        let send = |channel: Channel, request| async move {
+            NotificationsClient::new(channel).test_sink(request).await
+        };
+        self.call(Route::Only(id), "", pb::TestSinkRequest { sink }, send).await
+    }
+}
