@@ -130,6 +130,11 @@ fn load_coordinator(path: &Path) -> Result<(quorate_coordinator::Config, Setting
     Ok((config, Settings::new(path, document)?))
 }
 
+fn load_notify(path: &Path) -> Result<quorate_coordinator::notify::Settings, Failure> {
+    quorate_coordinator::notify::Settings::load(path)
+        .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))
+}
+
 fn load_agent(path: &Path) -> Result<(quorate_node::Config, Settings), Failure> {
     use quorate_node::Config;
     let config = Config::load(path).map_err(|error| refused(path, &error))?;
@@ -222,11 +227,14 @@ pub(crate) fn coordinator(config: &Path, format: Option<LogFormat>, purpose: Pur
     let Process { mut runtime, log, mut hangup } = Process::start(format)?;
     let (loaded, settings) = load_coordinator(config)?;
     check_purpose(&loaded.charter, purpose)?;
+    let notify = load_notify(config)?;
     let in_use = settings.start(log);
     quorate_coordinator::telemetry::recorder();
     quorate_coordinator::telemetry::set_dropped_log_lines(0);
     loop {
-        if let Some(exit) = runtime.block_on(serve(config, &loaded, &in_use, &mut hangup))? {
+        if let Some(exit) =
+            runtime.block_on(serve(config, &loaded, &notify, &in_use, &mut hangup))?
+        {
             return Ok(exit);
         }
         // Ending the runtime also ends the tasks of an unfinished start, which hold the store.
@@ -240,14 +248,16 @@ pub(crate) fn coordinator(config: &Path, format: Option<LogFormat>, purpose: Pur
 async fn serve(
     config: &Path,
     loaded: &quorate_coordinator::Config,
+    notify: &quorate_coordinator::notify::Settings,
     in_use: &InUse,
     hangup: &mut Signal,
 ) -> Result<Option<Exit>, Failure> {
     let server = Server::coordinator(loaded);
     let start = async {
         suspension::ended(&loaded.data_dir).await;
+        let machine = quorate_coordinator::runtime::environment::Environment::machine();
         tokio::select! {
-            started = Coordinator::start(loaded.clone()) => Some(started),
+            started = Coordinator::start_with(loaded.clone(), machine, notify.clone()) => Some(started),
             // Without its peers, a coordinator never finishes the rollback check.
             () = suspension::begun(&loaded.data_dir) => None,
         }

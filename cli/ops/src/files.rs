@@ -1,5 +1,6 @@
 //! Files of keys, notes and statements. Reads are bounded, and no file is overwritten.
 
+pub mod notify;
 pub mod playbook;
 pub mod ssh_key;
 

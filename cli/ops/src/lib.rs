@@ -14,6 +14,7 @@ pub mod checklist;
 pub mod clock;
 pub mod deployment;
 pub mod doctor;
+pub mod draft;
 pub mod evidence;
 pub mod failure;
 pub mod files;

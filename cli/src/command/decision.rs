@@ -219,6 +219,7 @@ async fn show(args: &ShowArgs, env: &Env) -> Done {
     }
     let decision = one(&session, of, View::Full).await?;
     env.printer.print(&decision)?;
+    super::notify::show_deliveries(&decision, &session, env).await;
     Ok(Exit::Ok)
 }
 

@@ -10,6 +10,7 @@ mod completions;
 mod coordinator;
 mod decision;
 mod doctor;
+mod draft;
 mod evidence;
 mod gate;
 mod help;
@@ -19,6 +20,7 @@ mod init;
 mod join;
 mod key;
 mod log;
+mod notify;
 mod overrides;
 mod parse;
 mod permit;
@@ -73,6 +75,12 @@ pub(crate) enum Command {
     /// Vote on a proposal, online or offline
     #[command(subcommand)]
     Vote(vote::Verb),
+    /// List the drafts that alerts have opened; approve or dismiss one
+    #[command(subcommand)]
+    Draft(draft::Verb),
+    /// Test the notification sinks, list deliveries, and print the webhook key
+    #[command(subcommand)]
+    Notify(notify::Verb),
     /// Ban a peer on evidence that the observers verify, and read that evidence
     #[command(subcommand)]
     Evidence(evidence::Verb),
@@ -156,6 +164,8 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Proposal(verb) => block_on(proposal::run(verb, &env)),
         Command::Restart(args) => block_on(proposal::restart::run(args, &env)),
         Command::Vote(verb) => block_on(vote::run(verb, &env)),
+        Command::Draft(verb) => block_on(draft::run(verb, &env)),
+        Command::Notify(verb) => block_on(notify::run(verb, &env)),
         Command::Evidence(verb) => block_on(evidence::run(verb, &env)),
         Command::Decision(verb) => block_on(decision::run(verb, &env)),
         Command::Log(verb) => block_on(log::run(verb, &env)),

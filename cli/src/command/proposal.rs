@@ -167,7 +167,10 @@ pub(crate) struct RungArgs {
     playbook: Option<PathBuf>,
     /// The step, by name or number [default: the only one of this kind]
     #[arg(long, value_name = "STEP", requires = "playbook", help_heading = "Playbook")]
-    step: Option<String>,
+    pub(super) step: Option<String>,
+    /// The playbook of a draft, in place of a file.
+    #[arg(skip)]
+    pub(super) pinned: Option<quorate_node::playbook::Playbook>,
 }
 
 fn parse_kind(word: &str) -> Result<Kind, String> {

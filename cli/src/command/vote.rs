@@ -71,6 +71,17 @@ pub(crate) struct CastArgs {
     wait: Wait,
 }
 
+impl CastArgs {
+    /// Returns the arguments of a vote on the proposal `id`.
+    pub(super) fn on(
+        id: String,
+        key: Option<PathBuf>,
+        (mutation, expect, confirmation, wait): (Mutation, Expect, Confirmation, Wait),
+    ) -> Self {
+        Self { id: Some(id), notes: Vec::new(), key, mutation, expect, confirmation, wait }
+    }
+}
+
 /// Arguments of `vote sign`.
 #[derive(Debug, Args)]
 pub(crate) struct SignArgs {

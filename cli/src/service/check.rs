@@ -41,6 +41,7 @@ pub(crate) fn coordinator(config: &Path, printer: Printer) -> Done {
             invalid(config, &error)
         }
     })?;
+    super::load_notify(config)?;
     printer.print(&Checked { config, daemon: server.name, warnings: Vec::new() })?;
     Ok(Exit::Ok)
 }

@@ -10,6 +10,7 @@ pub(crate) mod doctor;
 pub(crate) mod hosts;
 mod incident;
 mod leaf;
+pub(crate) mod notify;
 mod preflight;
 pub(crate) mod proposal;
 mod quorum;

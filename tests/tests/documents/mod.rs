@@ -136,6 +136,8 @@ const CONFIGURATION: &[(&str, &str, &str, &str)] = &[
     ("Coordinator", "coordinator", "RaftConfig", "raft."),
     ("Coordinator", "coordinator", "StoreConfig", "store."),
     ("Coordinator", "coordinator", "LimitsConfig", "limits."),
+    ("Coordinator", "coordinator", "NotifyTable", "notify."),
+    ("Coordinator", "coordinator", "AlertmanagerTable", "alertmanager."),
     ("Agent", "node", "File", ""),
     ("Agent", "node", "EndpointConfig", "endpoints."),
     ("Agent", "node", "TlsFiles", "tls."),

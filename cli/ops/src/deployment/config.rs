@@ -30,6 +30,24 @@ fn line(file: &mut String, key: &str, value: &str) {
 
 const TLS: &str = "\n[tls]\ncertificate = \"tls.pem\"\nkey = \"tls.key\"\nca = \"ca.pem\"\n";
 
+const SINKS: &str = "
+# Notifications: append the same sinks to this file on every coordinator, restart them one at a time,
+# and run `quorate notify test`. Files with secrets need mode 0600.
+#   [notify.sinks.chat]
+#   type = \"slack\"
+#   url_file = \"slack.url\"
+#   [notify.sinks.pager]
+#   type = \"pagerduty\"
+#   routing_key_file = \"pagerduty.key\"
+#   [notify.sinks.hook]
+#   type = \"webhook\" # signed with webhook.pem
+#   url = \"https://hooks.example.org/quorate\"
+#   [notify.sinks.script]
+#   type = \"exec\"
+#   command = [\"/usr/local/bin/page\"]
+# Alertmanager may post to /api/v1/alertmanager with the bearer token in alertmanager.token.
+";
+
 /// The addresses of the coordinators, by id.
 pub(crate) type Coordinators = BTreeMap<u64, CoordinatorAddress>;
 
@@ -77,6 +95,7 @@ pub(crate) fn coordinator_among(
     line(&mut file, "data_dir", "data");
     line(&mut file, "charter", "charter.leaf");
     line(&mut file, "cosign_key", "cosign.pem");
+    file.push_str(SINKS);
     file.push_str(TLS);
     if let Some(raft) = raft {
         let _ = write!(

@@ -6,7 +6,8 @@
 //! cluster-NAME.toml               the cluster's flags, from which `join` configures new agents
 //! operators/ID/                   key.pem (votes, charters) and a TLS identity, for one person
 //! reader/                         a read-only TLS identity, for monitoring
-//! coordinator-ID/                 coordinator.toml, cosign.pem, TLS, data/ with the three stores
+//! coordinator-ID/                 coordinator.toml, cosign.pem, TLS, data/ with the three stores,
+//!                                 webhook.pem, alertmanager.token
 //! agent-ID/                       agent.toml, ADAPTER.toml, playbooks/, vote.pem, TLS, data/
 //! ```
 //!

@@ -109,11 +109,13 @@ impl Writer<'_> {
                 &[],
             )?;
         }
+        let secrets = files::notify::Secrets::generate()?;
         for (at, addresses) in self.deployment.coordinators.iter().enumerate() {
             let (id, folder) = ((at + 1).to_string(), format!("coordinator-{}", at + 1));
             let hosts = std::slice::from_ref(&addresses.host);
             self.identity(&authority, Role::Coordinator, &id, &folder, hosts)?;
             self.file(&format!("{folder}/charter.leaf"), &leaf)?;
+            secrets.write(&self.root.join(&folder))?;
             let text = config::coordinator(self.deployment, at);
             self.file(&format!("{folder}/coordinator.toml"), text.as_bytes())?;
             self.stores(&self.root.join(&folder).join("coordinator.toml"))?;

@@ -31,9 +31,20 @@ pub async fn apply(
         .check_pinned(charter)
         .and_then(|()| playbook.check(charter, &draft.cluster))
         .map_err(|why| playbook::refused(path, &why))?;
-    check_system(&playbook, &draft, charter)?;
+    apply_pinned(draft, &playbook, step, session, charter).await
+}
+
+/// As [`apply`], for a playbook that the charter is known to pin.
+pub async fn apply_pinned(
+    draft: Draft,
+    playbook: &Playbook,
+    step: Option<&str>,
+    session: &Session,
+    charter: &Charter,
+) -> Result<Draft, Failure> {
+    check_system(playbook, &draft, charter)?;
     let known = incidents(session, Some(&draft.cluster)).await?.incidents;
-    place(draft, &playbook, step, &known)
+    place(draft, playbook, step, &known)
 }
 
 /// Checks that the playbook was written for the cluster's adapter.
@@ -133,7 +144,7 @@ fn follows<'k>(
     Err(Failure::usage(why).help(format!("--incident {}", found.id)))
 }
 
-fn newest(incident: &Incident) -> Result<Newest, Failure> {
+pub(crate) fn newest(incident: &Incident) -> Result<Newest, Failure> {
     let end = match incident.ended.as_str() {
         "" => None,
         word => Some(Opens::read(word).ok_or_else(|| {

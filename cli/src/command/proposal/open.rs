@@ -86,11 +86,13 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> Done {
     let signer = signer.transpose()?;
     let declare = declared(&args, &session, &charter).await?;
     let draft = draft(&args, &declare, &session, &charter)?;
-    let mut draft = match &args.rung.playbook {
-        Some(path) => {
-            step::apply(draft, path, args.rung.step.as_deref(), &session, &charter).await?
+    let asked = args.rung.step.as_deref();
+    let mut draft = match (&args.rung.playbook, &args.rung.pinned) {
+        (Some(path), _) => step::apply(draft, path, asked, &session, &charter).await?,
+        (None, Some(pinned)) => {
+            step::apply_pinned(draft, pinned, asked, &session, &charter).await?
         }
-        None => draft,
+        (None, None) => draft,
     };
     add_default_method(&mut draft, &charter);
     let warn = |warning: String| env.printer.explain(format!("warning: {warning}"));

@@ -1,0 +1,174 @@
+//! `quorate draft`: the drafts that alerts open.
+
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+
+use clap::{Args, Parser, Subcommand};
+use quorate_attest::remediation::{Class, Kind};
+use quorate_attest::shell;
+use quorate_node::playbook::Playbook;
+use quorate_ops::draft;
+use quorate_ops::failure::Failure;
+use quorate_ops::proposal::fetch;
+use quorate_ops::session::Session;
+use quorate_proto::pb::v1::{DismissDraftRequest, Draft, DraftState, ListDraftsRequest};
+
+use super::proposal::{self, CreateArgs};
+use super::vote;
+use crate::args::{Confirmation, Expect, Mutation, Wait};
+use crate::env::Env;
+use crate::exit::{Done, Exit};
+use crate::view::short;
+
+/// Subcommands of `draft`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Verb {
+    /// List the open drafts
+    #[command(after_help = "\
+Examples:
+  quorate draft list
+  quorate draft list -o json")]
+    List,
+    /// Show a draft and its alert
+    #[command(after_help = "\
+Examples:
+  quorate draft show 5c1e07
+  quorate draft show 5c1e07 -o json")]
+    Show(IdArgs),
+    /// Propose the step of a draft's playbook that is due, and vote for it
+    #[command(after_help = "\
+Examples:
+  quorate draft approve 5c1e07
+  quorate draft approve 5c1e07 --dry-run
+  quorate draft approve 5c1e07 --playbook s36.toml --param height=7 --wait
+
+If that step is already proposed, this votes on it. If it is running or has worked, nothing is done.
+On a terminal it asks first; elsewhere only an irreversible step needs --confirm.")]
+    Approve(Box<ApproveArgs>),
+    /// Close a draft until a new alert arrives for it
+    #[command(after_help = "\
+Examples:
+  quorate draft dismiss 5c1e07
+  quorate draft dismiss 5c1e07 -o json")]
+    Dismiss(IdArgs),
+}
+
+/// Arguments of `draft show` and `draft dismiss`.
+#[derive(Debug, Args)]
+pub(crate) struct IdArgs {
+    /// The draft's id, or a prefix of it
+    id: String,
+}
+
+/// Arguments of `draft approve`.
+#[derive(Debug, Args)]
+pub(crate) struct ApproveArgs {
+    /// The draft's id, or a prefix of it
+    id: String,
+    /// The pinned playbook [default: a shipped one, or a copy beside the client's configuration]
+    #[arg(long, value_name = "FILE")]
+    playbook: Option<PathBuf>,
+    /// A parameter that the step needs: KEY=VALUE
+    #[arg(long = "param", value_name = "KEY=VALUE")]
+    params: Vec<String>,
+    /// The reason, in any language, up to 1,000 characters [default: the alert's summary]
+    #[arg(long, value_name = "SENTENCE")]
+    reason: Option<String>,
+    /// The key to sign with [default: key.pem of the identity]
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    #[command(flatten)]
+    mutation: Mutation,
+    #[command(flatten)]
+    expect: Expect,
+    #[command(flatten)]
+    confirmation: Confirmation,
+    #[command(flatten)]
+    wait: Wait,
+}
+
+/// The command line of the `proposal create` that a draft stands for.
+#[derive(Parser)]
+struct Create {
+    #[command(flatten)]
+    args: CreateArgs,
+}
+
+/// Runs the subcommand.
+pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
+    let session = env.session()?;
+    match verb {
+        Verb::List => {
+            let request = ListDraftsRequest { consistency: session.consistency };
+            env.printer.print(&session.client.list_drafts(request).await?)?;
+        }
+        Verb::Show(args) => env.printer.print(&draft::find(&session, &args.id).await?)?,
+        Verb::Dismiss(args) => {
+            let id = draft::find(&session, &args.id).await?.id;
+            let request = DismissDraftRequest { id, ..DismissDraftRequest::default() };
+            env.printer.print(&session.client.dismiss_draft(request).await?)?;
+        }
+        Verb::Approve(args) => return Box::pin(approve(*args, &session, env)).await,
+    }
+    Ok(Exit::Ok)
+}
+
+async fn approve(args: ApproveArgs, session: &Session, env: &Env) -> Done {
+    let found = draft::find(session, &args.id).await?;
+    if matches!(found.state(), DraftState::Running | DraftState::Done) {
+        let show = shell::quorate("proposal show").argument(short(&found.proposal_id));
+        env.printer
+            .explain(format!("nothing to approve: its step is already decided; see `{show}`"));
+        return match args.wait.span() {
+            Some(limit) => proposal::wait_for(session, &found.proposal_id, limit, env).await,
+            None => env.printer.print(&found).map(|()| Exit::Ok),
+        };
+    }
+    let charter = session.charter().await?;
+    let playbook = draft::playbook_of(&found, args.playbook.as_deref(), session, &charter)?;
+    if found.state() == DraftState::Proposed {
+        let (open, _) = fetch(session, &found.proposal_id).await?;
+        draft::check_answers(&found, &playbook, &open)?;
+        env.printer.explain(format!("{} {} is already proposed; voting", open.kind, open.target));
+        let options = (args.mutation, args.expect, args.confirmation, args.wait);
+        let cast = vote::CastArgs::on(found.proposal_id, args.key, options);
+        return Box::pin(vote::run(vote::Verb::Approve(cast), env)).await;
+    }
+    let create = creation(args, &found, playbook, session).await?;
+    Box::pin(proposal::run(proposal::Verb::Create(Box::new(create)), env)).await
+}
+
+/// Builds the arguments that propose and approve the step that is due.
+async fn creation(
+    args: ApproveArgs,
+    found: &Draft,
+    playbook: Playbook,
+    session: &Session,
+) -> Result<CreateArgs, Failure> {
+    let step = draft::due_step(found, &playbook, session).await?;
+    let reason =
+        args.reason.unwrap_or_else(|| format!("draft {}: {}", short(&found.id), found.summary));
+    let mut words = vec![
+        "create".to_owned(),
+        format!("--cluster={}", found.cluster),
+        format!("--reason={reason}"),
+    ];
+    if step.kind == Kind::DeclareDead {
+        words.extend(draft::declaration(found, session).await?);
+    }
+    words.extend(["--".to_owned(), step.kind.to_string(), found.target.clone()]);
+    let mut create = Create::try_parse_from(words)
+        .map_err(|error| Failure::unverified(format!("the draft is invalid: {error}")))?
+        .args;
+    (create.params, create.approve, create.key) = (args.params, true, args.key);
+    (create.mutation, create.expect, create.wait) = (args.mutation, args.expect, args.wait);
+    create.confirmation = args.confirmation;
+    // As with `vote approve`, a script need not confirm what can be undone.
+    let can_ask = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
+    if !can_ask && step.kind.class() != Class::Irreversible {
+        create.confirmation.confirm.get_or_insert(None);
+    }
+    create.rung.step = Some(step.name.to_string());
+    create.rung.pinned = Some(playbook);
+    Ok(create)
+}

@@ -1,0 +1,207 @@
+//! Each service's format and retries, and deliveries across a change of leader.
+
+use std::time::Duration;
+
+use base64ct::{Base64, Encoding as _};
+use ed25519_dalek::{Signature, VerifyingKey};
+use quorate_attest::charter::Version;
+use quorate_tests::deployment::{Deployment, Options};
+use quorate_tests::wait;
+use serde_json::{Value, json};
+
+use super::fake::{Fake, HANG, Received};
+use super::{
+    WITHIN, alert, command_of, configure, json_of, metrics, paste, post, run, secret, webhook,
+};
+
+const STARTS: &str = "2026-01-31T06:16:09.026733599Z";
+const MARKUP: &str = "<!channel> <@U1> *bold* <https://example.org|click> @here \u{1b}[31m";
+
+fn assert_signed(request: &Received, public_key: &str) {
+    let header = |name: &str| request.headers[name].to_str().expect("text");
+    let decode = |text: &str, prefix| {
+        Base64::decode_vec(text.trim().strip_prefix(prefix).expect("a prefix")).expect("base64")
+    };
+    let key = VerifyingKey::try_from(&decode(public_key, "whpk_")[..]).expect("a key");
+    let signature = Signature::from_slice(&decode(header("webhook-signature"), "v1a,"));
+    let signed =
+        format!("{}.{}.{}", header("webhook-id"), header("webhook-timestamp"), request.text);
+    key.verify_strict(signed.as_bytes(), &signature.expect("64 bytes")).expect("it verifies");
+    assert_eq!(request.json["id"], header("webhook-id"));
+}
+
+fn deliveries(deployment: &Deployment, kind: &str) -> Vec<Value> {
+    let all = json_of(deployment, "quorate notify list")["notifications"].clone();
+    let found = all.as_array().into_iter().flatten().find(|one| one["type"] == kind);
+    found.and_then(|one| one["deliveries"].as_array().cloned()).unwrap_or_default()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_service_gets_its_format_while_another_sink_hangs() {
+    let (mut deployment, fake) = (Options::of(3).build(), Fake::start().await);
+    let hook = fake.tls_url(&deployment.coordinators[&1].folder, "/hook").await;
+    secret(&deployment, "slack.url", &format!("{}\r\n", fake.url("/slack/s3cret")));
+    secret(&deployment, "pagerduty.key", "0123456789abcdef0123456789abcdef\n");
+    let tables = format!(
+        "{}ca = \"ca.pem\"\n{}\
+         [notify.sinks.chat]\ntype = \"slack\"\nurl_file = \"slack.url\"\n\
+         [notify.sinks.pager]\ntype = \"pagerduty\"\nrouting_key_file = \"pagerduty.key\"\nurl = \"{}\"\n\
+         [notify.sinks.script]\ntype = \"exec\"\ncommand = [\"/bin/sh\", \"-c\", \"cat >> ../events\"]\n\
+         {}topics = [\"action\"]\n",
+        webhook("hook", &hook),
+        webhook("dead", &fake.url("/dead")),
+        fake.url("/v2/enqueue"),
+        webhook("failures", &fake.url("/failures")),
+    );
+    configure(&deployment, &tables);
+    fake.answer("/dead", &[HANG]);
+    fake.answer("/slack/s3cret", &[429, 200]);
+    fake.answer("/v2/enqueue", &[500, 202]);
+    deployment.start_coordinators();
+    deployment.certified(1).await;
+    let zero = "quorate_notification_attempts_total{sink=\"pager\",result=\"failed\"} 0";
+    assert!(metrics(&deployment, 2).await.contains(zero));
+
+    let labels = json!({"alertname": "Down", "quorate_target": "n2"});
+    assert_eq!(post(&deployment, 1, &alert("firing", &labels, STARTS, MARKUP)).await.0, 200);
+    let event = fake.event("quorate.draft.opened").await;
+    assert_signed(&fake.received("/hook")[0], &run(&deployment, "o1", "quorate notify key"));
+    assert_eq!(event["source"], deployment.charter.statement.origin.to_string());
+
+    let slack = fake.first("/slack/s3cret", |it| it.status == 200).await;
+    let throttled = &fake.received("/slack/s3cret")[0];
+    assert!(slack.at - throttled.at >= Duration::from_secs(3), "Retry-After is honoured");
+    let literal = |at: usize| {
+        let block = &slack.json["blocks"][at];
+        let element = &block["elements"][0]["elements"][0];
+        assert!(block["type"] == "rich_text" && element["type"] == "text", "{block}");
+        element["text"].as_str().expect("text")
+    };
+    assert_eq!(literal(1), command_of(&event));
+    assert!(literal(2).contains("<!channel> <@U1> *bold*") && !literal(2).contains('\u{1b}'));
+    assert!(slack.json["mrkdwn"] == false && !slack.json["text"].to_string().contains('<'));
+
+    let trigger = fake.first("/v2/enqueue", |it| it.status == 202).await.json;
+    assert_eq!(trigger["routing_key"], "0123456789abcdef0123456789abcdef");
+    assert_eq!(trigger["event_action"], "trigger");
+    assert_eq!(trigger["payload"]["custom_details"]["command"], command_of(&event));
+    assert_eq!(post(&deployment, 2, &alert("resolved", &labels, STARTS, "")).await.0, 200);
+    let resolve = fake.first("/v2/enqueue", |it| it.json["event_action"] == "resolve").await.json;
+    assert_eq!(resolve["dedup_key"], trigger["dedup_key"]);
+
+    let written = || std::fs::read_to_string(deployment.root.join("events")).unwrap_or_default();
+    wait::until_true("the program ran", WITHIN, || written().contains("draft.closed")).await;
+    let first = written().lines().next().map(serde_json::from_str::<Value>);
+    assert_eq!(first.expect("a line").expect("JSON"), event);
+    assert!(fake.received("/failures").is_empty());
+    assert!(run(&deployment, "o1", "quorate notify list --undelivered").contains("dead: pending"));
+
+    run(&deployment, "o1", "quorate notify sinks && quorate notify test chat");
+    assert_eq!(
+        fake.received("/slack/s3cret").iter().filter(|it| it.text.contains("test by")).count(),
+        3
+    );
+    let tested = paste(&deployment, "o1", "quorate notify test dead --coordinator 2");
+    assert_eq!(tested.status.code(), Some(3), "{tested:?}");
+    let shown = run(&deployment, "o1", "quorate notify list -o json") + &deployment.logs();
+    assert!(!shown.contains("s3cret") && !shown.contains("0123456789abcdef0"), "{shown}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn refusals_are_retried_or_given_up_and_counted() {
+    let (mut deployment, fake) = (Options::of(3).build(), Fake::start().await);
+    let untrusted = fake.tls_url(&deployment.coordinators[&1].folder, "/untrusted").await;
+    let other = Options::of(3).build();
+    secret(&deployment, "slack.url", &fake.url("/slack"));
+    let tables = format!(
+        "{}{}{}ca = {:?}\n[notify.sinks.a]\ntype = \"slack\"\nurl_file = \"slack.url\"\n\
+         [notify.sinks.e]\ntype = \"exec\"\ncommand = [\"/bin/sh\", \"-c\", \"echo oh no >&2; exit 7\"]\n",
+        webhook("b", &fake.url("/gone")),
+        webhook("c", &fake.url("/moved")),
+        webhook("d", &untrusted),
+        other.root.join("ca.pem"),
+    );
+    configure(&deployment, &tables);
+    for (path, status) in [("/slack", 404), ("/gone", 410), ("/moved", 307)] {
+        fake.answer(path, &[status]);
+    }
+    deployment.start_coordinators();
+    deployment.certified(1).await;
+    let labels = json!({"alertname": "Down", "quorate_target": "n2"});
+    post(&deployment, 1, &alert("firing", &labels, STARTS, "")).await;
+    let all = wait::until("every sink was tried", WITHIN, async || {
+        let all = deliveries(&deployment, "quorate.draft.opened");
+        (all.len() == 5 && all.iter().all(|it| it["error"] != "")).then_some(all)
+    })
+    .await;
+    let expected = [
+        ("FAILED", "HTTP 404"),
+        ("FAILED", "HTTP 410: the sink is disabled"),
+        ("PENDING", "HTTP 307"),
+        ("PENDING", "certificate"),
+        ("PENDING", "exit status: 7"),
+    ];
+    for (delivery, (state, error)) in all.iter().zip(expected) {
+        assert_eq!(delivery["state"], format!("DELIVERY_STATE_{state}"));
+        assert!(delivery["error"].to_string().contains(error), "{delivery}");
+    }
+    assert!(fake.received("/redirected").is_empty() && fake.received("/untrusted").is_empty());
+    assert!(run(&deployment, "o1", "quorate status").contains("never delivered to a"));
+    let counted = "quorate_notifications_dropped_total{sink=\"b\"} 1";
+    wait::until("it is counted", WITHIN, async || {
+        metrics(&deployment, 3).await.contains(counted).then_some(())
+    })
+    .await;
+    let tested = paste(&deployment, "o1", "quorate notify test e --coordinator 1");
+    assert!(
+        String::from_utf8_lossy(&tested.stdout).contains("exit status: 7: oh no"),
+        "{tested:?}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn killing_the_leader_loses_no_notification() {
+    let (mut deployment, fake) = (Options::of(3).build(), Fake::start().await);
+    configure(&deployment, &webhook("hook", &fake.url("/hook")));
+    fake.answer("/hook", &[HANG]);
+    deployment.start_coordinators();
+    deployment.certified(1).await;
+    let labels = json!({"alertname": "Down", "quorate_target": "n2"});
+    post(&deployment, 1, &alert("firing", &labels, STARTS, "")).await;
+    let in_flight = fake.first("/hook", |_| true).await;
+    // The draft is gone, so only the outbox knows of it. The next one may not be enqueued yet.
+    post(&deployment, 1, &alert("resolved", &labels, STARTS, "")).await;
+    post(&deployment, 1, &alert("firing", &json!({"quorate_target": "n3"}), STARTS, "")).await;
+    let leader = deployment.leader().await;
+    deployment.kill_coordinators(&[leader]);
+    fake.answer("/hook", &[200]);
+
+    let again = fake.first("/hook", |it| it.status == 200 && it.text == in_flight.text).await;
+    assert_signed(&again, &run(&deployment, "o1", "quorate notify key 2> /dev/null"));
+    fake.event("quorate.draft.closed").await;
+    fake.first("/hook", |it| it.status == 200 && it.text.contains("member:n3")).await;
+    let closed = fake.first("/hook", |it| it.json["type"] == "quorate.draft.closed").await;
+    assert!(again.at < closed.at, "a topic keeps its order");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn version_1_notifies_from_memory_and_has_no_drafts() {
+    let options = Options { rules: Version::V1, ..Options::of(3) };
+    let (mut deployment, fake) = (options.build(), Fake::start().await);
+    configure(&deployment, &webhook("hook", &fake.url("/hook")));
+    deployment.start_coordinators();
+    deployment.certified(1).await;
+    let firing = alert("firing", &json!({"quorate_target": "n2"}), STARTS, "");
+    let (status, why) = post(&deployment, 1, &firing).await;
+    assert!(status == 409 && why.contains("charter next --upgrade"), "{status} {why}");
+
+    run(&deployment, "o1", "quorate proposal create restart member:n2 --reason test --confirm");
+    let event = fake.event("quorate.vote.needed").await;
+    assert!(run(&deployment, "o1", "quorate notify list").contains("rules version 1"));
+    let leader = deployment.leader().await;
+    deployment.kill_coordinators(&[leader]);
+    wait::until_true("the next leader repeats it", WITHIN, || fake.received("/hook").len() > 1)
+        .await;
+    assert_eq!(fake.received("/hook")[1].json["id"], event["id"]);
+    run(&deployment, "o2", command_of(&event));
+}
