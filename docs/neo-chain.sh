@@ -33,7 +33,7 @@ ApplicationConfiguration:
   DBConfiguration: {Type: leveldb, LevelDBOptions: {DataDirectoryPath: n$n.db}}
   P2P: {Addresses: ["${p2p[n]}"], MinPeers: 3, DialTimeout: 1s, ProtoTickInterval: 1s}
   Relay: true
-  RPC: {Enabled: true, Addresses: ["${rpc[n]}"]}
+  RPC: {Enabled: true, Addresses: ["${rpc[n]}"], MaxGasInvoke: 2000}
   Consensus: {Enabled: true, UnlockWallet: {Path: n$n.wallet, Password: test}}
 END
 done

@@ -294,6 +294,11 @@ impl Config {
         Some(ProcessAdapter::new(cluster, member, process, self.probe.own.clone()))
     }
 
+    /// Returns whether decisions can fence this agent's member.
+    pub(crate) fn is_fenceable(&self) -> bool {
+        self.adapter.contains_key("fence")
+    }
+
     /// Returns the journal's file.
     #[must_use]
     pub fn journal(&self) -> PathBuf {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_attest::failpoint::Failpoint;
+use quorate_attest::number::DecisionNumber;
 use quorate_attest::shell;
 use quorate_node::clock::Clock;
 use quorate_node::config::Config;
@@ -270,6 +271,22 @@ fn way_back(config: &Config) -> String {
     }
 }
 
+/// Returns the refusal of a member that a decision has isolated.
+fn isolated(config: &Config, decision: DecisionNumber) -> Failure {
+    let Config { member, cluster, .. } = config;
+    let words = format!(
+        "{member} of {cluster} was isolated by decision {decision}: it does not start until an \
+         unisolate-member brings it back"
+    );
+    let back = shell::quorate("proposal create unisolate-member")
+        .argument(format_args!("member:{member}"))
+        .option("--reason", "…");
+    Failure::local(LocalReason::GateClosed, words)
+        .with("why", "isolated")
+        .with("decision", decision)
+        .help(format!("keep its agent running, then: {back}"))
+}
+
 /// Converts a refusal to a failure with its reason, metadata and next step.
 pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
     let member = &config.member;
@@ -277,7 +294,10 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
     let words = chain(refusal);
     let closed =
         |why: &str, words: &str| Failure::local(LocalReason::GateClosed, words).with("why", why);
+    let is_isolated =
+        || Gate::of(config, Clock::system()).is_ok_and(|gate| gate.isolated_by().is_some());
     let failure = match refusal {
+        Refusal::DeclaredDead { decision, .. } if is_isolated() => isolated(config, *decision),
         Refusal::DeclaredDead { decision, dead_since, .. } => {
             let mut failure =
                 Failure::known(ErrorCode::DeclaredDead, words).with("decision", decision);

@@ -1,6 +1,7 @@
 //! `quorate init`: creates a charter, keys, and one directory per coordinator, agent and operator.
 
 pub(super) mod cluster;
+mod fence;
 mod input;
 mod neo;
 mod probe;
@@ -11,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_attest::id::NetworkName;
-use quorate_ops::deployment::system::System;
+use quorate_ops::deployment::system::{SETUP_FILE, System};
 use quorate_ops::deployment::{
     Deployment, PORT_DEFAULT, Patience, Policy, RecoveryTime, addresses, agent_addresses,
     coordinator_threshold, faults_default, hosts_in_common, hosts_in_order, parse_host,
@@ -39,6 +40,7 @@ Examples:
 
 With --adapter etcd or inferadb-ledger, each agent also gets its gate, adapter and playbooks.
 With --adapter neo and --neo-config, it gets what view changes and bans need.
+With --adapter postgres, --password-file and --fence-agent, the cluster fails over by itself.
 The network name prefixes every identity; signatures are valid only within one network.
 init validates what it writes. It starts nothing and changes no existing file.")]
 pub(crate) struct InitArgs {
@@ -217,11 +219,16 @@ fn next_steps(dir: &Path, deployment: &Deployment) -> Vec<String> {
     let mut steps: Vec<String> =
         coordinators.map(|id| command("coordinator run", "coordinator", &id)).collect();
     steps.extend(deployment.members.iter().map(|one| command("agent run", "agent", &one.name)));
-    steps.extend(deployment.members.iter().filter_map(|member| {
+    steps.extend(deployment.members.iter().enumerate().filter_map(|(at, member)| {
         let start = command("agent start-member", "agent", &member.name);
         let Some(include) = &member.include else {
             return (!member.command.is_empty()).then_some(start);
         };
+        if include.setup.is_some() {
+            let script = format!("{dir}/agent-{}/{SETUP_FILE}", member.name);
+            let role = if at == 0 { "primary" } else { "standby" };
+            return Some(format!("{} && {start}", shell::command(["sh", &script, role])));
+        }
         Some(match &include.unit {
             Some(unit) => {
                 format!("{}  # on {}", shell::command(["systemctl", "start", unit]), member.name)

@@ -99,6 +99,7 @@ fn member(
             agent_tables: format!("\n{}", toml::to_string(&evidence)?),
             unit: None,
             first_start: Vec::new(),
+            setup: None,
             warnings: Vec::new(),
         }),
     })

@@ -10,6 +10,7 @@
 //!   by a probe, never from memory.
 //! * `execute` evaluates the preconditions again.
 
+pub(crate) mod fencing;
 mod parameters;
 pub(crate) mod permit;
 pub mod plan;

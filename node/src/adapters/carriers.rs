@@ -7,6 +7,7 @@ use quorate_attest::agent_statement::Fact;
 use quorate_attest::id::{AdapterName, MemberId, Word};
 use quorate_attest::remediation::{Class, Kind};
 
+use super::agent_state::AgentState;
 use super::registry::is_capability;
 use super::restart::JudgedRestart;
 use super::{EvidenceCheck, ReadmitAdapter};
@@ -26,6 +27,8 @@ pub struct Adapters {
     addresses: BTreeSet<Fact>,
     /// The check of evidence for bans.
     evidence: Option<Arc<EvidenceCheck>>,
+    /// The connection from these adapters to the running agent.
+    pub(crate) agent: AgentState,
 }
 
 /// An adapter for a kind, and the place where it is configured.

@@ -103,7 +103,6 @@ impl SiteCommand {
     }
 
     /// Returns a copy that reads `input` on its standard input.
-    #[allow(dead_code, reason = "for fence agents")]
     pub(super) fn with_input(&self, input: impl Into<Vec<u8>>) -> Self {
         Self { input: input.into(), ..self.clone() }
     }

@@ -6,12 +6,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::agent_state::AgentState;
 use crate::action::{Adapter, RestartJudge};
 
 /// The adapters of this agent that are not capabilities.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Guarded {
     pub(super) adapters: Vec<Arc<dyn Adapter>>,
+    pub(super) agent: AgentState,
 }
 
 #[allow(dead_code, reason = "for the capabilities")]

@@ -2,6 +2,7 @@
 //! configuration. [`crate::action`] states what every adapter must do.
 
 mod address_ban;
+mod agent_state;
 mod ban;
 mod ban_list;
 mod carriers;
@@ -11,6 +12,7 @@ mod copies;
 mod etcd;
 mod evidence;
 mod exec;
+mod failover;
 mod forensic;
 mod forgery;
 mod guarded;
@@ -28,6 +30,7 @@ mod readmit;
 mod registry;
 pub(crate) mod rehearsal;
 mod restart;
+mod revoke_key;
 mod service;
 mod setban;
 mod startup;

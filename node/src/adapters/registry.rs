@@ -32,6 +32,8 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("ban-list", ban_list::build, ban::PARAMETERS),
     ("etcd", etcd::build, etcd::PARAMETERS),
     ("exec", exec::build, Parameters::UNTOLD),
+    ("failover", super::failover::build, super::failover::PARAMETERS),
+    ("fence", super::failover::build_fence, super::failover::FENCE_PARAMETERS),
     ("http", http::build, Parameters::UNTOLD),
     ("inferadb-ledger", inferadb_ledger::build, inferadb_ledger::PARAMETERS),
     ("jsonrpc", http::build_rpc, Parameters::UNTOLD),
@@ -39,7 +41,9 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("nftables", nftables::build, ban::PARAMETERS),
     ("nip86", nip86::build, ban::PARAMETERS),
     ("nostream", nostream::build, ban::PARAMETERS),
+    ("postgres", super::failover::build_postgres, super::failover::PARAMETERS),
     ("qfs", qfs::build, qfs::PARAMETERS),
+    ("revoke-key", super::revoke_key::build, super::revoke_key::PARAMETERS),
     ("setban", setban::build, ban::PARAMETERS),
     ("systemd", systemd::build, systemd::PARAMETERS),
 ];
@@ -48,6 +52,9 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
 /// the charter names, also for irreversible kinds, and describes only the kinds it is configured for.
 const CAPABILITIES: &[&str] = &[
     // One name on each line, in order.
+    "failover",
+    "fence",
+    "revoke-key",
 ];
 
 /// Returns whether the table `[adapter.NAME]` is a capability.
@@ -159,6 +166,11 @@ impl Table {
     /// Returns another adapter's table of the same configuration.
     pub(super) fn sibling(&self, name: &str) -> Option<&config::Value> {
         self.all.get(name)
+    }
+
+    /// Returns another adapter's table, to be read and checked like this one.
+    pub(super) fn sibling_table(&self, name: &str) -> Option<Self> {
+        Some(Self { name: name.to_owned(), value: self.sibling(name)?.clone(), ..self.clone() })
     }
 
     /// Removes the tables `tls` and `auth` and checks them, so that [`Self::read`] sees only the
@@ -284,6 +296,7 @@ pub fn build(
     let mut carried_out: BTreeMap<Kind, &String> = BTreeMap::new();
     let all = Arc::new(tables.clone());
     let mut guarded = Guarded::default();
+    adapters.agent = guarded.agent.clone();
     let mut in_order: Vec<_> = tables.iter().collect();
     in_order.sort_by_key(|(name, _)| is_capability(name));
     for (name, value) in in_order {

@@ -13,7 +13,7 @@ use quorate_attest::log_time::Span;
 use super::act::Unprepared;
 use super::{Executor, Order, Settled, orders_of};
 use crate::action::plan;
-use crate::action::{Prepared, plan_of};
+use crate::action::{Prepared, fencing, plan_of};
 use crate::journal::Entry;
 use crate::log::trust::DecisionStatus;
 
@@ -175,6 +175,10 @@ impl Executor {
             && !charter.operator.iter().any(|line| has_voted(line.key.name()))
         {
             return never("no operator has approved this planned restart".into());
+        }
+        let operators = charter.operator.iter().filter(|line| has_voted(line.key.name()));
+        if fencing::is_attested(&order.action) && operators.count() < 2 {
+            return never("an attested isolation needs the approvals of two operators".into());
         }
         let here = plan_of(&line.adapter, &order.action);
         if let Err(differs) = plan::check(&here, proposal.plan, proposal.rollback()) {

@@ -11,7 +11,7 @@ use quorate_attest::history::Readmitted;
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::mutant;
-use quorate_attest::number::FencingToken;
+use quorate_attest::number::{DecisionNumber, FencingToken};
 use quorate_attest::offline_start::StartRequest;
 use quorate_attest::signed::Signed;
 use quorate_proto::hosts::WaitStatus;
@@ -27,7 +27,7 @@ use crate::config::Config;
 use crate::host::clock::Clock;
 use crate::host::held::{self, HeldFile, Starting};
 use crate::host::hold::Hold;
-use crate::host::{GateConfig, Place};
+use crate::host::{GateConfig, Place, returning};
 use crate::log::trust::{Anchor, View};
 use crate::offline::{PeerAgents, TlsPeers, Uptime};
 
@@ -79,6 +79,7 @@ pub struct Gate {
     clock: Clock,
     offline: Offline,
     other_hosts: Option<TlsPeers>,
+    is_fenceable: bool,
 }
 
 impl Gate {
@@ -95,6 +96,7 @@ impl Gate {
             clock,
             offline: Offline::of(config),
             other_hosts: TlsPeers::of(config),
+            is_fenceable: config.is_fenceable(),
         }
     }
 
@@ -148,7 +150,7 @@ impl Gate {
         let asked = Agent::ask(&self.data_dir, &self.who);
         let place = Place::look(&self.place).map_err(|source| Refusal::Place { source })?;
         let now = self.clock.now();
-        let (view, warning, outdated) = self.judged(&place, now)?;
+        let (view, warning, outdated) = self.judged(&place, now, asked.is_ok())?;
         self.not_held(&asked)?;
         let mut warnings: Vec<String> = warning.iter().map(ToString::to_string).collect();
         warnings.extend(place.marker_damage());
@@ -210,9 +212,14 @@ impl Gate {
         &self,
         place: &Place,
         now: LogTime,
+        has_agent: bool,
     ) -> Result<(View, Option<Refusal>, Option<Outdated>), Refusal> {
+        // A failover does not wait for cached heads to expire, so a member that can be fenced starts
+        // only on what its running agent has heard.
+        let is_current = has_agent || !self.is_fenceable || mutant::is("fenced-gate-trusts-cache");
         let (known, judged) = match self.known(now) {
-            Ok(known) => {
+            Ok(mut known) => {
+                known.is_heard &= is_current;
                 let judged = self.judge(Ok(&known), place, now);
                 (Some(known), judged)
             }
@@ -273,7 +280,28 @@ impl Gate {
         place: &Place,
         now: LogTime,
     ) -> Result<Option<Refusal>, Refusal> {
+        if let Ok(known) = &known
+            && let Some(decision) = self.isolation(&known.view)
+        {
+            let Who { cluster, member, .. } = self.who.clone();
+            return Err(Refusal::DeclaredDead { cluster, member, decision, dead_since: None });
+        }
         judge_start(&self.who, known, &self.charter.statement, place, now)
+    }
+
+    /// Returns the decision that keeps the member isolated, by the state that its agent last wrote.
+    #[must_use]
+    pub fn isolated_by(&self) -> Option<DecisionNumber> {
+        self.isolation(&self.known(LogTime::MAX).ok()?.view)
+    }
+
+    fn isolation(&self, view: &View) -> Option<DecisionNumber> {
+        let (Who { cluster, member, .. }, all) = (&self.who, view.isolations());
+        let is_returning = all.returning(cluster, member).is_some_and(|proposal| {
+            returning::is_allowed(&self.data_dir, &proposal)
+                || mutant::is("returns-before-demotion")
+        });
+        all.closed_by(cluster, member).filter(|_| !is_returning)
     }
 
     /// Reads and verifies the state that the agent wrote.

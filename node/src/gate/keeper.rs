@@ -130,6 +130,13 @@ impl Gatekeeper {
         Self { holding, ..self }
     }
 
+    /// Forgets that an earlier agent process heard the coordinators, if the member can be fenced:
+    /// a container that was powered off comes back with the same boot id.
+    pub(crate) fn for_fenceable(mut self, is_fenceable: bool) -> Self {
+        self.heard.take_if(|_| is_fenceable);
+        self
+    }
+
     /// Lets gates ask for the confirmations that `wait` holds.
     pub(crate) fn confirming(self, wait: Wait) -> Self {
         Self { hosts: Some(wait), ..self }

@@ -10,6 +10,7 @@ pub(crate) mod join;
 pub mod launch;
 pub(crate) mod place;
 pub(crate) mod procfs;
+pub(crate) mod returning;
 pub(crate) mod supervisor;
 
 pub use self::boot::Boot;

@@ -70,6 +70,17 @@ impl Giver {
         if let Some(refusal) = cluster.and_then(|known| by_log(known, member, request.decision)) {
             return Ok(refusal);
         }
+        let closed = view.isolations().closed_by(&own.cluster, member);
+        if let Some(decision) = closed.filter(|_| !mutant::is("statement-despite-isolation")) {
+            let why = format!("decision {decision} isolated {member}");
+            // A gate that knows more decisions than this agent may have seen the member's return.
+            let newest = cluster.and_then(|known| known.number).map_or(0, |number| number.get());
+            return if newest < request.decision {
+                Err(why)
+            } else {
+                Ok(StatementReply::Dead { why })
+            };
+        }
         if let Some(alarm) = view.alarm() {
             return Err(alarm.to_string());
         }

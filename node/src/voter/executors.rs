@@ -10,6 +10,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 
+use crate::action::fencing::{LOST_PARAM, TO_PARAM};
 use crate::probe::Reading;
 use crate::probe::detect::Agreement;
 
@@ -35,8 +36,16 @@ impl Roster<'_> {
     /// agents that are running; the list is empty if there is none.
     #[must_use]
     pub fn choose(&self, kind: Kind, target: &Word, params: &[Param]) -> Option<Vec<KeyName>> {
+        // As for a failover, one running agent acts: the chosen standby's, and never a lost member's.
+        let by_one = matches!(kind, Kind::Failover | Kind::ActivateRegion | Kind::RevokeKey);
+        let names = |key: &str, line: &AgentLine| {
+            let lists = params.iter().filter(|param| by_one && param.key.as_str() == key);
+            lists.flat_map(|it| it.value.as_str().split(',')).any(|it| it == line.member.as_str())
+        };
+        let kind = if by_one { Kind::Failover } else { kind };
         default_executors((self.charter, self.cluster), (kind, target, params), |line| {
-            self.is_running(line).then(|| (self.is_suspected(line), !self.is_heard(line)))
+            let rank = (!names(TO_PARAM, line), self.is_suspected(line), !self.is_heard(line));
+            (self.is_running(line) && !names(LOST_PARAM, line)).then_some(rank)
         })
     }
 

@@ -3,6 +3,7 @@
 //! * [`process`]: child processes. [`wait`]: polling with a deadline.
 //! * [`ports`]: free ports. [`namespaces`]: hosts with addresses of their own.
 //! * [`neo`]: four real neo-go validators, alone or guarded by Quorate.
+//! * [`postgres`]: three real PostgreSQL servers on hosts of their own.
 //! * [`redis`]: three real Redis servers, guarded by a [`deployment`].
 //!
 //! A function that returns no `Result` panics with the facts if it cannot go on. The crate depends on no
@@ -12,6 +13,7 @@ pub mod deployment;
 pub mod namespaces;
 pub mod neo;
 pub mod ports;
+pub mod postgres;
 pub mod process;
 pub mod redis;
 pub mod wait;

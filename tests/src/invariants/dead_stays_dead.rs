@@ -1,7 +1,8 @@
 //! **dead-stays-dead**: a member that a declaration lists as dead or fenced is not started again.
 //!
 //! Under rules version 2 a readmission counts only if it ends effective, and a member that only unstarted declarations
-//! listed may be the next survivor.
+//! listed may be the next survivor. A member whose gate a decision closed starts only after an effective
+//! `unisolate-member`; no simulated agent demotes it and starts it earlier.
 
 use std::collections::BTreeSet;
 
@@ -25,6 +26,12 @@ struct Dead {
     listed: BTreeSet<String>,
     /// The member that the decision in the slot readmits, and whether it was dead.
     readmits: Option<(String, bool)>,
+    /// Members whose gate a decision has closed.
+    isolated: BTreeSet<String>,
+    /// The member that the decision in the slot is the first to isolate.
+    isolates: Option<String>,
+    /// The member that the decision in the slot brings back.
+    unisolates: Option<String>,
 }
 
 impl Guarantee for DeadStaysDead {
@@ -37,6 +44,9 @@ impl Guarantee for DeadStaysDead {
             Event::Leaf(leaf) => self.leaf(leaf),
             Event::MemberStarted { member, .. } if self.now.members.contains(*member) => {
                 Err(format!("{member} was declared dead and starts"))
+            }
+            Event::MemberStarted { member, .. } if self.now.isolated.contains(*member) => {
+                Err(format!("{member} is isolated and starts"))
             }
             _ => Ok(()),
         }
@@ -73,11 +83,16 @@ impl DeadStaysDead {
             return Ok(());
         }
         let dead = &mut self.now;
+        let target = proposal.word("target").strip_prefix("member:").map(str::to_owned);
+        dead.unisolates = target.clone().filter(|_| proposal.word("kind") == "unisolate-member");
         for param in proposal.words("param") {
             match param.split(' ').collect::<Vec<_>>()[..] {
                 ["dead" | "fenced", member, ..] => {
                     dead.members.insert(member.to_owned());
                     dead.listed.insert(member.to_owned());
+                }
+                ["gate", "closed"] if self.is_v2 => {
+                    dead.isolates = target.clone().filter(|it| dead.isolated.insert(it.clone()));
                 }
                 ["survivor", member] => {
                     let is_final = !self.is_v2 || dead.for_good.contains(member);
@@ -96,6 +111,10 @@ impl DeadStaysDead {
 
     fn ended(&mut self, started: bool, effective: bool) {
         let dead = &mut self.now;
+        let undone = dead.isolates.take().filter(|_| !started);
+        for member in undone.into_iter().chain(dead.unisolates.take().filter(|_| effective)) {
+            dead.isolated.remove(&member);
+        }
         let listed = std::mem::take(&mut dead.listed);
         if started {
             dead.for_good.extend(listed);

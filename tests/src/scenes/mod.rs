@@ -140,6 +140,11 @@ pub const ALL: [Scene; 38] = [
     scene("late-vote", "a voter equivocates while the audit runs", late_vote::play),
     scene("other-log", "a coordinator's log is replaced by another one", disks::other_log),
     scene("homecoming", "a readmitted member's first start command runs", homecoming::play),
+    scene(
+        "failover",
+        "a fenced primary starts at each moment of a failover and its return",
+        offline::failover::play,
+    ),
     scene("gates", "every member starts again after a declaration", gates::play),
     scene(
         "one-stop",

@@ -3,6 +3,8 @@
 //!
 //! Gates, givers and guards are the product's. The agents reach each other by calls instead of TLS.
 
+pub(super) mod failover;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

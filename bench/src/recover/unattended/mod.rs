@@ -1,6 +1,7 @@
 //! Recoveries that need no operator. Each scenario is one module and one entry of [`SCENARIOS`].
 
 mod ban;
+mod failover;
 mod hung_restart;
 mod view_change;
 
@@ -13,8 +14,13 @@ use serde::Serialize;
 use super::Options;
 
 /// Every unattended scenario.
-pub(super) const SCENARIOS: &[Scenario] =
-    &[ban::SCENARIO, hung_restart::SCENARIO, view_change::SCENARIO];
+pub(super) const SCENARIOS: &[Scenario] = &[
+    ban::SCENARIO,
+    failover::DEFAULTS,
+    failover::EQUAL_TIMEOUTS,
+    hung_restart::SCENARIO,
+    view_change::SCENARIO,
+];
 
 /// A fault, and the time that Quorate takes to repair it with default settings.
 pub(super) struct Scenario {
@@ -22,7 +28,7 @@ pub(super) struct Scenario {
     pub(super) name: &'static str,
     /// The name of its figure in the report.
     figure: &'static str,
-    /// The figure's limit, in seconds.
+    /// The figure's limit, in seconds or as a ratio.
     limit: f64,
     /// Makes one run with the `quorate` program in an empty directory, and returns seconds. It runs on
     /// a thread where it may block; an error or a panic is a failed run.
@@ -71,7 +77,7 @@ pub(super) async fn run(options: &Options, binary: &Path, directory: &Path) -> U
         let runs = if options.includes(scenario.name) { options.runs.get() } else { 0 };
         for _ in 0..runs {
             let (seconds, error) = match once(scenario, binary.to_owned(), directory).await {
-                Ok(seconds) => (Some((seconds * 10.0).round() / 10.0), None),
+                Ok(seconds) => (Some((seconds * 100.0).round() / 100.0), None),
                 Err(error) => (None, Some(format!("{error:#}"))),
             };
             *worst = worst.iter().copied().chain(seconds).reduce(f64::max);

@@ -12,6 +12,7 @@ use quorate_attest::operator_statement::Scope;
 use quorate_attest::remediation::Class;
 use serde::Serialize;
 
+use super::system::System;
 use super::{Deployment, Patience};
 
 /// One budget: a burst, one more unit every `period_ms`, and a cooldown after each action.
@@ -152,10 +153,26 @@ pub(crate) fn first(
         rule,
         playbook: deployment.playbooks.iter().map(|pinned| pinned.playbook.pinned_by()).collect(),
     };
+    if System::of(deployment.adapter.as_str()) == Some(System::Postgres) {
+        allow_prompt_failover(&mut charter, &deployment.cluster)?;
+    }
     for (id, member) in &deployment.shared_hosts {
         charter.set_host(*id, &deployment.cluster, member);
     }
     Ok(charter)
+}
+
+/// Adds the settings of a cluster that fails over. The fence, not a long silence, excludes a second
+/// primary, and a failed restart must not hold back the failover from the same member.
+fn allow_prompt_failover(charter: &mut Charter, cluster: &ClusterId) -> Result<(), IdError> {
+    let scope = Scope::Cluster(cluster.clone());
+    let (rule, value) = ("grace".parse()?, "5000".parse()?);
+    charter.rule.push(RuleLine { scope: scope.clone(), rule, value });
+    charter.rule.sort_by_cached_key(ToString::to_string);
+    let limit = BudgetLimit { burst: 4, period: span(30 * 60_000), cooldown: Span::ZERO };
+    charter.budget.push(BudgetLine { scope, limited: Limited::Target, limit });
+    charter.budget.sort_by_cached_key(ToString::to_string);
+    Ok(())
 }
 
 fn span(ms: u64) -> Span {

@@ -1,13 +1,16 @@
 //! The systems that `init` configures completely, and the parts that their configurations share.
 
 mod etcd;
+mod fence;
 mod ledger;
 mod neo;
+mod postgres;
 
 use std::fmt::Write as _;
 
 use quorate_attest::id::{AdapterName, MemberId};
 
+pub use self::fence::Device;
 pub use self::neo::Validator;
 use super::HostPort;
 use super::config::quoted;
@@ -19,6 +22,9 @@ macro_rules! shipped {
     };
 }
 
+/// The script in an agent's folder that creates its member's data directory.
+pub const SETUP_FILE: &str = "setup-member.sh";
+
 /// A guarded system with a built-in configuration.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum System {
@@ -28,6 +34,8 @@ pub enum System {
     Ledger,
     /// neo-go validators.
     Neo,
+    /// PostgreSQL 13 and later with streaming replication.
+    Postgres,
 }
 
 impl System {
@@ -37,6 +45,7 @@ impl System {
             "etcd" => Some(Self::Etcd),
             "inferadb-ledger" => Some(Self::Ledger),
             "neo" => Some(Self::Neo),
+            "postgres" => Some(Self::Postgres),
             _ => None,
         }
     }
@@ -52,6 +61,7 @@ impl System {
             Self::Etcd => 2379,
             Self::Ledger => 50051,
             Self::Neo => 10332,
+            Self::Postgres => 5432,
         }
     }
 
@@ -61,6 +71,13 @@ impl System {
             Self::Etcd => shipped!("s35-node-crash.toml", "e1-etcd-quorum-lost.toml"),
             Self::Ledger => shipped!("s14-quorum-lost.toml"),
             Self::Neo => shipped!("s35-node-crash.toml", "view-change.toml"),
+            Self::Postgres => shipped!(
+                "s35-node-crash.toml",
+                "s43-unattended-failover.toml",
+                "s43-switchover.toml",
+                "s2-isolate-member.toml",
+                "s21-activate-standby-region.toml"
+            ),
         }
     }
 
@@ -70,6 +87,7 @@ impl System {
             Self::Etcd => etcd::probe(member),
             Self::Ledger => ledger::probe(member),
             Self::Neo => neo::probe(member),
+            Self::Postgres => postgres::probe(member),
         }
     }
 
@@ -88,7 +106,13 @@ impl System {
             Self::Etcd => etcd::tables(own, all),
             Self::Ledger => ledger::tables(own, all),
             Self::Neo => neo::tables(own, all),
+            Self::Postgres => postgres::tables(own, all),
         });
+        if self == Self::Postgres || own.device.is_some() {
+            text.push_str(&fence::table(own, all));
+        }
+        let creates_data = self == Self::Postgres && matches!(own.start, Start::Generated { .. });
+        let setup = creates_data.then(|| postgres::setup(own, all));
         let unit = match &own.start {
             Start::Unit(unit) => Some(unit.clone()),
             Start::Generated { .. } | Start::Command(_) => None,
@@ -96,13 +120,15 @@ impl System {
         let is_first = all.first().is_some_and(|first| first.name == own.name);
         let first_start = match (self, &own.start) {
             (Self::Ledger, Start::Generated { .. }) if is_first => ledger::command(own, "--single"),
-            (Self::Etcd | Self::Ledger | Self::Neo, _) => Vec::new(),
+            (Self::Etcd | Self::Ledger | Self::Neo | Self::Postgres, _) => Vec::new(),
         };
-        let (file, access) = (format!("{adapter}.toml"), own.access.lines());
+        // The probe of PostgreSQL needs no login.
+        let access = if self == Self::Postgres { String::new() } else { own.access.lines() };
+        let file = format!("{adapter}.toml");
         let agent_tables =
             if self == Self::Neo { neo::agent_tables(own, all) } else { String::new() };
         let warnings = own.warnings.clone();
-        Include { file, text, access, agent_tables, unit, first_start, warnings }
+        Include { file, text, access, agent_tables, unit, first_start, setup, warnings }
     }
 }
 
@@ -121,6 +147,8 @@ pub struct Include {
     pub unit: Option<String>,
     /// The command that founds the cluster, if it differs from the configured one.
     pub first_start: Vec<String>,
+    /// The text of [`SETUP_FILE`], if the member's data directory must be created before its start.
+    pub setup: Option<String>,
     /// Warnings for the operator about the generated configuration.
     pub warnings: Vec<String>,
 }
@@ -148,6 +176,10 @@ pub struct SystemMember {
     pub scratch_vault: Option<(u64, u64)>,
     /// Its configuration, P2P address and key; neo-go only.
     pub neo: Option<Validator>,
+    /// The folder of its programs; PostgreSQL only.
+    pub bin_dir: Option<String>,
+    /// Its fencing device.
+    pub device: Option<Device>,
     /// Warnings about settings that `init` could not determine.
     pub warnings: Vec<String>,
 }

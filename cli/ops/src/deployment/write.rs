@@ -131,6 +131,10 @@ impl Writer<'_> {
             self.file(&format!("{folder}/agent.toml"), text.as_bytes())?;
             if let Some(include) = &member.include {
                 self.file(&format!("{folder}/{}", include.file), include.text.as_bytes())?;
+                if let Some(script) = &include.setup {
+                    let name = format!("{folder}/{}", super::system::SETUP_FILE);
+                    self.file(&name, script.as_bytes())?;
+                }
             }
         }
         Ok(Written {

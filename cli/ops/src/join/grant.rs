@@ -218,6 +218,8 @@ impl<'a> Issuer<'a> {
         let text = config::agent_among(&deployment, own, coordinators, &agents.collect::<Vec<_>>());
         let mut files = BTreeMap::from([("agent.toml".to_owned(), text)]);
         files.extend(own.include.iter().map(|it| (it.file.clone(), it.text.clone())));
+        let setup = own.include.iter().filter_map(|it| it.setup.clone());
+        files.extend(setup.map(|text| (crate::deployment::system::SETUP_FILE.to_owned(), text)));
         for pinned in &cluster.playbooks {
             files.insert(format!("playbooks/{}", pinned.file), pinned.text.clone());
             if !charter.playbook.contains(&pinned.playbook.pinned_by()) {

@@ -23,7 +23,7 @@ pub(in crate::command) struct ClusterArgs {
     #[arg(long, value_name = "NAME")]
     pub cluster: ClusterId,
     /// Members and their client addresses or probe URLs, one agent each [default address: the name,
-    /// with port 2379 for etcd, 50051 for inferadb-ledger, 10332 for neo, else 80]
+    /// with port 2379 for etcd, 50051 for inferadb-ledger, 10332 for neo, 5432 for postgres, else 80]
     #[arg(long, value_delimiter = ',', required = true, value_name = "NAME[=HOST:PORT],…")]
     pub members: Vec<NamedMember>,
     /// Adapter that executes remediations, such as `process` or `etcd`
@@ -34,7 +34,7 @@ pub(in crate::command) struct ClusterArgs {
     #[arg(long, value_name = "URL")]
     pub probe: Vec<String>,
     /// Start command of a member, split at spaces and run without a shell; may contain {member}
-    /// and {address} [default for etcd, inferadb-ledger and neo: generated]
+    /// and {address} [default for etcd, inferadb-ledger, neo and postgres: generated]
     #[arg(long, value_name = "COMMAND")]
     pub command: Option<String>,
     /// Playbook to pin in the charter and copy to each agent [default: the adapter's own]
@@ -175,7 +175,7 @@ pub(in crate::command) fn members(
         }
         (_, why) if args.system.is_given() => {
             return Err(Failure::usage(why.unwrap_or_else(|| {
-                "--data-dir and the flags listed with it need --adapter etcd, inferadb-ledger or neo"
+                "--data-dir and the flags listed with it need --adapter etcd, inferadb-ledger, neo or postgres"
                     .to_owned()
             }))
             .help("quorate init --help"));

@@ -25,6 +25,7 @@ pub(super) fn of(args: &ClusterArgs, name: &MemberId, address: &str) -> String {
         Some(System::Etcd) => "etcd://{address}",
         Some(System::Ledger) => "inferadb://{address}",
         Some(System::Neo) => "jsonrpc://{address}/#getblockcount",
+        Some(System::Postgres) => "postgres://{address}",
         None if address.ends_with(":6379") => "redis://{address}",
         None if address.ends_with(":5432") => "postgres://{address}",
         None => "tcp://{address}",

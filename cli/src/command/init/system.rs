@@ -10,9 +10,11 @@ use quorate_ops::deployment::{Addresses, HostPort};
 use quorate_ops::failure::Failure;
 use serde::{Deserialize, Serialize};
 
+use super::fence::FenceArgs;
 use super::neo::NeoArgs;
 
-const HEADING: &str = "Guarded etcd, InferaDB Ledger or neo-go (paths are on the members' hosts)";
+const HEADING: &str =
+    "Guarded etcd, InferaDB Ledger, neo-go or PostgreSQL (paths are on the members' hosts)";
 /// The program that the shipped systemd units run.
 const PACKAGED_PROGRAM: &str = "/usr/bin/quorate";
 
@@ -29,7 +31,7 @@ pub(super) struct SystemArgs {
     /// Directory for the copy taken before a recovery [default: data/copies/ in the agent's folder]
     #[arg(long, value_name = "DIR")]
     forensic_dir: Option<String>,
-    /// Control etcd through this systemd unit instead of running it under the agent
+    /// Control etcd or PostgreSQL through this systemd unit instead of running it under the agent
     #[arg(long, value_name = "UNIT", requires = "data_dir", conflicts_with = "command")]
     unit: Option<String>,
     /// Peer URL of each etcd member [default: the first unused port above its client port]
@@ -54,7 +56,7 @@ pub(super) struct SystemArgs {
     /// Private key of --server-cert
     #[arg(long, value_name = "FILE", requires = "server_cert")]
     server_key: Option<String>,
-    /// User that an agent logs in as; for etcd it needs the root role
+    /// User that an agent logs in as; for etcd it needs the root role, for PostgreSQL a superuser
     #[arg(long, value_name = "NAME", requires = "password_file")]
     user: Option<String>,
     /// File with the password of --user
@@ -69,6 +71,12 @@ pub(super) struct SystemArgs {
     /// Path of `quorate` on the members' hosts [default: this program's path]
     #[arg(long, value_name = "FILE")]
     gate_program: Option<String>,
+    /// Folder of PostgreSQL's programs [default: the newest /usr/lib/postgresql/*/bin here, else the PATH]
+    #[arg(long, value_name = "DIR")]
+    pg_bin: Option<String>,
+    #[command(flatten)]
+    #[serde(skip_serializing_if = "FenceArgs::is_empty")]
+    fence: FenceArgs,
     #[command(flatten)]
     neo: NeoArgs,
 }
@@ -114,6 +122,7 @@ impl SystemArgs {
             &mut self.password_file,
             &mut self.token_file,
             &mut self.gate_program,
+            &mut self.pg_bin,
             &mut self.neo.neo_config,
         ];
         for path in paths.into_iter().flatten() {
@@ -150,6 +159,7 @@ impl SystemArgs {
 
     /// Removes the entries of a member that has left.
     pub(super) fn forget(&mut self, member: &MemberId) {
+        self.fence.forget(member);
         let prefix = format!("{member}=");
         for list in [&mut self.peer_urls, &mut self.neo.p2p, &mut self.neo.validator_keys] {
             list.retain(|entry| !entry.starts_with(&prefix));
@@ -175,7 +185,7 @@ impl SystemArgs {
         }
         let peer_urls = match system {
             System::Etcd => self.peer_urls(members, &clients, taken)?,
-            System::Ledger | System::Neo => vec![None; members.len()],
+            System::Ledger | System::Neo | System::Postgres => vec![None; members.len()],
         };
         let resolved = members.iter().zip(clients).zip(peer_urls);
         let mut resolved = resolved
@@ -184,8 +194,35 @@ impl SystemArgs {
         match system {
             System::Neo => self.neo.complete(&mut resolved, self.has_data_dir())?,
             System::Etcd | System::Ledger => self.check_directories(&resolved)?,
+            System::Postgres => {
+                self.check_directories(&resolved)?;
+                self.complete_postgres(&mut resolved)?;
+            }
         }
+        self.fence.complete(&mut resolved)?;
         Ok(resolved)
+    }
+
+    fn complete_postgres(&self, members: &mut [SystemMember]) -> Result<(), Failure> {
+        if self.password_file.is_none() {
+            return Err(Failure::usage("--adapter postgres needs a superuser's login")
+                .help("add --user postgres --password-file FILE; the file must have mode 0600"));
+        }
+        if self.member_ca.is_some() || !self.peer_urls.is_empty() || self.forensic_dir.is_some() {
+            let why =
+                "--member-ca, --peer-urls and --forensic-dir do not apply to --adapter postgres";
+            return Err(Failure::usage(why).help("for TLS, set `connection` in [adapter.postgres]"));
+        }
+        for member in members {
+            let given = self.pg_bin.as_deref().map(|dir| resolve("--pg-bin", dir, &member.name));
+            member.bin_dir = given.transpose()?.or_else(debian_postgres);
+            if self.fence.is_empty() {
+                let why = "without --fence-agent, a lost primary is replaced only after two \
+                           operators attest that its host is off";
+                member.warnings.push(why.to_owned());
+            }
+        }
+        Ok(())
     }
 
     fn check_flags(&self, system: System, members: &[Named<'_>]) -> Result<(), Failure> {
@@ -198,6 +235,15 @@ impl SystemArgs {
             (system, etcd_only.iter().find(|one| one.1))
         {
             return Err(Failure::usage(format!("{flag} applies to --adapter etcd only")));
+        }
+        if system != System::Postgres && self.pg_bin.is_some() {
+            return Err(Failure::usage("--pg-bin applies to --adapter postgres only"));
+        }
+        if system == System::Neo && !self.fence.is_empty() {
+            return Err(Failure::usage(
+                "--fence-agent needs a gate, and --adapter neo writes none",
+            )
+            .help("add the gate and [adapter.fence] as in docs/how-to/fail-over-a-validator.md"));
         }
         if system != System::Neo && self.neo.is_given() {
             return Err(Failure::usage("--neo-config applies to --adapter neo only"));
@@ -352,6 +398,8 @@ impl SystemArgs {
             start,
             scratch_vault: self.scratch_vault,
             neo: None,
+            bin_dir: None,
+            device: None,
             warnings: Vec::new(),
         })
     }
@@ -393,6 +441,17 @@ pub(super) fn resolve(flag: &str, given: &str, member: &MemberId) -> Result<Stri
     }
     let path = std::path::absolute(path).map_err(|error| refused(&error.to_string()))?;
     path.into_os_string().into_string().map_err(|_| refused("the path is not UTF-8"))
+}
+
+/// Returns the newest of the folders in which Debian keeps PostgreSQL's programs off the `PATH`.
+fn debian_postgres() -> Option<String> {
+    let entries = std::fs::read_dir("/usr/lib/postgresql").ok()?.flatten();
+    let versions = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    let folder = |version: &u32| format!("/usr/lib/postgresql/{version}/bin");
+    versions
+        .filter(|it| Path::new(&folder(it)).join("postgres").exists())
+        .max()
+        .map(|it| folder(&it))
 }
 
 fn own_program() -> String {

@@ -1,4 +1,4 @@
-//! Keeps the agent's member stopped while it is tombstoned or held by an operator.
+//! Keeps the agent's member stopped while it is tombstoned, isolated, or held by an operator.
 
 mod brake;
 
@@ -55,7 +55,9 @@ impl Stopper {
         let is_dead = dead == Some(true);
         let Some(hold) = self.adopted().await? else {
             let stopped = is_dead && self.brake.stands_still().await;
-            if dead == Some(false) {
+            if self.is_isolated(view) {
+                self.brake.stands_still().await;
+            } else if dead == Some(false) {
                 self.brake.let_go().await;
             }
             self.say(if stopped { Standstill::Stopped(None) } else { Standstill::Free });
@@ -103,6 +105,12 @@ impl Stopper {
             }
             (None, HeldFile::None | HeldFile::Unreadable) => Ok(None),
         }
+    }
+
+    /// Returns whether the member must stay stopped. A decision that has not started stops nothing.
+    fn is_isolated(&self, view: &View) -> bool {
+        let (all, cluster, member) = (view.isolations(), &self.cluster, &self.member);
+        all.of(cluster, member).is_some() && all.returning(cluster, member).is_none()
     }
 
     fn is_readmitted_since(&self, hold: &Hold, view: &View) -> bool {

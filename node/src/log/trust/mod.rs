@@ -21,6 +21,7 @@ mod anchor;
 mod bans;
 mod doubt;
 mod hearing;
+mod isolations;
 mod refused;
 mod source;
 mod view;
@@ -43,6 +44,7 @@ pub(crate) use self::bans::{BanDecision, Bans};
 use self::doubt::Doubt;
 pub use self::doubt::Doubted;
 use self::hearing::Hearing;
+pub(crate) use self::isolations::{Isolation, Isolations, Succession};
 pub use self::refused::TrustRefused;
 use self::refused::refused_head;
 use self::source::Source;
@@ -96,6 +98,7 @@ pub(super) struct VerifiedLog {
     pub(super) head: CosignedHead,
     pub(super) verified: VerifiedHead,
     pub(super) bans: Bans,
+    pub(super) isolations: Isolations,
 }
 
 impl Trust {
@@ -131,12 +134,13 @@ impl Trust {
         let mut bytes = pinned.history.as_slice();
         let history = History::deserialize(&mut bytes).map_err(unreadable)?;
         let bans = Bans::read(&mut bytes).map_err(unreadable)?;
+        let isolations = Isolations::read(&mut bytes).map_err(unreadable)?;
         let amendments = Amendments::read(bytes).map_err(unreadable)?;
         let verified = verify(&history, &head, CosignTime::MAX, OWN)?;
         check_root(&history, &head, OWN)?;
         let mut trust = Self { amendments, ..Self::new(anchor) };
         trust.check_anchor(&history)?;
-        trust.adopt(VerifiedLog { history, head, verified, bans });
+        trust.adopt(VerifiedLog { history, head, verified, bans, isolations });
         Ok(trust)
     }
 
@@ -314,7 +318,7 @@ impl Trust {
         self.roots.extend(reached.roots);
         self.hearing.note(id, reached.history.charter());
         let (history, head, bans) = (reached.history, reached.head, reached.bans);
-        self.adopt(VerifiedLog { history, head, verified, bans });
+        self.adopt(VerifiedLog { history, head, verified, bans, isolations: reached.isolations });
         self.judge_doubt()?;
         Ok(Advance { evidence: reached.evidence, grew: Growth::Larger })
     }

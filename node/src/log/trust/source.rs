@@ -11,7 +11,7 @@ use quorate_attest::merkle::Hash;
 use quorate_attest::number::{LeafIndex, TreeSize};
 use quorate_attest::signed::Signatures;
 
-use super::{Bans, ROOTS_MAX, TrustRefused, VerifiedLog};
+use super::{Bans, Isolations, ROOTS_MAX, TrustRefused, VerifiedLog};
 
 /// Most bytes of leaves that no head covers yet.
 const PENDING_BYTES_MAX: usize = 8 << 20;
@@ -35,6 +35,7 @@ pub(super) struct Source {
 struct Ahead {
     history: History,
     bans: Bans,
+    isolations: Isolations,
     roots: VecDeque<(TreeSize, Hash)>,
     evidence: Vec<(Digest, VerifierKey)>,
 }
@@ -44,6 +45,7 @@ struct Ahead {
 pub(super) struct Reached {
     pub(super) history: History,
     pub(super) bans: Bans,
+    pub(super) isolations: Isolations,
     pub(super) head: CosignedHead,
     pub(super) roots: VecDeque<(TreeSize, Hash)>,
     pub(super) evidence: Vec<(Digest, VerifierKey)>,
@@ -123,6 +125,7 @@ impl Source {
         Ok(self.ahead.take().zip(head).map(|(ahead, head)| Reached {
             history: ahead.history,
             bans: ahead.bans,
+            isolations: ahead.isolations,
             head,
             roots: ahead.roots,
             evidence: ahead.evidence,
@@ -164,7 +167,10 @@ impl Source {
     ) -> Result<(), LeafRefused> {
         let ahead = match (&mut self.ahead, base) {
             (Some(ahead), _) => ahead,
-            (none, Some(base)) => none.insert(Ahead::on(base.history.clone(), base.bans.clone())),
+            (none, Some(base)) => none.insert(Ahead {
+                isolations: base.isolations.clone(),
+                ..Ahead::on(base.history.clone(), base.bans.clone())
+            }),
             (none, None) => {
                 let (history, _) = History::found(leaf, Signatures::Verify)?;
                 *none = Some(Ahead::on(history, Bans::default()));
@@ -173,6 +179,7 @@ impl Source {
         };
         ahead.history.append_canonical(leaf, Signatures::Verify)?;
         ahead.bans.note(&ahead.history, leaf);
+        ahead.isolations.note(&ahead.history, leaf);
         let head = ahead.history.head();
         ahead.roots.push_back((head.size, head.root));
         if ahead.roots.len() > ROOTS_MAX {
@@ -209,6 +216,12 @@ impl Source {
 
 impl Ahead {
     fn on(history: History, bans: Bans) -> Self {
-        Self { history, bans, roots: VecDeque::new(), evidence: Vec::new() }
+        Self {
+            history,
+            bans,
+            isolations: Isolations::default(),
+            roots: VecDeque::new(),
+            evidence: Vec::new(),
+        }
     }
 }

@@ -14,7 +14,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::merkle::Hash;
 use quorate_attest::number::FencingToken;
 
-use super::{Amendments, Bans, VerifiedLog, is_dated_ahead};
+use super::{Amendments, Bans, Isolations, VerifiedLog, is_dated_ahead};
 use crate::journal::{Entry, Pinned};
 
 /// The rule that operators can lift for one proposal.
@@ -94,6 +94,7 @@ pub struct View {
     is_heard: bool,
     amendments: Amendments,
     bans: Bans,
+    isolations: Isolations,
 }
 
 impl View {
@@ -106,6 +107,7 @@ impl View {
         Self {
             amendments: amendments.clone(),
             bans: trusted.map(|trusted| trusted.bans.clone()).unwrap_or_default(),
+            isolations: trusted.map(|trusted| trusted.isolations.clone()).unwrap_or_default(),
             is_heard,
             history: trusted.map(|trusted| Arc::new(trusted.history.clone())),
             head: trusted.map(|trusted| Arc::new(trusted.verified.clone())),
@@ -118,6 +120,7 @@ impl View {
     pub(crate) fn pinned(&self) -> Option<Pinned> {
         let mut history = borsh::to_vec(self.history()?).ok()?;
         self.bans.write(&mut history).ok()?;
+        self.isolations.write(&mut history).ok()?;
         self.amendments.write(&mut history).ok()?;
         Some(Pinned { head: self.note.as_ref()?.to_vec(), history })
     }
@@ -144,6 +147,11 @@ impl View {
     /// Returns the bans and unbans that have not expired.
     pub(crate) fn bans(&self) -> &Bans {
         &self.bans
+    }
+
+    /// Returns the members whose gates a decision has closed.
+    pub(crate) fn isolations(&self) -> &Isolations {
+        &self.isolations
     }
 
     /// Returns the newest head.

@@ -79,6 +79,10 @@ impl Monitor {
         self.tell_missing(state, history.charter());
         state.opening.retain(|_, until| now < *until);
         for suspicion in state.liveness.suspicions(now) {
+            // Its gate would refuse a restart.
+            if view.isolations().closed_by(&self.cluster, &suspicion.member).is_some() {
+                continue;
+            }
             let Some(target) = target_of(&suspicion.member) else { continue };
             let Some(wish) = self.wish(history, &suspicion, &target, now) else { continue };
             if self.is_wanted(state, history, &suspicion, (&target, &wish), now) {

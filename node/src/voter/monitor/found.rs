@@ -80,7 +80,7 @@ impl Monitor {
         };
         state.looking = Asking::Yes;
         for kind in &sought {
-            let is_stall = *kind == Kind::ForceViewChange;
+            let is_stall = matches!(kind, Kind::ForceViewChange | Kind::Failover);
             let pause = if is_stall { LOOK_FOR_STALL_EVERY } else { LOOK_EVERY };
             state.look_at.insert(*kind, now.saturating_add(pause));
         }
@@ -126,6 +126,8 @@ impl Monitor {
         for (kind, target) in places.into_iter().filter(|(kind, _)| *kind != Kind::ForceViewChange)
         {
             let Some(found) = state.found.get(&(kind, target.clone())) else { continue };
+            // The first in turn may be the lost primary's agent. A second proposal gets the first's id.
+            let staggered = if kind == Kind::Failover { now } else { staggered };
             let Some(wish) = self.wish_for(history, (kind, found), (now, staggered)) else {
                 continue;
             };

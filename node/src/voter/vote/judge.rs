@@ -14,7 +14,7 @@ use quorate_attest::remediation::Kind;
 use thiserror::Error;
 
 use crate::action::plan::{self, PlanDiffers};
-use crate::action::{Action, plan_of};
+use crate::action::{Action, fencing, plan_of};
 use crate::journal::Accused;
 use crate::playbook::{Answer, Due, Lookup, Playbook, Registry};
 use crate::probe::Reading;
@@ -142,6 +142,7 @@ impl VoteContext<'_> {
         let here = plan_of(&line.adapter, &action);
         plan::check(&here, proposal.plan, proposal.rollback())?;
         self.ladder(proposal)?;
+        self.isolation(proposal, &action)?;
         match (proposal.kind, proposal.target()) {
             (Kind::Restart, Target::Member(member)) => self.restart(proposal, &member),
             (Kind::BanPeer, _) if !can_perform(charter, proposal) => {
@@ -157,6 +158,24 @@ impl VoteContext<'_> {
             }
             (_, _) => Ok(Ballot::ByAdapter(Box::new(action))),
         }
+    }
+
+    /// Leaves an attested isolation to the operators, and lets only them isolate a member that works.
+    fn isolation(&self, proposal: &Proposal, action: &Action) -> Result<(), Abstains> {
+        let closes = proposal.kind == Kind::IsolateMember && fencing::closed_by(action).is_ok();
+        let Some(member) = proposal.target_member().filter(|_| closes) else { return Ok(()) };
+        if fencing::is_attested(action) {
+            return Err(Abstains::NoProbe { kind: proposal.kind });
+        }
+        let view = self.liveness.view(&member, self.now);
+        let by_operator = self.history.charter().operator(&proposal.proposer).is_some();
+        if by_operator || matches!(view, MemberView::Suspected(_)) {
+            return Ok(());
+        }
+        Err(Abstains::NotSuspected {
+            target: proposal.target.to_string(),
+            view: format!("{view:?}"),
+        })
     }
 
     fn check_voice(&self, proposal: &Proposal) -> Result<(), Abstains> {

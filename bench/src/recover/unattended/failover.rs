@@ -1,0 +1,136 @@
+//! The host of a PostgreSQL primary is lost. The figure is the time until the next write is
+//! acknowledged, over the same time with Patroni in the same run.
+//!
+//! Both clusters have three members on hosts of their own, and their coordinators or etcd elsewhere.
+//! A lost host drops all packets. Quorate's fencing device is a fake that answers at once.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, Result, ensure};
+use quorate_harness::postgres::{Guarded, Hosts, MEMBERS, PASSWORD};
+use quorate_harness::process::{Daemon, write_executable};
+use quorate_harness::{poll, ports};
+use serde_json::json;
+
+use super::Scenario;
+
+pub(super) const DEFAULTS: Scenario = Scenario {
+    name: "failover",
+    figure: "failover_vs_patroni",
+    limit: 1.0,
+    measure: |quorate, directory| compare(quorate, directory, None),
+};
+
+pub(super) const EQUAL_TIMEOUTS: Scenario = Scenario {
+    name: "failover-equal-timeouts",
+    figure: "failover_vs_patroni_equal_timeouts",
+    limit: f64::INFINITY,
+    measure: |quorate, directory| compare(quorate, directory, Some(SHORTEST_TTL)),
+};
+
+/// The least `ttl` that Patroni supports, in seconds.
+const SHORTEST_TTL: u32 = 20;
+const TIMEOUT: Duration = Duration::from_secs(180);
+/// The age of each cluster at the loss. Quorate's `storm` rule waits a minute after the first start.
+const AGE: Duration = Duration::from_secs(65);
+const PLAYBOOK: &str = include_str!("../../../../deploy/playbooks/s43-unattended-failover.toml");
+/// A fake fence agent for a host that is off already.
+const FENCE: &str = "#!/bin/sh\nif grep -qx action=status; then exit 2; fi\n";
+
+/// Measures both tools, with their own detection timeouts or with `timeout` seconds.
+fn compare(quorate: &Path, directory: &Path, timeout: Option<u32>) -> Result<f64> {
+    // The user `postgres` must reach the servers' files, which it may not below `directory`.
+    let place = tempfile::tempdir().context("cannot create a directory")?;
+    std::fs::set_permissions(place.path(), std::os::unix::fs::PermissionsExt::from_mode(0o711))?;
+    let folder = |name: &str| -> Result<PathBuf> {
+        std::fs::create_dir(place.path().join(name))?;
+        Ok(place.path().join(name))
+    };
+    let ours = with_quorate(quorate, &folder("quorate")?, timeout).context("Quorate")?;
+    let theirs = with_patroni(&folder("patroni")?, directory, timeout).context("Patroni")?;
+    eprintln!("first write after the loss: Quorate {ours:.1} s, Patroni {theirs:.1} s");
+    Ok(ours / theirs)
+}
+
+fn with_quorate(quorate: &Path, dir: &Path, timeout: Option<u32>) -> Result<f64> {
+    let fence = dir.join("fake-fence");
+    write_executable(&fence, FENCE);
+    let fence = fence.to_string_lossy();
+    let mut options = vec!["--fence-agent", &fence];
+    if let Some(seconds) = timeout {
+        let playbook = PLAYBOOK.replace("for = \"5s\"", &format!("for = \"{seconds}s\""));
+        ensure!(playbook != PLAYBOOK, "the playbook's detection time was not found");
+        std::fs::write(dir.join("failover.toml"), playbook)?;
+        options.extend(["--playbook", "failover.toml"]);
+    }
+    let mut guarded = Guarded::init(quorate, Hosts::new(dir), &options);
+    guarded.start();
+    lose_primary(&guarded.hosts)
+}
+
+fn with_patroni(dir: &Path, logs: &Path, timeout: Option<u32>) -> Result<f64> {
+    let hosts = Hosts::new(dir);
+    let port = ports::block(2);
+    let client = format!("{}:{port}", hosts.network.own_address());
+    let mut etcd = Command::new("etcd");
+    etcd.arg("--data-dir").arg(dir.join("etcd"));
+    etcd.arg(format!("--listen-peer-urls=http://127.0.0.1:{}", port + 1));
+    etcd.args(["listen", "advertise"].map(|flag| format!("--{flag}-client-urls=http://{client}")));
+    let mut daemons = vec![Daemon::spawn(&mut etcd, &logs.join("etcd.log"))?];
+    // `loop_wait` plus twice `retry_timeout` must not exceed `ttl`.
+    let dcs =
+        timeout.map_or(json!({}), |ttl| json!({"ttl": ttl, "loop_wait": 2, "retry_timeout": 3}));
+    let login = |user: &str| json!({"username": user, "password": PASSWORD});
+    for (at, name) in (0..).zip(MEMBERS) {
+        let address = |port: u16| format!("{}:{port}", hosts.network.address(at));
+        let config = json!({
+            "scope": "db",
+            "name": name,
+            "restapi": {"listen": address(8008), "connect_address": address(8008)},
+            "etcd3": {"host": client},
+            "bootstrap": {
+                "dcs": dcs,
+                "pg_hba": ["host all all all md5", "host replication all all md5"],
+            },
+            "postgresql": {
+                "listen": address(5432),
+                "connect_address": address(5432),
+                "data_dir": dir.join(name),
+                "bin_dir": Hosts::program(""),
+                "pgpass": dir.join(format!("{name}.pgpass")),
+                "authentication": {"superuser": login("postgres"), "replication": login("replicator")},
+                "parameters": {"unix_socket_directories": "."},
+            },
+            // The machine's own watchdog must never be armed by a benchmark.
+            "watchdog": {"mode": "off"},
+        });
+        let file = format!("{name}.yml");
+        std::fs::write(dir.join(&file), config.to_string())?;
+        let mut patroni = hosts.command(at, &["patroni", &file]);
+        daemons.push(Daemon::spawn(&mut patroni, &logs.join(format!("patroni-{name}.log")))?);
+        poll(TIMEOUT, || hosts.sql(&[at], "SELECT 1"))
+            .with_context(|| format!("{name} is down"))?;
+    }
+    lose_primary(&hosts)
+}
+
+/// Loses the first host, and returns the seconds until another one acknowledges a write.
+fn lose_primary(hosts: &Hosts) -> Result<f64> {
+    let create = "CREATE TABLE t AS SELECT 'before' AS note";
+    hosts.write(&[0], create).context("the first member takes no write")?;
+    std::thread::sleep(AGE);
+    hosts.network.set_connected(0, false).map_err(anyhow::Error::msg)?;
+    let lost = Instant::now();
+    hosts.power_off(0);
+    let write = || {
+        std::thread::sleep(Duration::from_millis(100));
+        hosts.write(&[1, 2], "INSERT INTO t VALUES ('after')")
+    };
+    poll(TIMEOUT, write).context("no member takes a write")?;
+    let seconds = lost.elapsed().as_secs_f64();
+    let kept = hosts.write(&[1, 2], "SELECT count(*) FROM t WHERE note = 'before'");
+    ensure!(kept.as_deref() == Some("1"), "the write from before the loss is missing");
+    Ok(seconds)
+}

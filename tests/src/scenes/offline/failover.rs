@@ -1,0 +1,76 @@
+//! A fenced primary's host comes back at each moment of a failover and of the way back
+//! (*dead-stays-dead*).
+
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::leaf::Decision;
+use quorate_attest::log_time::Span;
+use quorate_attest::remediation::Kind;
+use quorate_node::clock::Clock;
+use quorate_node::gate::{Gate, Means};
+
+use super::{Hosts, LONG};
+use crate::seed::Seed;
+use crate::sim::draft::Draft;
+use crate::sim::founding::MEMBERS;
+use crate::sim::gates::configure;
+
+/// Plays the scene.
+pub(in crate::scenes) fn play(chance: Seed) -> Vec<String> {
+    let mut hosts = Hosts::new(chance);
+    let primary = MEMBERS[usize::try_from(1 + hosts.council.chance.below(4)).expect("few")];
+
+    // A failover that its executor declines leaves the gate as it was.
+    let declined = decide(&mut hosts, Kind::Failover, primary, "n1");
+    hosts.council.report("n1", &declined, Answer::RefusedPrecondition, Effect::None);
+    hosts.live(LONG);
+    hosts.learn(primary);
+    assert!(hosts.start(primary), "nothing was fenced");
+
+    // The host is powered off and on within the age that a cached head may have.
+    let failover = decide(&mut hosts, Kind::Failover, primary, "n1");
+    hosts.learn("n1");
+    start_without_agent(&mut hosts, primary);
+    // Its head grows stale, and only the executor knows better.
+    hosts.live(LONG);
+    hosts.start(primary);
+    hosts.learn(primary);
+    hosts.start(primary);
+    hosts.council.report("n1", &failover, Answer::Applied, Effect::Effective);
+    hosts.live(LONG);
+    hosts.learn(primary);
+    hosts.start(primary);
+
+    // The way back is decided twice. Its agent fails to demote it at first.
+    for effect in [Effect::Ineffective, Effect::Effective] {
+        let back = decide(&mut hosts, Kind::UnisolateMember, primary, primary);
+        hosts.learn(primary);
+        hosts.start(primary);
+        hosts.council.report(primary, &back, Answer::Applied, effect);
+        hosts.live(LONG);
+        hosts.learn(primary);
+        assert_eq!(hosts.start(primary), effect == Effect::Effective);
+    }
+    hosts.council.court.verdict()
+}
+
+/// Decides an action on `member`, and lets `executor` claim it.
+fn decide(hosts: &mut Hosts, kind: Kind, member: &str, executor: &str) -> Decision {
+    let target = format!("member:{member}");
+    let params: &[&str] = if kind == Kind::Failover { &["gate closed"] } else { &[] };
+    let draft = Draft { by: "ana", kind, target: &target, executors: &[executor], params };
+    let proposal = hosts.council.draft(&draft, Span::from_secs(120));
+    assert!(hosts.decide(&proposal), "everybody approved");
+    let decision = hosts.council.decisions.last().expect("a decision").1.clone();
+    hosts.council.claim(executor, &decision).expect("a claim");
+    decision
+}
+
+/// Runs the gate of a member with `[adapter.fence]` whose agent is not running and who has no peers.
+fn start_without_agent(hosts: &mut Hosts, member: &str) {
+    let (now, mut config) = (hosts.council.now, configure(&hosts.council.founding, member));
+    let text = std::fs::read_to_string(&config.file).expect("agent.toml");
+    std::fs::write(&config.file, text + "[adapter.fence]\n").expect("agent.toml");
+    config = quorate_node::config::Config::load(&config.file).expect("a configuration");
+    let gate = Gate::of(&config, Clock::new(move || now)).expect("a gate");
+    hosts.started(member, gate.decide(Means::Ordinary).is_ok());
+}

@@ -1,0 +1,182 @@
+//! A guarded PostgreSQL cluster with a fake power supply, a record of its primaries, and a router.
+//!
+//! The real `fence_dummy` writes `off` to a file, and a thread then kills that host's processes.
+
+use std::path::PathBuf;
+use std::process::Output;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use quorate_harness::poll;
+use quorate_harness::postgres::{Guarded, Hosts, MEMBERS, PASSWORD};
+use quorate_harness::process::Daemon;
+use quorate_tests::binary;
+use tempfile::TempDir;
+
+pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
+
+/// Prints the server's time every 50 ms while it is a primary, from its own host.
+const SAMPLE: &str = r#"while :; do
+    printf '%s\n' "SELECT extract(epoch FROM clock_timestamp()) WHERE NOT pg_is_in_recovery() \\watch 0.05" |
+        stdbuf -oL "$0" -XAtqw -d "$1" 2>/dev/null
+    sleep 0.2
+done"#;
+
+/// The route is a file, and the keys are the roles that may log in.
+const TABLES: &str = r#"
+[adapter.postgres.route]
+switch = ["sh", "-c", 'echo "$QUORATE_PRIMARY" > ../../route']
+current = ["cat", "../../route"]
+
+[adapter.revoke-key]
+list = ["sh", "../../sql.sh", "SELECT rolname FROM pg_roles WHERE rolcanlogin"]
+revoke = ["sh", "-c", 'sh ../../sql.sh "ALTER ROLE $QUORATE_PARAM_OLD_KEY NOLOGIN"']
+"#;
+
+pub(super) struct Site {
+    samplers: Vec<Daemon>,
+    power: Option<JoinHandle<()>>,
+    has_ended: Arc<AtomicBool>,
+    pub(super) guarded: Guarded,
+    _dir: TempDir,
+}
+
+impl Site {
+    pub(super) fn start() -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        for name in MEMBERS {
+            std::fs::write(dir.path().join(format!("{name}.power")), "on").expect("a file");
+        }
+        let hosts = Hosts::new(dir.path());
+        let sql = format!(
+            "PGPASSWORD=$(cat ../../password) exec {} -XAtqw -d '{} target_session_attrs=read-write' -c \"$1\"\n",
+            Hosts::program("psql"),
+            hosts.connection(&[2, 1, 0]),
+        );
+        std::fs::write(hosts.dir.join("sql.sh"), sql).expect("a file");
+        let status_file = format!("status_file={}/{{member}}.power", hosts.dir.display());
+        let options = ["--fence-agent", "/usr/sbin/fence_dummy", "--fence-option", &status_file];
+        let mut guarded = Guarded::init(&binary::quorate(), hosts, &options);
+        for name in MEMBERS {
+            let file = guarded.deployment.agent_config(name).with_file_name("postgres.toml");
+            let text = std::fs::read_to_string(&file).expect("postgres.toml");
+            std::fs::write(file, text + TABLES).expect("postgres.toml");
+        }
+        guarded.start();
+        let has_ended = Arc::<AtomicBool>::default();
+        let (hosts, ended) = (Arc::clone(&guarded.hosts), Arc::clone(&has_ended));
+        let power = Some(std::thread::spawn(move || supply_power(&hosts, &ended)));
+        let mut site = Self { samplers: Vec::new(), power, has_ended, guarded, _dir: dir };
+        (0..3).for_each(|at| site.sample(at));
+        site.hosts().write(&[0], "CREATE TABLE t (n int)").expect("the primary takes writes");
+        site
+    }
+
+    pub(super) fn hosts(&self) -> &Hosts {
+        &self.guarded.hosts
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.hosts().dir.join(name)
+    }
+
+    pub(super) fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.path(name)).unwrap_or_default().trim().to_owned()
+    }
+
+    fn sample(&mut self, at: u8) {
+        let (psql, connection) = (Hosts::program("psql"), self.hosts().connection(&[at]));
+        let mut command = self.hosts().command(at, &["sh", "-c", SAMPLE, &psql, &connection]);
+        let log = self.path(&format!("{}.samples", MEMBERS[usize::from(at)]));
+        self.samplers.push(Daemon::spawn(command.env("PGPASSWORD", PASSWORD), &log).expect("sh"));
+    }
+
+    /// Starts a host's agent again, but not its member.
+    pub(super) fn boot(&mut self, at: u8) {
+        self.sample(at);
+        self.guarded.start_agent(at);
+    }
+
+    /// Returns the primary of every sample in the order of time, without repetitions. Two primaries
+    /// at once would alternate in it.
+    pub(super) fn primaries(&self) -> Vec<&'static str> {
+        let mut samples: Vec<(f64, &'static str)> = Vec::new();
+        for name in MEMBERS {
+            let text = self.read(&format!("{name}.samples"));
+            samples.extend(text.lines().filter_map(|line| Some((line.parse().ok()?, name))));
+        }
+        samples.sort_by(|one, other| one.0.total_cmp(&other.0));
+        let mut names: Vec<&str> = samples.into_iter().map(|(_, name)| name).collect();
+        names.dedup();
+        names
+    }
+
+    /// Runs a command line that is split at spaces, and returns its output and whether it succeeded.
+    pub(super) fn quorate(&self, line: &str) -> (bool, String) {
+        let output = self.guarded.deployment.quorate(&line.split(' ').collect::<Vec<_>>());
+        (output.status.success(), text(&output))
+    }
+
+    /// Proposes an action as `ana`, lets `others` approve it, and waits until it is effective.
+    pub(super) fn decide(&self, action: &str, others: &[&str]) {
+        let before = self.count("DECISION_STATE_EFFECTIVE");
+        let line = format!("proposal create {action} --reason test --approve --confirm=db");
+        let created = self.guarded.deployment.json(&line.split(' ').collect::<Vec<_>>());
+        let id = created["proposal"]["id"].as_str().or(created["id"].as_str());
+        let id = id.unwrap_or_else(|| panic!("{action}: {created}\n{}", self.logs()));
+        for operator in others {
+            let (is_cast, said) =
+                self.quorate(&format!("vote approve {id} --context {operator} --confirm=db"));
+            assert!(is_cast, "{said}");
+        }
+        self.wait(action, || self.count("DECISION_STATE_EFFECTIVE") > before);
+    }
+
+    /// Counts the decisions in `state`, without the restarts of members that were not set up yet.
+    pub(super) fn count(&self, state: &str) -> usize {
+        let list = self.guarded.deployment.json(&["decision", "list"]);
+        let all = list["decisions"].as_array().into_iter().flatten();
+        all.filter(|one| one["state"] == state && one["kind"] != "restart").count()
+    }
+
+    /// Waits for a condition, and shows what Quorate did if it never holds.
+    pub(super) fn wait(&self, what: &str, mut holds: impl FnMut() -> bool) {
+        let held = poll(TIMEOUT, || {
+            std::thread::sleep(Duration::from_secs(1));
+            holds().then_some(())
+        });
+        assert!(held.is_some(), "timed out: {what}\n{}", self.logs());
+    }
+
+    pub(super) fn logs(&self) -> String {
+        let lists = ["status", "proposal list", "decision list"].map(|line| self.quorate(line).1);
+        let logs = MEMBERS.map(|name| self.guarded.deployment.agent_log(name));
+        [logs, lists].concat().join("\n")
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        self.has_ended.store(true, SeqCst);
+        drop(self.power.take().map(JoinHandle::join));
+    }
+}
+
+fn supply_power(hosts: &Hosts, has_ended: &AtomicBool) {
+    let mut was_off = [false; 3];
+    while !has_ended.load(SeqCst) {
+        for ((at, name), was_off) in (0..).zip(MEMBERS).zip(&mut was_off) {
+            let state = std::fs::read(hosts.dir.join(format!("{name}.power"))).unwrap_or_default();
+            if !std::mem::replace(was_off, state == b"off") && *was_off {
+                hosts.power_off(at);
+            }
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+pub(super) fn text(output: &Output) -> String {
+    [&output.stdout, &output.stderr].map(|bytes| String::from_utf8_lossy(bytes)).join("\n")
+}
