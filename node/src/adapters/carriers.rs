@@ -59,6 +59,12 @@ impl Adapters {
         self.add(Some(name), adapter)
     }
 
+    /// Removes the adapters of `kinds`.
+    pub(super) fn without(mut self, kinds: &[Kind]) -> Self {
+        self.by_kind.retain(|kind, _| !kinds.contains(kind));
+        self
+    }
+
     /// Adds the gate's `readmit` for `member`. It passes a rejoin on to the table that can join one.
     #[must_use]
     pub(crate) fn with_gate(self, member: &str, gate: &GateConfig) -> Self {

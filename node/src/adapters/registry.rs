@@ -311,6 +311,13 @@ pub fn build(
             known: REGISTRY.iter().map(|(name, ..)| *name).collect::<Vec<_>>().join(", "),
         })?;
         let adapter = build(site, table)?;
+        if let ("fence", Ok(system)) = (name.as_str(), adapters.of(Kind::IsolateMember)) {
+            let (cluster, agent) = (site.cluster.clone(), guarded.agent.clone());
+            let both: Arc<dyn Adapter> =
+                Arc::new(super::failover::FenceBeside { fence: adapter, system, cluster, agent });
+            adapters = adapters.without(&both.describe().kinds).with_table(name, &both);
+            continue;
+        }
         for kind in adapter.describe().kinds {
             if let Some(first) = carried_out.insert(kind, name) {
                 let (first, second) = (first.clone(), name.clone());

@@ -10,7 +10,7 @@ use serde::Deserialize;
 use super::call::run;
 use super::replication::{Group, Replication, Status};
 use super::route::{Route, RouteTable};
-use crate::action::Order;
+use crate::action::{Execution, Order};
 use crate::adapters::command::SiteCommand;
 use crate::adapters::registry::{AdapterConfigError, Site, Table};
 
@@ -85,8 +85,8 @@ impl Replication for Commands {
         Status::parse(&run(&self.status.env(PEER, member), None, deadline).await?)
     }
 
-    async fn promote(&self, member: &MemberId, order: &Order) -> Result<(), String> {
-        run(&self.promote.env(PRIMARY, member), Some(order), order.deadline).await.map(drop)
+    async fn promote(&self, member: &MemberId, order: &Order) -> Execution {
+        self.promote.env(PRIMARY, member).apply(order).await
     }
 
     async fn follow(

@@ -6,6 +6,7 @@
 //! 2. A standby is promoted only after every other member either answers as a standby or is fenced.
 //! 3. A fenced member returns only by a decision, and after a failover only as a standby.
 
+mod beside;
 pub(super) mod call;
 mod commands;
 mod device;
@@ -19,6 +20,7 @@ mod survey;
 
 use std::sync::Arc;
 
+pub(super) use self::beside::FenceBeside;
 use self::fence::Fence;
 pub(super) use self::isolate::PARAMETERS as FENCE_PARAMETERS;
 pub(super) use self::promote::PARAMETERS;
@@ -72,5 +74,5 @@ fn promoter(
         let why = "it has no probe; add a [[peer]] for it, or [probe] address for this agent's own";
         return Err(table.refuse("members", member.as_str(), why));
     }
-    Ok(Arc::new(promote::Promote { fence, group }))
+    Ok(Arc::new(promote::Promote { fence, group, is_at_rest: false.into() }))
 }

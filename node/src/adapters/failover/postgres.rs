@@ -9,13 +9,14 @@ use std::time::Duration;
 use std::{fs, io};
 
 use async_trait::async_trait;
+use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::MemberId;
 use serde::Deserialize;
 
 use super::call::run;
 use super::replication::{Group, Replication, Status};
 use super::route::{Route, RouteTable};
-use crate::action::Order;
+use crate::action::{Execution, Order};
 use crate::adapters::command::SiteCommand;
 use crate::adapters::registry::{AdapterConfigError, Site, Table};
 use crate::transport::secret;
@@ -178,10 +179,13 @@ impl Replication for Postgres {
         Status::parse(&self.sql(member, STATUS, (None, deadline)).await?)
     }
 
-    async fn promote(&self, member: &MemberId, order: &Order) -> Result<(), String> {
-        match self.change(member, PROMOTE, order).await?.trim() {
-            "t" => Ok(()),
-            _ => Err(format!("{member} did not finish its promotion; read its log")),
+    async fn promote(&self, member: &MemberId, order: &Order) -> Execution {
+        // Once it has the request, the server goes on without its client.
+        match self.change(member, PROMOTE, order).await {
+            Ok(done) if done.trim() == "t" => Execution::new(Answer::Applied, "promoted"),
+            Ok(_) => Execution::new(Answer::Unknown, format!("{member} is still being promoted")),
+            Err(why) if why.contains("ERROR:") => Execution::new(Answer::Failed, why),
+            Err(why) => Execution::new(Answer::Unknown, why),
         }
     }
 

@@ -1,6 +1,7 @@
 //! `failover` and `activate-region`: fence, promote, make the other standbys follow, route.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -51,6 +52,8 @@ const SETTLE: Duration = Duration::from_secs(60);
 pub(super) struct Promote {
     pub(super) fence: Fence,
     pub(super) group: Group,
+    /// Whether this process knows that the last execution left no promotion under way.
+    pub(super) is_at_rest: AtomicBool,
 }
 
 impl Promote {
@@ -129,6 +132,7 @@ impl Promote {
     async fn run(&self, action: &Action, order: &Order) -> Result<String, Execution> {
         let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         let failed = |why: String| Execution::new(Answer::Failed, why);
+        self.is_at_rest.store(true, SeqCst);
         let lost = self.lost(action).map_err(|why| refused(why.to_string()))?;
         self.promotable(action, &lost, &self.survey(&lost, ASK).await).map_err(refused)?;
         self.fence.cut(&lost, order).await?;
@@ -137,7 +141,12 @@ impl Promote {
         let next = self.promotable(action, &lost, &survey).map_err(failed)?;
         let (driver, standbys) = (&self.group.driver, survey.standbys());
         if standbys.contains(&&next) {
-            driver.promote(&next, order).await.map_err(failed)?;
+            self.is_at_rest.store(false, SeqCst);
+            let promotion = driver.promote(&next, order).await;
+            self.is_at_rest.store(promotion.answer == Answer::Failed, SeqCst);
+            if promotion.answer != Answer::Applied {
+                return Err(promotion);
+            }
         }
         // One standby's failure must keep neither the others nor the clients from the new primary.
         let mut errors = Vec::new();
@@ -284,6 +293,7 @@ impl Adapter for Promote {
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
         let end = Instant::now() + SETTLE.min(deadline / 2);
         let lost = self.lost(&prepared.action).unwrap_or_default();
+        let is_at_rest = self.is_at_rest.swap(false, SeqCst);
         let mut fences = Vec::new();
         for member in &lost {
             fences.push(self.fence.confirm(member).await);
@@ -307,6 +317,15 @@ impl Adapter for Promote {
                     Err(why) => (Effect::Ineffective, why),
                 },
             };
+            // Another failover must not promote a second standby while the first may yet finish.
+            if effect == Effect::Ineffective && !has_primary && !is_at_rest {
+                let difference = format!("{difference}; a promotion may still be under way");
+                return Verdict {
+                    effect: Effect::Inconclusive,
+                    after: survey.witness(),
+                    difference,
+                };
+            }
             return Verdict { effect, after: survey.witness(), difference };
         }
     }

@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use quorate_attest::id::MemberId;
 
 use super::route::Route;
-use crate::action::Order;
+use crate::action::{Execution, Order};
 
 /// A member's role and progress.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -54,7 +54,8 @@ pub(super) trait Replication: Send + Sync + fmt::Debug {
 
     async fn status(&self, member: &MemberId, deadline: Duration) -> Result<Status, String>;
 
-    async fn promote(&self, member: &MemberId, order: &Order) -> Result<(), String>;
+    /// Promotes `member`. The answer is *failed* only if the promotion cannot happen later.
+    async fn promote(&self, member: &MemberId, order: &Order) -> Execution;
 
     /// Makes `standby` replicate from `primary`.
     async fn follow(
