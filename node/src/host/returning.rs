@@ -35,7 +35,7 @@ mod tests {
     #[test]
     fn the_frozen_file_allows_only_its_own_proposal() {
         let dir = tempfile::tempdir().unwrap();
-        let own: ProposalId = "1".repeat(64).parse().unwrap();
+        let own: ProposalId = format!("sha256:{}", "1".repeat(64)).parse().unwrap();
         assert!(!is_allowed(dir.path(), &own));
         let frozen = include_bytes!("../../tests/fixtures/gate-return-v1");
         std::fs::write(dir.path().join(FILE), frozen).unwrap();

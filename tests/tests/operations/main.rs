@@ -1,4 +1,6 @@
 //! Running Quorate in production and the runbooks' procedures, through the command line and on real
 //! programs.
 
+mod board;
 mod failover;
+mod monitoring;

@@ -169,7 +169,8 @@ impl Fence {
             }
             self.can_fence(member).await.map_err(refused)?;
         }
-        for (at, member) in members.iter().filter(|it| !self.is_fenced(it)).enumerate() {
+        let unfenced: Vec<&MemberId> = members.iter().filter(|it| !self.is_fenced(it)).collect();
+        for (at, member) in unfenced.into_iter().enumerate() {
             let device = self.device(member).map_err(failed)?;
             if let Err(why) = device.switch(Power::Off, order).await {
                 let is_unchanged = at == 0 && device.status().await == Ok(Power::On);

@@ -204,7 +204,7 @@ impl Adapter for Promote {
             Err(_) => 2,
         };
         let mut signals =
-            BTreeMap::from([("primaries".into(), Measure::Value(primaries.to_string()))]);
+            BTreeMap::from([("primaries".to_owned(), Measure::Value(primaries.to_string()))]);
         signals.extend(Observation::of(&survey.witness()).signals);
         Observation { signals }
     }

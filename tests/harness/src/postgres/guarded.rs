@@ -36,7 +36,8 @@ impl Guarded {
         let mut words = vec!["--network", "example.org/pg", "--cluster", "db", "--hosts", &own];
         words.extend(["--adapter", "postgres", "--members", &members]);
         words.extend(["--user", "postgres", "--password-file", "password"]);
-        let deployment = Deployment::start(&program, &hosts.dir, &[&words, options].concat());
+        let deployment =
+            Deployment::start(&program, &hosts.dir, &[words.as_slice(), options].concat());
         let root = hosts.dir.join("quorate");
         let traversable = std::os::unix::fs::PermissionsExt::from_mode(0o711);
         std::fs::set_permissions(&root, traversable).expect("the deployment");

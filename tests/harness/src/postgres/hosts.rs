@@ -28,7 +28,8 @@ impl Hosts {
         let hosts = Self { network: Namespaces::new(3).expect("network namespaces"), dir };
         let password = hosts.dir.join("password");
         std::fs::write(&password, format!("{PASSWORD}\n")).expect("a writable directory");
-        std::fs::set_permissions(&password, PermissionsExt::from_mode(0o600)).expect("a file");
+        std::fs::set_permissions(&password, std::fs::Permissions::from_mode(0o600))
+            .expect("a file");
         hosts.hand_over(&password);
         hosts.hand_over(&hosts.dir);
         hosts

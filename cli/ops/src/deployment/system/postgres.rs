@@ -60,7 +60,7 @@ pub(super) fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
 
 /// Builds the script that creates the data directory of `own`.
 pub(super) fn setup(own: &SystemMember, all: &[SystemMember]) -> String {
-    let word = |text: &str| shell::command([text]).to_string();
+    let word = |text: &str| shell::command([text]);
     let (user, password_file) = login(own);
     let others: Vec<_> = all.iter().filter(|one| one.name != own.name).collect();
     let hosts: Vec<_> = others.iter().map(|one| one.client.host.as_str()).collect();
