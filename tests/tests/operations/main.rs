@@ -1,6 +1,7 @@
 //! Running Quorate in production and the runbooks' procedures, through the command line and on real
 //! programs.
 
+mod host;
 mod board;
 mod failover;
 mod monitoring;
