@@ -277,7 +277,10 @@ impl Config {
                 verify_ms: site.verify_ms(),
             });
         }
-        let adapters = adapters::build(&site, &self.adapter)?.with_gate(member.as_str(), gate);
+        let agent =
+            adapters::AgentSettings { data_dir: self.data_dir.clone(), execute: self.execute };
+        let adapters =
+            adapters::build_for(&site, &agent, &self.adapter)?.with_gate(member.as_str(), gate);
         let adapters = match self.process_adapter() {
             Some(process) => adapters.with(Arc::new(process)),
             None => adapters,
@@ -292,6 +295,11 @@ impl Config {
         let (cluster, member) = (self.cluster.as_str(), self.member.as_str());
         let process = self.member_process.clone()?;
         Some(ProcessAdapter::new(cluster, member, process, self.probe.own.clone()))
+    }
+
+    /// Returns whether decisions can fence this agent's member.
+    pub(crate) fn is_fenceable(&self) -> bool {
+        self.adapter.contains_key("fence")
     }
 
     /// Returns the journal's file.

@@ -151,7 +151,8 @@ pub fn check_answers(draft: &Draft, playbook: &Playbook, open: &Proposal) -> Res
     let rung = Rung::of(open).ok().flatten().filter(|rung| rung.digest == playbook.digest);
     let step = rung.and_then(|rung| playbook.step(&rung.step.to_string()).ok());
     if step.is_some_and(|at| playbook.check_step(at, open.kind, &open.param).is_ok())
-        && (open.cluster.as_str(), open.target.as_str()) == (&draft.cluster, &draft.target)
+        && draft.cluster == open.cluster.as_str()
+        && draft.target == open.target.as_str()
     {
         return Ok(());
     }

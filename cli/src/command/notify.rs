@@ -134,7 +134,7 @@ async fn list(args: &ListArgs, env: &Env) -> Done {
         ..ListNotificationsRequest::default()
     };
     let mut all = session.client.list_notifications(request.clone()).await?;
-    while !all.next_page_token.is_empty() && all.notifications.len() < args.limit.into() {
+    while !all.next_page_token.is_empty() && all.notifications.len() < usize::from(args.limit) {
         let left = usize::from(args.limit) - all.notifications.len();
         (request.page_size, request.page_token) =
             (left.try_into().unwrap_or(1), all.next_page_token);

@@ -11,6 +11,7 @@ mod files;
 #[cfg(test)]
 mod limits;
 mod peers;
+mod pulse;
 mod replica;
 mod running;
 mod serve;
@@ -27,6 +28,7 @@ use tokio_util::{sync::CancellationToken, task::TaskTracker};
 pub use self::{
     check::{CheckError, inspect},
     files::StartError,
+    pulse::Pulse,
     running::{Addresses, Running},
 };
 use self::{files::Files, peers::PeerTasks, replica::Replica, serve::Listening};
@@ -77,25 +79,46 @@ impl Coordinator {
         config: Config,
         environment: Environment,
     ) -> BoxFuture<'static, Result<Running, StartError>> {
-        Self::start_with(config, environment, notify::Settings::default())
+        let opening = Self::open_on(config, environment, notify::Settings::default());
+        Box::pin(async { opening.await?.join().await })
     }
 
-    /// Starts a coordinator that also sends notifications and takes Alertmanager's token.
+    /// Does the part of [`Coordinator::start`] that needs no peer: opens the store and listens.
+    /// It also takes the sinks and Alertmanager's token.
     ///
     /// # Errors
-    /// As [`Coordinator::start`].
-    pub fn start_with(
+    /// See [`StartError`].
+    pub fn open(
+        config: Config,
+        notify: notify::Settings,
+    ) -> BoxFuture<'static, Result<Opened, StartError>> {
+        Self::open_on(config, Environment::machine(), notify)
+    }
+
+    fn open_on(
         config: Config,
         environment: Environment,
         notify: notify::Settings,
-    ) -> BoxFuture<'static, Result<Running, StartError>> {
+    ) -> BoxFuture<'static, Result<Opened, StartError>> {
         // Boxed here: every program that awaited the bare future would compile all of a coordinator again.
         Box::pin(async {
             telemetry::recorder();
             let files = Files::load(&config)?;
-            let assembled = assemble(config, environment, files, notify).await?;
-            assembled.begin().await
+            assemble(config, environment, files, notify).await.map(Opened)
         })
+    }
+}
+
+/// A coordinator that listens, but does not take part in Raft yet.
+pub struct Opened(Assembled);
+
+impl Opened {
+    /// Waits until enough peers have answered the check for a disk rollback, then runs Raft.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub fn join(self) -> BoxFuture<'static, Result<Running, StartError>> {
+        Box::pin(self.0.begin())
     }
 }
 

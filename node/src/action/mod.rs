@@ -10,6 +10,7 @@
 //!   by a probe, never from memory.
 //! * `execute` evaluates the preconditions again.
 
+pub(crate) mod fencing;
 mod parameters;
 pub(crate) mod permit;
 pub mod plan;
@@ -298,6 +299,23 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// Returns the parameters that it reads. Playbooks are checked against them.
     fn parameters(&self) -> Parameters {
         Parameters::UNTOLD
+    }
+
+    /// Checks the parameters that a playbook's step fixes against this adapter's configuration.
+    ///
+    /// # Errors
+    /// [`PrepareRefused`] if no action with them could be prepared.
+    fn check_params(&self, _kind: Kind, _params: &[Param]) -> Result<(), PrepareRefused> {
+        Ok(())
+    }
+
+    /// Checks, for this agent's vote, that it measures the fault that the action remedies. The
+    /// default leaves that to the preconditions. No effect.
+    ///
+    /// # Errors
+    /// The reason to abstain.
+    async fn is_needed(&self, _action: &Action, _deadline: Duration) -> Result<(), String> {
+        Ok(())
     }
 
     /// Measures the target. No effect.

@@ -7,6 +7,8 @@ use quorate_attest::agent_statement::Fact;
 use quorate_attest::id::{AdapterName, MemberId, Word};
 use quorate_attest::remediation::{Class, Kind};
 
+use super::agent_state::AgentState;
+use super::registry::is_capability;
 use super::restart::JudgedRestart;
 use super::{EvidenceCheck, ReadmitAdapter};
 use crate::action::{Adapter, Carrier, Description, PrepareRefused};
@@ -25,6 +27,8 @@ pub struct Adapters {
     addresses: BTreeSet<Fact>,
     /// The check of evidence for bans.
     evidence: Option<Arc<EvidenceCheck>>,
+    /// The connection from these adapters to the running agent.
+    pub(crate) agent: AgentState,
 }
 
 /// An adapter for a kind, and the place where it is configured.
@@ -53,6 +57,12 @@ impl Adapters {
     pub fn with_table(mut self, name: &str, adapter: &Arc<dyn Adapter>) -> Self {
         self.tables.insert(name.to_owned());
         self.add(Some(name), adapter)
+    }
+
+    /// Removes the adapters of `kinds`.
+    pub(super) fn without(mut self, kinds: &[Kind]) -> Self {
+        self.by_kind.retain(|kind, _| !kinds.contains(kind));
+        self
     }
 
     /// Adds the gate's `readmit` for `member`. It passes a rejoin on to the table that can join one.
@@ -140,7 +150,7 @@ impl Adapters {
     /// adapter `charter` (*authority*).
     ///
     /// Local kinds and built-in adapters are exempt. Another adapter may execute kinds that the
-    /// charter's cannot, unless they are irreversible.
+    /// charter's cannot; irreversible ones only if it is a capability.
     ///
     /// # Errors
     /// [`PrepareRefused::OtherAdapter`] if another one would act; [`PrepareRefused::KindUnknown`].
@@ -155,7 +165,7 @@ impl Adapters {
         let is_here = charter.as_str() == BUILT_IN || self.tables.contains(charter.as_str());
         let may = match kind.class() {
             Class::Local => true,
-            Class::Irreversible => is_named,
+            Class::Irreversible => is_named || (is_here && is_capability(table)),
             Class::Cluster | Class::Charter | Class::Abandon => is_named || is_here,
         };
         if may {

@@ -38,9 +38,14 @@ pub(crate) fn shipped() -> Vec<Playbook> {
         "e1-etcd-quorum-lost" "s1-storage-node-failed" "s13-one-node-down"
         "s14-quorum-lost" "s15-old-member-returns" "s19-vault-diverged"
         "s21-region-lost" "s25-relay-node-crash" "s26-network-partition"
+        "s2-isolate-member" "s21-activate-standby-region" "s40-revoke-member-key"
+        "s43-switchover" "s43-unattended-failover"
         "s27-database-down" "s28-cache-down" "s29-malicious-peer"
         "s35-node-crash" "s36-database-corruption" "s37-no-peers"
         "s40-validator-key-compromised" "s41-consensus-stalled" "s43-hot-standby-failover"
+        "s5-moved-data-fails-its-proof" "s9-replayed-state-differs" "s30-events-do-not-propagate"
+        "s31-high-cpu" "s32-memory-leak" "s33-connections-exhausted" "s38-disk-full"
+        "s39-out-of-memory" "s42-quiesce-for-a-backup"
         "s7-replay-from-logs" "view-change"
     };
     texts.into_iter().filter_map(|text| Playbook::parse(text).ok()).collect()

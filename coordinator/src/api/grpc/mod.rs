@@ -78,6 +78,8 @@ pub(crate) const AGENT_BYTES_MAX: usize = RECORD_BYTES_MAX + 4 * 1024;
 pub(crate) const REQUEST_BYTES_MAX: usize = 1024 * 1024;
 /// The largest response.
 pub(crate) const ANSWER_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// The request header with which `ListIncidents` leaves out the incidents that are over.
+pub(crate) const ACTIVE_ONLY: &str = "quorate-active-only";
 /// Between two updates of the gRPC health service.
 const HEALTH_EVERY: Duration = Duration::from_millis(500);
 
@@ -174,7 +176,9 @@ pub(crate) fn routes(
     let builder = || {
         let builder = tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(pb::FILE_DESCRIPTOR_SET)
-            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET);
+            .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            // The `google.rpc` types, without which grpcurl prints error details as base64.
+            .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET);
         served.iter().fold(builder, |builder, name| builder.with_service_name(*name))
     };
     // Clients in the field still ask v1alpha: with v1 alone they fail.
