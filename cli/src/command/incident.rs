@@ -114,7 +114,13 @@ async fn show(args: &ShowArgs, env: &Env) -> Done {
         ))
     })?;
     let dead = tombstoned(&session, &found.cluster).await?;
-    let of = Of { charter: &charter, cluster: &cluster, dead: &dead, target: &found.target };
+    let of = Of {
+        charter: &charter,
+        cluster: &cluster,
+        dead: &dead,
+        incident: id,
+        target: &found.target,
+    };
     let checks = checklist::of(&session, &of, &found.closing).await?;
     env.printer.print(&Shown { incident: found, checks })?;
     Ok(Exit::Ok)

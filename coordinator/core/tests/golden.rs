@@ -293,7 +293,13 @@ impl Script {
             ["act", act, subject, by, ..] => {
                 let subject = self.subject(act, subject);
                 let files = option("files").map(|files| files.parse().expect("a number"));
-                world.act(option("cluster").unwrap_or("c"), act, &subject, files, by)
+                let body = world.act(option("cluster").unwrap_or("c"), act, &subject, files, by);
+                let (Some(reason), Body::Act(signed)) = (option("reason"), &body) else {
+                    return body;
+                };
+                let mut statement = signed.statement.clone();
+                statement.reason = reason.replace('_', " ").parse().expect("a reason");
+                Body::Act(common::signer(by).signed(statement))
             }
             ["pause", cluster, by, ..] => {
                 let until = option("for").map(|ms| ms.parse().expect("milliseconds"));

@@ -1,5 +1,6 @@
 //! The operator's sign-off of closing checks.
 
+use quorate_attest::closing::SIGN_OFF;
 use quorate_attest::id::Sentence;
 use quorate_attest::shell;
 
@@ -27,7 +28,10 @@ pub fn sign_off(
         return Err(Failure::usage(why));
     }
     let is_signed = |one: &&Checked| signed.iter().any(|name| name == ALL || *name == one.check);
-    let open = checks.iter().filter(|one| one.standing != CheckStatus::Passed);
+    // A named check is signed off even if it passes here: the coordinators may see it otherwise.
+    let open = checks
+        .iter()
+        .filter(|one| one.standing != CheckStatus::Passed || signed.contains(&one.check));
     let (by_person, left): (Vec<_>, Vec<_>) = open.partition(is_signed);
     let names =
         |some: &[&Checked]| some.iter().map(|one| one.check.as_str()).collect::<Vec<_>>().join(" ");
@@ -43,14 +47,14 @@ pub fn sign_off(
     if by_person.is_empty() {
         return Ok(reason.to_owned());
     }
-    let whole = format!("{reason} (signed off: {})", names(&by_person));
+    let whole = format!("{reason} {SIGN_OFF}{})", names(&by_person));
     if Sentence::from_text(&whole).is_ok_and(|it| it.as_str().len() <= bytes_max) {
         return Ok(whole);
     }
     let passed: Vec<_> = checks.iter().filter(|one| one.standing == CheckStatus::Passed).collect();
     Ok(match passed.as_slice() {
-        [] => format!("{reason} (signed off: all {} checks)", checks.len()),
-        passed => format!("{reason} (signed off: all but {})", names(passed)),
+        [] => format!("{reason} {SIGN_OFF}all {} checks)", checks.len()),
+        passed => format!("{reason} {SIGN_OFF}all but {})", names(passed)),
     })
 }
 

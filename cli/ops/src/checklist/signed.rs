@@ -1,60 +1,39 @@
-//! Verification of agents' signed observations.
+//! Fetches and verifies agents' signed observations.
 
 use quorate_attest::agent_statement::Observe;
-use quorate_attest::id::KeyName;
-use quorate_attest::log_time::LogTime;
-use quorate_attest::note::SignatureLine;
-use quorate_attest::signed::{Signatures, Signed};
+use quorate_attest::charter::Charter;
+use quorate_attest::closing::is_genuine;
+use quorate_attest::id::ClusterId;
+use quorate_attest::signed::Signed;
+use quorate_proto::pb::v1::{Consistency, ListFactsRequest};
 
-use super::Of;
+use crate::failure::Failure;
+use crate::session::Session;
 
-/// A fact about a member, signed by an agent.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Said {
-    pub(super) agent: KeyName,
-    pub(super) member: String,
-    pub(super) word: String,
-    pub(super) observed: LogTime,
-}
-
-/// Returns the facts from fresh observations that an agent of this cluster has signed.
-pub(super) fn signed_facts(of: &Of<'_>, notes: &[Vec<u8>], now: LogTime) -> Vec<Said> {
-    let is_good = |signed: &Signed<Observe>| {
-        let observe = &signed.statement;
-        let own = |line: &SignatureLine| {
-            of.charter.agent_of_line(line).filter(|key| *key.name() == observe.agent)
-        };
-        let is_of_it =
-            of.charter.agent(&observe.agent).is_some_and(|line| line.cluster == *of.cluster);
-        is_of_it
-            && observe.cluster == *of.cluster
-            && observe.origin == of.charter.origin
-            && observe.epoch == of.charter.epoch
-            && now.since(observe.observed) <= of.charter.freshness(of.cluster)
-            && observe.observed <= now.saturating_add(of.charter.skew)
-            && signed.verify_strict(Signatures::Verify, own).is_ok()
+/// Returns the newest observation of each agent of `cluster`, verified but of any age.
+pub async fn observations(
+    session: &Session,
+    charter: &Charter,
+    cluster: &ClusterId,
+) -> Result<Vec<Observe>, Failure> {
+    let request = ListFactsRequest {
+        cluster: cluster.to_string(),
+        // Unchanged observations are not replicated, so only a stale read returns them.
+        consistency: Consistency::Stale.into(),
+        ..ListFactsRequest::default()
     };
-    let parsed = notes.iter().filter_map(|note| Signed::<Observe>::parse(note).ok());
-    parsed.filter(is_good).flat_map(|signed| said(&signed.statement)).collect()
+    Ok(verified(charter, cluster, &session.client.list_facts(request).await?.notes))
 }
 
-fn said(observe: &Observe) -> Vec<Said> {
-    let of_members = observe.fact.iter().filter(|fact| fact.key.as_str() == "member");
-    let said = of_members.filter_map(|fact| {
-        Some(Said {
-            agent: observe.agent.clone(),
-            member: fact.value.to_string(),
-            word: fact.extra.as_ref()?.to_string(),
-            observed: observe.observed,
-        })
-    });
-    said.collect()
+fn verified(charter: &Charter, cluster: &ClusterId, notes: &[Vec<u8>]) -> Vec<Observe> {
+    let parsed = notes.iter().filter_map(|note| Signed::<Observe>::parse(note).ok());
+    parsed.filter(|signed| is_genuine(signed, charter, cluster)).map(|it| it.statement).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
+    use quorate_attest::closing::is_fresh;
+    use quorate_attest::id::KeyName;
     use quorate_attest::key::{NoteSigner, SecretKey};
     use quorate_attest::log_time::Span;
     use quorate_attest::number::Sequence;
@@ -86,9 +65,10 @@ mod tests {
             change(&mut observe);
             by.signed(observe).to_bytes()
         };
-        let dead = BTreeSet::new();
-        let of = Of { charter: &charter, cluster: &cluster, dead: &dead, target: "" };
-        let counts = |note: Vec<u8>| signed_facts(&of, &[note], now()).len();
+        let counts = |note: Vec<u8>| {
+            let all = verified(&charter, &cluster, &[note]);
+            all.iter().filter(|observe| is_fresh(observe, &charter, now())).count()
+        };
         assert_eq!(counts(say(&real, &|_| ())), 1);
         let thief = signer(real.vkey().name(), 2);
         assert_eq!(counts(say(&thief, &|_| ())), 0, "another key");

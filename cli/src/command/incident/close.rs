@@ -168,7 +168,8 @@ async fn signed_reason(
             let (target, closing) = known.checklist();
             let dead = known.history.tombstoned(cluster);
             let charter = known.history.charter();
-            let of = Of { charter, cluster, dead: &dead, target: &target };
+            let incident = args.file.incident.as_str();
+            let of = Of { charter, cluster, dead: &dead, incident, target: &target };
             checklist::of(session, &of, &closing).await?
         }
         Trust::Charter(_) => Vec::new(),

@@ -7,6 +7,7 @@ mod agents;
 mod amend;
 mod ballot;
 mod cancel;
+mod close;
 mod decide;
 mod open;
 mod operators;

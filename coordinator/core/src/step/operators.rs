@@ -114,6 +114,7 @@ impl Step<'_> {
         };
         self.check_envelope(&signed, &envelope)?;
         check_evidence(statement)?;
+        self.check_closing(statement)?;
         let (digest, expires) = (statement.digest(), statement.expires);
         let subject = statement.subject();
         let outcome = self.record(digest, expires, Leaf::Act(signed))?;

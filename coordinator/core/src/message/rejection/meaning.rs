@@ -6,7 +6,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::shell;
 
 use crate::message::budget_key::BudgetKey;
-use crate::message::rejection::{Lift, PREFLIGHT_RULE, Rejection, RuleRefused};
+use crate::message::rejection::{CLOSING_RULE, Lift, PREFLIGHT_RULE, Rejection, RuleRefused};
 
 impl Rejection {
     /// Returns the stable reason code. Keep it in step with the coordinator's error table.
@@ -208,6 +208,12 @@ impl RuleRefused {
     }
 
     fn remedy(&self) -> Option<String> {
+        if self.rule.as_str() == CLOSING_RULE {
+            let close = shell::quorate("incident close").argument(self.fact("incident")?);
+            let close = close.option("--cluster", &self.cluster).option("--reason", "WHY");
+            let open = self.fact("open")?.split(',');
+            return Some(open.fold(close, |close, check| close.option("--sign-off", check)).into());
+        }
         let proposal = self.proposal?;
         match self.rule.as_str() {
             "stop-proven" => return Some(self.stop_or_attest()),

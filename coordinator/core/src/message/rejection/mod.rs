@@ -20,6 +20,8 @@ use crate::message::outcome::Ending;
 
 /// The name of the preflight rule in refusals.
 pub(crate) const PREFLIGHT_RULE: &str = "preflight";
+/// The name of the closing checklist in refusals.
+pub(crate) const CLOSING_RULE: &str = "closing";
 
 /// A refusal by a named rule.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
