@@ -6,6 +6,7 @@
 mod include;
 pub(crate) mod peer_statements;
 mod probe;
+mod signals;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,6 +26,7 @@ use crate::probe::{Fence, ProbeAddressInvalid};
 
 pub use self::peer_statements::{PeerAgent, PeerStatementsConfig};
 use self::probe::{FenceTable, PeerTable, ProbeTable};
+pub(crate) use self::signals::{DrillConfig, SignalsConfig};
 pub use crate::probe::ProbeConfig;
 
 /// An invalid configuration.
@@ -172,6 +174,10 @@ struct File {
     probe: ProbeTable,
     #[serde(default)]
     action: ActionTable,
+    prometheus: Option<signals::PrometheusTable>,
+    #[serde(default)]
+    measure: BTreeMap<String, signals::MeasureTable>,
+    drill: Option<signals::DrillTable>,
     member_process: Option<ProcessConfig>,
     #[serde(default)]
     adapter: BTreeMap<String, config::Value>,
@@ -306,6 +312,8 @@ impl Config {
             return Err(ConfigError::NoEndpoints);
         }
         let probe = file.probe.check(&file.peer, base)?;
+        let (prometheus, measure, drill) = (file.prometheus, file.measure, file.drill);
+        signals::Tables { prometheus, measure, drill }.check(base)?;
         let process = |process: ProcessConfig| ProcessConfig {
             pid_file: base.join(process.pid_file),
             directory: process.directory.map(|directory| base.join(directory)),

@@ -16,6 +16,8 @@
 //! * [`log`]: requests to the coordinators, and verification of their log.
 //! * [`adapters`]: the built-in adapters.
 //! * [`config`]: the configuration file.
+//! * `signal`: measurements for triggers, closing checks and running decisions.
+//! * [`drill`]: rehearses a restore and its vote, and signs a report.
 //! * [`offline`]: peer statements and emergency permits, for starts while the coordinators are down.
 //! * [`gate`]: decides whether the member may start, and keeps it stopped.
 //! * [`voter`]: observations, automatic proposals and votes.
@@ -29,6 +31,7 @@ pub mod action;
 pub mod adapters;
 pub mod app;
 pub mod config;
+pub mod drill;
 pub mod execute;
 pub mod gate;
 pub mod host;
@@ -37,6 +40,7 @@ pub mod log;
 pub mod offline;
 pub mod playbook;
 pub mod probe;
+mod signal;
 pub mod transport;
 pub mod voter;
 

@@ -68,8 +68,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "node/src",
-        "host transport probe action playbook journal log adapters config offline gate voter \
-         execute app",
+        "host transport probe action playbook journal log adapters config signal drill offline gate \
+         voter execute app",
     ),
     (
         "tests/src",

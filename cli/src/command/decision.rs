@@ -1,5 +1,7 @@
 //! `quorate decision`: lists, shows, proves and acknowledges decisions.
 
+mod measurements;
+
 use clap::{Args, Subcommand};
 use quorate_attest::id::ClusterId;
 use quorate_attest::number::FencingToken;
@@ -38,7 +40,7 @@ Examples:
   quorate decision show 1 --wait
   quorate decision show shop/1 -o yaml")]
     Show(ShowArgs),
-    /// Stream new and changed decisions until Ctrl-C
+    /// Stream new and changed decisions, and measurements while one runs, until Ctrl-C
     #[command(after_help = "\
 Examples:
   quorate decision watch
@@ -109,6 +111,9 @@ pub(crate) struct WatchArgs {
     /// Stop after this many events
     #[arg(long, value_name = "N")]
     count: Option<u64>,
+    /// Print the measurements in a pipe and in JSON too; they do not count as events
+    #[arg(long)]
+    measurements: bool,
 }
 
 /// Arguments of `decision ack`.
@@ -231,9 +236,14 @@ async fn watch(args: &WatchArgs, env: &Env) -> Done {
         ..WatchDecisionsRequest::default()
     });
     let mut seen = 0;
+    let measures =
+        args.measurements || (env.printer.format() == Format::Table && env.printer.is_live());
+    let cluster = args.cluster.as_ref().map(ToString::to_string).unwrap_or_default();
+    let mut samples = Box::pin(measurements::follow(&session, cluster, env));
     while args.count.is_none_or(|count| seen < count) {
         let event = tokio::select! {
             event = watch.next() => event?,
+            failure = &mut samples, if measures => return Err(failure),
             () = crate::output::closed() => break,
             stopped = tokio::signal::ctrl_c() => {
                 let from = watch.position().from_index;

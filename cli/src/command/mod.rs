@@ -10,6 +10,7 @@ mod completions;
 mod coordinator;
 mod decision;
 mod doctor;
+mod drill;
 mod evidence;
 mod gate;
 mod help;
@@ -121,6 +122,9 @@ pub(crate) enum Command {
     Status(status::StatusArgs),
     /// Check whether this deployment could recover right now, and name each fix
     Doctor(doctor::DoctorArgs),
+    /// Rehearse a restore and its vote, and verify the signed report
+    #[command(subcommand)]
+    Drill(drill::Verb),
     /// Override one named rule for one proposal
     #[command(subcommand, name = "override")]
     Overrides(overrides::Verb),
@@ -167,6 +171,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Recover(verb) => recover::run(verb, &env),
         Command::Budget(verb) => block_on(budget::run(verb, &env)),
         Command::Doctor(args) => block_on(doctor::run(args, &env)),
+        Command::Drill(verb) => drill::run(verb, &env),
         Command::Status(args) => block_on(status::run(args, &env)),
         Command::Overrides(verb) => block_on(overrides::run(verb, &env)),
     }

@@ -80,6 +80,8 @@ pub const METRICS: &[Metric] = &[
     row("quorate_cosignatures_total", Counter, &[], Each, "Cosignatures this coordinator made, refreshes included."),
     row("quorate_decisions_total", Counter, &["cluster"], Replicated, "Decisions in the log, from the last number of each cluster."),
     row("quorate_decisions_unacknowledged", Gauge, &["cluster"], Replicated, "Decisions no operator has acknowledged, of the newest 1,000."),
+    row("quorate_drill_failed", Gauge, &["cluster"], Replicated, "Agents whose newest drill failed or missed a target."),
+    row("quorate_drill_overdue", Gauge, &["cluster"], Replicated, "Agents that have not passed a drill in time."),
     row("quorate_drill_running", Gauge, &["cluster"], Replicated, "1 while a drill is running."),
     row("quorate_equivocations_total", Counter, &[], Replicated, "Evidence leaves: two conflicting signed statements."),
     row("quorate_escalations", Gauge, &["cluster"], Replicated, "Incidents escalated to operators after their playbook failed, until they are closed."),

@@ -303,6 +303,14 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// Measures the target. No effect.
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation;
 
+    /// Takes the measurements that playbooks and closing checks may name. No effect.
+    ///
+    /// It may be called every five seconds, so an adapter whose [`probe`](Self::probe) is costly
+    /// overrides it.
+    async fn signals(&self, action: &Action, deadline: Duration) -> Observation {
+        self.probe(action, deadline).await
+    }
+
     /// Takes the witness and the preconditions. No effect on the target.
     ///
     /// # Errors

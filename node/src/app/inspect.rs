@@ -101,6 +101,10 @@ async fn inspect(
     let site = Site { cluster, member, file, probe, process, verify, gate, permits };
     let systemd = config.adapter.get("systemd");
     Rehearsal { site, systemd, adapters, charter, system }.run(&mut inspection).await;
+    if let Ok(shelf) = shelf(config.playbooks.as_deref(), Some(system), adapters) {
+        let signals = Box::pin(crate::signal::inspect(config, charter, adapters, &shelf));
+        inspection.checks.extend(signals.await);
+    }
     inspection
 }
 
@@ -123,6 +127,7 @@ fn files(
         },
         inspection::disk(&config.data_dir),
     ];
+    checks.extend(crate::drill::inspect(config, adapters));
     let files = &config.tls;
     checks.extend(inspection::certificates(tls, [&files.certificate, &files.key, &files.ca]));
     let system = charter.cluster(&config.cluster).map(|line| &line.adapter);

@@ -14,6 +14,7 @@ mod parts;
 mod probes;
 mod reload;
 mod shared;
+mod signals;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -193,6 +194,9 @@ impl Agent {
         let system = charter.statement.cluster(&config.cluster).map(|line| &line.adapter);
         let shelf = shelf(config.playbooks.as_deref(), system, &adapters)?;
         let (playbooks, shelf) = shelf.reloadable();
+        let measuring = config
+            .signals()
+            .map_err(|why| AgentError::Halted { part: "the start", why: why.to_string() })?;
         tell_gaps(&adapters);
         let coordinators = Coordinators::new(&config, &charter.statement, transport)?;
         let link = Link::new(coordinators.client());
@@ -248,7 +252,9 @@ impl Agent {
         let (probes, readings) = Probes::new(&config, adapters.clone(), clock.clone());
         running.spawn("probe", probes.run(view.clone(), running.stop.clone()));
         let records = Records::new(&config.data_dir);
-        let shared = Shared { signer, journal, adapters, quorum, view, clock, permits, records };
+        let mut shared =
+            Shared { signer, journal, adapters, quorum, view, clock, permits, records };
+        let shelf = running.measure((&config, measuring), &mut shared, shelf);
         running.answer_inspections(&config, &shared, link.clone());
         running.work(shared.executor(&config, nonce), stopper, link);
         let monitor = {

@@ -266,7 +266,7 @@ impl Executor {
         let view = self.view.borrow().clone();
         let written = match record_of(order, outcome, report, view.history()) {
             Ok(record) => {
-                let records = self.records.clone();
+                let (records, record) = (self.records.clone(), self.records.annotate(record));
                 let writing = quorate_proto::blocking::run(move || records.write(&record)).await;
                 writing.unwrap_or_else(|stopped| Err(std::io::Error::other(stopped).into()))
             }

@@ -325,6 +325,27 @@ impl Quorum for Link {
         Ok(answer.facts.iter().filter_map(peer_fact).collect())
     }
 
+    async fn observations(
+        &self,
+        cluster: &ClusterId,
+        key: &str,
+    ) -> Result<Vec<Signed<Observe>>, Asked> {
+        let whole = pb::ListFactsRequest {
+            cluster: cluster.to_string(),
+            consistency: pb::Consistency::Stale.into(),
+            ..pb::ListFactsRequest::default()
+        };
+        // With `about`, the answer omits the notes and most facts, which keeps an idle poll short.
+        let short = pb::ListFactsRequest { about: vec!["-".to_owned()], ..whole.clone() };
+        let answer = self.quick.list_facts(short).await.map_err(asked)?;
+        self.current(answer.read)?;
+        if !answer.facts.iter().any(|fact| fact.key == key) {
+            return Ok(Vec::new());
+        }
+        let notes = self.quick.list_facts(whole).await.map_err(asked)?.notes;
+        Ok(notes.iter().filter_map(|note| Signed::parse(note).ok()).collect())
+    }
+
     /// Asks every coordinator and needs a majority, so that a restarted or Byzantine one hides nothing.
     async fn positions(&self, cluster: &ClusterId) -> Result<Vec<Signed<Position>>, Asked> {
         let request = pb::ListPositionsRequest {

@@ -177,6 +177,16 @@ pub trait Quorum: Send + Sync + fmt::Debug {
         self.facts(cluster).await
     }
 
+    /// Fetches the newest observation of each agent, unverified; none unless one has a fact with
+    /// `key`.
+    async fn observations(
+        &self,
+        _cluster: &ClusterId,
+        _key: &str,
+    ) -> Result<Vec<Signed<Observe>>, Asked> {
+        Ok(Vec::new())
+    }
+
     /// Fetches the last known positions of the cluster's members, unverified and perhaps several of
     /// one agent.
     async fn positions(&self, _cluster: &ClusterId) -> Result<Vec<Signed<Position>>, Asked> {

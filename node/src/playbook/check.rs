@@ -67,7 +67,7 @@ impl Playbook {
     #[must_use]
     pub fn left_to_people(&self) -> Vec<String> {
         let mut left = Vec::new();
-        if self.detect.matching == Matching::All {
+        if self.detect.matching == Matching::All && !self.is_measured() {
             left.push(
                 "detect.match = all: no agent waits for all signals, operators begin it".to_owned(),
             );

@@ -14,6 +14,8 @@
 
 mod check;
 mod due;
+mod firing;
+mod measured;
 mod needs;
 mod part;
 mod person;
@@ -25,6 +27,8 @@ mod schema;
 mod steps;
 
 pub use due::Due;
+pub(crate) use firing::{Firing, Signals};
+pub(crate) use measured::{Criterion, Selector, Test, number};
 pub use part::{
     Check, Comparison, Condition, Detect, Matching, Opens, Playbook, Rise, Signal, Source, Step,
     TargetKind, Urgency,

@@ -12,6 +12,7 @@ use quorate_attest::terms::{PEOPLE_MAX, RISES_MAX};
 use quorate_attest::{redact, terminal};
 use toml::Spanned;
 
+use super::measured::Measuring;
 use super::part::{Comparison, Matching};
 use super::schema::{self, Text};
 use super::{
@@ -40,7 +41,7 @@ impl Playbook {
             return Err(source.refuse("file", 0..0, why));
         }
         let file: schema::File = toml::from_str(text).map_err(|error| source.toml(&error))?;
-        source.file(file)
+        source.measuring(&file, source.file(&file)?)
     }
 }
 
@@ -129,12 +130,12 @@ impl Paper<'_> {
         Ok(values)
     }
 
-    fn file(&self, file: schema::File) -> Read<Playbook> {
+    fn file(&self, file: &schema::File) -> Read<Playbook> {
         if *file.schema.get_ref() != SCHEMA {
             let why = Why::Schema { expected: SCHEMA };
             return Err(self.refuse("schema", file.schema.span(), why));
         }
-        let steps = self.steps(&file)?;
+        let steps = self.steps(file)?;
         let closing = self.list("closing", &file.closing, |key, text| {
             self.word(key, text, (Check::WHAT, Check::known), Check::of)
         })?;
@@ -240,6 +241,12 @@ impl Paper<'_> {
             lasting: self.time(&key("for"), &signal.lasting, Span::ZERO)?,
             observers,
             observers_at,
+            selector: self.selector(
+                &format!("detect.signal.{at}"),
+                signal.measure.as_ref(),
+                signal.query.as_ref(),
+            )?,
+            measuring: Measuring::default(),
         })
     }
 
@@ -310,7 +317,7 @@ impl Paper<'_> {
     }
 }
 
-fn condition(text: &str) -> Option<Condition> {
+pub(super) fn condition(text: &str) -> Option<Condition> {
     let named = match text {
         "down" => Some(Condition::Down),
         "unreachable" => Some(Condition::Unreachable),

@@ -9,7 +9,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 
-use super::{Condition, Matching, Playbook, Signal, Source, TargetKind};
+use super::{Condition, Matching, Playbook, Signal, Signals, Source, TargetKind};
 use crate::action::Finding;
 use crate::probe::Reading;
 use crate::probe::detect::Suspicion;
@@ -22,6 +22,7 @@ pub(super) const MEMBER_SIGNAL: &str = "member";
 pub struct Registry {
     playbooks: Arc<[Playbook]>,
     reloaded: Option<watch::Receiver<Registry>>,
+    signals: Option<watch::Receiver<Signals>>,
 }
 
 /// A playbook that answers a suspicion, and how many observers must share it.
@@ -38,7 +39,7 @@ pub struct Answer<'s> {
 /// The way in which a playbook's first step is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Beginning {
-    /// By agents that agree on what they see of a member.
+    /// By agents that agree on what they see or measure.
     Seen,
     /// By an agent whose adapter finds the trouble.
     Found,
@@ -63,13 +64,37 @@ impl Registry {
     #[must_use]
     pub fn new(mut playbooks: Vec<Playbook>) -> Self {
         playbooks.sort_by(|a, b| a.id.cmp(&b.id).then(a.digest.cmp(&b.digest)));
-        Self { playbooks: playbooks.into(), reloaded: None }
+        Self { playbooks: playbooks.into(), reloaded: None, signals: None }
     }
 
     /// Returns a sender whose playbooks replace these at the next [`Registry::refresh`].
     pub(crate) fn reloadable(self) -> (watch::Sender<Self>, Self) {
         let (sender, receiver) = watch::channel(self.clone());
         (sender, Self { reloaded: Some(receiver), ..self })
+    }
+
+    /// Connects it to the results of this agent's measurements.
+    pub(crate) fn with_signals(self, signals: watch::Receiver<Signals>) -> Self {
+        Self { signals: Some(signals), ..self }
+    }
+
+    /// Returns the latest results of this agent's measurements.
+    pub(crate) fn signals(&self) -> Signals {
+        self.signals.as_ref().map(|signals| signals.borrow().clone()).unwrap_or_default()
+    }
+
+    /// Returns the pinned playbooks that `cluster` can follow.
+    pub(crate) fn followed<'s>(
+        &'s self,
+        charter: &Charter,
+        cluster: &ClusterId,
+    ) -> std::vec::IntoIter<&'s Playbook> {
+        let followed = self.playbooks.iter().filter(|playbook| {
+            charter.cluster(cluster).is_some_and(|line| playbook.is_for(&line.adapter))
+                && playbook.check_pinned(charter).is_ok()
+                && playbook.check(charter, cluster).is_ok()
+        });
+        Vec::from_iter(followed).into_iter()
     }
 
     /// Switches to the playbooks that were last reloaded.
@@ -188,7 +213,7 @@ impl Playbook {
                 && self.detect.signals.iter().all(|signal| signal.name.as_str() != MEMBER_SIGNAL)
                 && self.detect.signals.iter().any(|signal| signal.is == Condition::Present)
         };
-        if self.seen().next().is_some() {
+        if self.seen().next().is_some() || self.is_measured() {
             Beginning::Seen
         } else if self.begins_by_itself() && is_found() {
             Beginning::Found

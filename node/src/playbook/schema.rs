@@ -24,6 +24,8 @@ pub(super) struct File {
     pub(super) step: Vec<Step>,
     pub(super) witness: Vec<Text>,
     pub(super) closing: Vec<Text>,
+    #[serde(default)]
+    pub(super) check: Vec<Check>,
     pub(super) quiet: Text,
     pub(super) severity: Severity,
     pub(super) rto: Option<Rto>,
@@ -37,6 +39,7 @@ pub(super) struct Detect {
     pub(super) source: Text,
     #[serde(rename = "match")]
     pub(super) matching: Option<Text>,
+    pub(super) target: Option<Text>,
     pub(super) signal: Vec<Signal>,
 }
 
@@ -48,6 +51,19 @@ pub(super) struct Signal {
     #[serde(rename = "for")]
     pub(super) lasting: Text,
     pub(super) observers: Spanned<u32>,
+    pub(super) measure: Option<Text>,
+    pub(super) query: Option<Text>,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields, rename_all = "kebab-case")]
+pub(super) struct Check {
+    pub(super) name: Text,
+    pub(super) measure: Option<Text>,
+    pub(super) query: Option<Text>,
+    pub(super) is: Text,
+    #[serde(rename = "for")]
+    pub(super) lasting: Option<Text>,
 }
 
 #[derive(Debug, Deserialize)]

@@ -61,7 +61,9 @@ impl Paper<'_> {
             return Err(self.refuse(&key("automatic"), step.kind.span(), why));
         }
         // An adapter's finding carries more detail than a member's silence.
-        let is_found = !file.detect.signal.iter().any(|one| one.name.get_ref() == MEMBER_SIGNAL);
+        let is_found = !file.detect.signal.iter().any(|one| {
+            one.name.get_ref() == MEMBER_SIGNAL || one.measure.is_some() || one.query.is_some()
+        });
         if let Some(need) = step.needs.first().filter(|_| step.automatic && !(is_found && at == 0))
         {
             return Err(self.refuse(&key("needs"), need.span(), Why::NeedsPerson));

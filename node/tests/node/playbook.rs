@@ -45,6 +45,8 @@ const ROWS: &[Row] = &[
     ("s15", Severity::P1, Some((10 * MINUTE, 15 * MINUTE)), Source::Agents, "readmit*1"),
     ("s19", Severity::P2, Some((30 * MINUTE, 60 * MINUTE)), Source::Alert, "recover-vault*1 remove-member*1 wipe-member*1 add-member*1"),
     ("s21", Severity::P1, Some((15 * MINUTE, 30 * MINUTE)), Source::Alert, "isolate-member*1 activate-region*1"),
+    ("s22", Severity::P2, None, Source::Agents, "restart*3"),
+    ("s34", Severity::P3, None, Source::Agents, "restart*2"),
     ("s25", Severity::P1, Some((30, 30)), Source::Agents, "restart*3"),
     ("s26", Severity::P1, Some((30, 30)), Source::Agents, "repair-network*1"),
     ("s27", Severity::P1, Some((60, 60)), Source::Agents, "restart-dependency*3"),

@@ -67,6 +67,8 @@ const OPENED: &[Opened] = &[
     ("s19", "add", "member:n9", NODE),
     ("s21", "fence", "region:eu", &["fence dns"]),
     ("s21", "activate", "region:eu", &["region us", "accepted-gap 12"]),
+    ("s22", "restart", "member:n1", &[]),
+    ("s34", "restart", "member:n1", &[]),
     ("s25", "restart", "member:n1", &[]),
     ("s26", "repair", "cluster:demo", &["rules-digest sha256:00"]),
     ("s27", "restart", "dependency:postgresql", &[]),

@@ -24,7 +24,7 @@
 //!    tools, [`tiles`] and [`policy`].
 //! 3. Statements: [`text`], [`signed`], [`charter`], [`proposal`], [`vote`], [`agent_statement`],
 //!    [`operator_statement`], [`offline_start`], [`host_permit`], [`refusal`].
-//! 4. Approval: [`remediation`], [`quorum`], [`ladder`].
+//! 4. Approval: [`remediation`], [`quorum`], [`ladder`], [`closing`], [`drill`].
 //! 5. Leaves and their validation: [`leaf`], [`declaration`], [`evidence`], [`history`],
 //!    [`certificate`], [`export`].
 //! 6. Utilities: [`shared`], [`reason`], [`shell`], [`terminal`], [`redact`]; for tests,
@@ -37,8 +37,10 @@ mod capacity;
 pub mod certificate;
 pub mod charter;
 pub mod checkpoint;
+pub mod closing;
 pub mod cosignature;
 pub mod declaration;
+pub mod drill;
 mod encoding;
 pub mod evidence;
 pub mod executors;

@@ -37,6 +37,8 @@ mod lone_signer;
 mod no_show;
 mod offline;
 mod old_majority;
+mod open_checks;
+mod rehearsal;
 mod relapse;
 mod removed;
 mod returning;
@@ -64,7 +66,7 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 }
 
 /// All of them.
-pub const ALL: [Scene; 38] = [
+pub const ALL: [Scene; 40] = [
     scene("debate", "all parties propose, vote, veto and report concurrently", debate::play),
     scene("rush", "every proposal is approved at once, and only the budget refuses", rush::play),
     scene("rush-and-reset", "the same, across resets of the log's time", rush::across_resets),
@@ -90,6 +92,8 @@ pub const ALL: [Scene; 38] = [
         "view changes try one validator after another, and one is harmful",
         candidates::play,
     ),
+    scene("open-checks", "operators close incidents whatever their checks say", open_checks::play),
+    scene("rehearsal", "the votes of a drill are submitted to the real log", rehearsal::play),
     scene("relapse", "a restart is harmful, and the next one is approved at once", relapse::play),
     scene(
         "lone-signer",

@@ -1,2 +1,5 @@
 //! Running Quorate in production and the runbooks' procedures, through the command line and on real
 //! programs.
+
+mod drills;
+mod signals;

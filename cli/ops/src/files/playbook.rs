@@ -41,6 +41,7 @@ pub(crate) fn shipped() -> Vec<Playbook> {
         "s27-database-down" "s28-cache-down" "s29-malicious-peer"
         "s35-node-crash" "s36-database-corruption" "s37-no-peers"
         "s40-validator-key-compromised" "s41-consensus-stalled" "s43-hot-standby-failover"
+        "s22-closing-checklist" "s34-descriptors-leak"
         "s7-replay-from-logs" "view-change"
     };
     texts.into_iter().filter_map(|text| Playbook::parse(text).ok()).collect()

@@ -34,8 +34,9 @@ impl Whole {
         let words = |span: quorate_attest::log_time::Span| span.words().to_string();
         let begins = playbook.detect.signals.iter().map(|signal| {
             format!(
-                "{} {} for {}, seen by {}",
+                "{}{} {} for {}, seen by {}",
                 signal.name,
+                signal.measured_by().map(|by| format!(" ({by})")).unwrap_or_default(),
                 signal.is,
                 words(signal.lasting),
                 signal.observers

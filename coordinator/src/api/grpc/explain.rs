@@ -4,6 +4,7 @@
 //! A rollback is a decision of its own, and its executor reports `effective` when the rollback
 //! worked. The action is harmful all the same, and both decisions say so.
 
+use quorate_attest::closing::SAMPLE_NOTE;
 use quorate_attest::{
     agent_statement::{Effect, Report},
     id::KeyName,
@@ -116,7 +117,9 @@ impl Context {
         for digest in &report.evidence {
             let bytes = self.records.get(*digest).await.ok().flatten();
             if let Some(record) = bytes.and_then(|bytes| Record::from_bytes(&bytes).ok()) {
-                let notes = Some(record.notes.join("; ")).filter(|notes| !notes.is_empty());
+                let told = record.notes.iter().filter(|note| !note.starts_with(SAMPLE_NOTE));
+                let notes = Some(Vec::from_iter(told.map(String::as_str)).join("; "))
+                    .filter(|notes| !notes.is_empty());
                 return notes.map(|notes| printable(&notes, DETAIL_BYTES_MAX));
             }
         }

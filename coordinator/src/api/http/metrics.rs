@@ -91,7 +91,8 @@ fn record(machine: &Machine, now: LogTime) {
             let labels = [("cluster", name.clone()), ("waiting_for", word.to_owned())];
             gauge!("quorate_approval_waiting_seconds", &labels).set(waiting);
         }
-        let drill = running.is_some_and(|running| running.proposal().kind == Kind::Drill);
+        let drill = super::drills::record(machine, cluster, now)
+            || running.is_some_and(|running| running.proposal().kind == Kind::Drill);
         gauge!("quorate_drill_running", "cluster" => name.clone()).set(if drill {
             1.0
         } else {

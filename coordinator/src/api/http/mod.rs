@@ -1,5 +1,6 @@
 //! HTTP on the public port: health, metrics, tlog tiles. One port with gRPC, served through tonic.
 
+mod drills;
 mod health;
 mod metrics;
 mod tiles;

@@ -245,6 +245,22 @@ impl Adapter for EtcdAdapter {
         PARAMETERS
     }
 
+    /// Unlike a probe, it does not hash the keys.
+    async fn signals(&self, _action: &Action, deadline: Duration) -> Observation {
+        let found = self.membership(deadline).await.ok();
+        let has_leader = |it: &Measured| if it.leader == 0 { "no" } else { "yes" }.to_owned();
+        let values = [
+            ("has-leader", found.as_ref().map(has_leader)),
+            ("term", found.as_ref().map(|it| it.term.to_string())),
+            ("revision", found.as_ref().map(|it| it.revision.to_string())),
+            ("member-count", found.as_ref().map(|it| it.members.len().to_string())),
+        ];
+        let measure = |(name, value): (&str, Option<String>)| {
+            (name.to_owned(), value.map_or(Measure::Unreachable, Measure::Value))
+        };
+        Observation { signals: values.map(measure).into() }
+    }
+
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
         Observation::of(&match self.measured(None, deadline).await {
             Ok(measured) => measured.witness(),

@@ -22,13 +22,14 @@ use quorate_attest::id::{ClusterId, Digest};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Kind;
 use quorate_proto::file;
-use quorate_proto::record::{RECORD_BYTES_MAX, Record, RecordRefused};
+use quorate_proto::record::{RECORD_BYTES_MAX, Record, RecordRefused, bounded_notes};
 use thiserror::Error;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 
 pub(crate) use self::make::record_of;
 pub use self::uploader::{Uploader, UploaderHalt, carry};
 use crate::host::durable;
+use crate::signal::Timeline;
 
 // Released names.
 pub use self::uploader::{Uploader as Courier, UploaderHalt as CourierHalt};
@@ -64,13 +65,27 @@ pub struct Records {
     folder: Arc<PathBuf>,
     /// Rung when a report is durable that names a new record.
     named: Arc<Notify>,
+    /// The measurements taken while the newest decision ran.
+    timeline: Option<watch::Receiver<Timeline>>,
 }
 
 impl Records {
     /// Refers to the records in `data_dir`, without creating a file.
     #[must_use]
     pub fn new(data_dir: &Path) -> Self {
-        Self { folder: Arc::new(data_dir.join(FOLDER)), named: Arc::default() }
+        Self { folder: Arc::new(data_dir.join(FOLDER)), named: Arc::default(), timeline: None }
+    }
+
+    /// Connects it to the measurements of running decisions.
+    pub(crate) fn with_timeline(self, timeline: watch::Receiver<Timeline>) -> Self {
+        Self { timeline: Some(timeline), ..self }
+    }
+
+    /// Appends the measurements taken during its decision to the record's notes.
+    pub(crate) fn annotate(&self, mut record: Record) -> Record {
+        let samples = self.timeline.as_ref().map(|it| it.borrow().notes(record.proposal));
+        record.notes = bounded_notes(record.notes.into_iter().chain(samples.into_iter().flatten()));
+        record
     }
 
     /// Returns the folder of a cluster's records.

@@ -11,6 +11,7 @@ mod found;
 mod guard_health;
 mod inquiry;
 mod own;
+mod signalled;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -317,6 +318,7 @@ impl Monitor {
                         self.vote_on_all(state, tell).await?;
                         self.open_what_is_agreed(state, tell);
                         self.open_what_is_found(state, tell);
+                        self.open_what_is_signalled(state, tell);
                     }
                     Err(asked) => tracing::debug!(%asked, "no proposals"),
                 }
@@ -387,6 +389,7 @@ impl Monitor {
             && state.liveness.suspicions(now).is_empty()
             && !matches!(own, Standstill::Releasing(_))
             && !self.has_incident(now)
+            && self.shelf.signals().measured(now).is_empty()
             && !self.may_be_cancelled();
         let attention = if calm { Attention::Idle } else { Attention::Open };
         let (said, facts) = self.own_facts(state, own, now);

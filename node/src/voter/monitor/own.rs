@@ -61,7 +61,11 @@ impl Monitor {
             report_roster(&view, &self.cluster, &mut facts);
             let abstentions = state.abstentions.facts().filter(|_| history.charter().is_v2());
             let addresses = self.adapters.addresses().filter(|_| history.charter().is_v2());
-            let optional = addresses.cloned().chain(abstentions);
+            let signals = self.shelf.signals();
+            let drills = signals.drill.iter().chain(&signals.drill_votes);
+            let measured = signals.measured(now).iter().chain(drills);
+            let measured = measured.filter(|_| history.charter().is_v2());
+            let optional = addresses.chain(measured).cloned().chain(abstentions);
             facts = fit(facts, optional, &self.member, history.charter().version());
         }
         (said, facts)

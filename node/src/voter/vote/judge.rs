@@ -10,7 +10,7 @@ use quorate_attest::ladder::Rung;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::{Param, Proposal, Target};
 use quorate_attest::quorum::{Electorate, Silenced};
-use quorate_attest::remediation::Kind;
+use quorate_attest::remediation::{Class, Kind};
 use thiserror::Error;
 
 use crate::action::plan::{self, PlanDiffers};
@@ -155,8 +155,21 @@ impl VoteContext<'_> {
             (Kind::BanPeer, _) if proposal.evidence.is_empty() => {
                 Err(Abstains::NoEvidence { target: proposal.target.to_string() })
             }
+            (kind, _) if is_mild(kind) && self.is_signalled(proposal) => {
+                if !can_perform(charter, proposal) {
+                    return Err(Abstains::Executors { target: proposal.target.to_string() });
+                }
+                Ok(Ballot::Approve)
+            }
             (_, _) => Ok(Ballot::ByAdapter(Box::new(action))),
         }
+    }
+
+    /// Returns whether the measured trigger of the proposal's playbook holds for its target.
+    fn is_signalled(&self, proposal: &Proposal) -> bool {
+        let Ok(Some(rung)) = Rung::of(proposal) else { return false };
+        let firing = self.shelf.signals().firing(self.history, self.cluster, self.now);
+        firing.iter().any(|it| it.digest == rung.digest && it.target == proposal.target)
     }
 
     fn check_voice(&self, proposal: &Proposal) -> Result<(), Abstains> {
@@ -237,8 +250,10 @@ impl VoteContext<'_> {
         let playbook = self.shelf.get(&rung.playbook, &rung.digest).filter(|playbook| {
             playbook.check_pinned(charter).is_ok()
                 && playbook.check(charter, self.cluster).is_ok()
-                && line
-                    .is_some_and(|line| playbook.answers_findings(&line.adapter, &proposal.target))
+                && (self.is_signalled(proposal)
+                    || line.is_some_and(|line| {
+                        playbook.answers_findings(&line.adapter, &proposal.target)
+                    }))
         });
         let playbook = playbook.ok_or_else(|| {
             not_due(format!("{} does not answer what is seen here", rung.playbook))
@@ -308,9 +323,11 @@ impl VoteContext<'_> {
     /// without it. Version 1 would decide before the operator has voted, so there only operators vote.
     fn planned_restart(&self, proposal: &Proposal, member: &MemberId) -> Result<Ballot, Abstains> {
         let charter = self.history.charter();
-        if !charter.is_v2() || charter.operator(&proposal.proposer).is_none() {
-            let why =
-                "observers approve a planned restart only for an operator, under rules version 2";
+        let is_wanted =
+            charter.operator(&proposal.proposer).is_some() || self.is_signalled(proposal);
+        if !charter.is_v2() || !is_wanted {
+            let why = "observers approve a planned restart only for an operator or on a measured \
+                       signal, under rules version 2";
             return Err(Abstains::NotInForce { why: why.into() });
         }
         let dead = self.history.tombstoned(self.cluster);
@@ -353,4 +370,9 @@ impl VoteContext<'_> {
             }
         }
     }
+}
+
+/// Returns whether a measured signal is evidence enough for this kind: it takes no member out.
+fn is_mild(kind: Kind) -> bool {
+    kind.class() == Class::Local || matches!(kind, Kind::Throttle | Kind::Quiesce)
 }

@@ -1,0 +1,70 @@
+//! Reads named measurements from an agent's adapters and from configured commands.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_attest::id::{AdapterName, MemberId};
+use quorate_attest::remediation::Kind;
+
+use super::Adapters;
+use super::command::SiteCommand;
+use crate::action::{Action, Measure};
+
+/// The adapters to ask.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Asked {
+    /// The cluster's adapter, and the one that runs the member.
+    Main,
+    /// All the others.
+    Others,
+}
+
+impl Adapters {
+    /// Measures `member`. An adapter that does not answer in time contributes nothing.
+    pub(crate) async fn measurements(
+        &self,
+        asked: Asked,
+        (system, member): (&AdapterName, &MemberId),
+        deadline: Duration,
+    ) -> BTreeMap<String, Measure> {
+        let Ok(target) = format!("member:{member}").parse() else { return BTreeMap::new() };
+        let action = Action { kind: Kind::Restart, target, params: Vec::new() };
+        let (mut seen, mut calls) = (BTreeSet::new(), Vec::new());
+        for kind in Kind::ALL.iter().copied() {
+            let Ok(adapter) = self.of(kind) else { continue };
+            let name = adapter.describe().system;
+            let is_main = kind == Kind::Restart || name == system.as_str();
+            if seen.insert(name) && is_main == (asked == Asked::Main) {
+                let action = Action { kind, ..action.clone() };
+                calls.push(async move {
+                    // The adapter's own deadline comes first, so that it can say "unreachable".
+                    let measured = adapter.signals(&action, deadline.mul_f32(0.75));
+                    tokio::time::timeout(deadline, measured).await.ok()
+                });
+            }
+        }
+        join_all(calls).await.into_iter().flatten().flat_map(|it| it.signals).collect()
+    }
+}
+
+/// Runs a `[measure.NAME]` command. Its first line of output is the value; none means absent.
+///
+/// # Errors
+/// It cannot be started, does not end in time, or fails.
+pub(crate) async fn measure_by_command(
+    words: &[String],
+    directory: &Path,
+    member: &MemberId,
+    deadline: Duration,
+) -> Result<Measure, String> {
+    let command = SiteCommand::in_directory(words, directory).ok_or("it names no program")?;
+    let command = command.env("QUORATE_MEMBER", member);
+    let output = command.ask(deadline).await.map_err(|why| why.to_string())?;
+    if !output.status.success() {
+        return Err(format!("{} ended with {}", command.name(), output.summary()));
+    }
+    let first = output.stdout.trim().lines().next();
+    Ok(first.map_or(Measure::Absent, |line| Measure::Value(line.trim().to_owned())))
+}

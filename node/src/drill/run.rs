@@ -1,0 +1,198 @@
+//! Runs drills, on request or on schedule.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::drill::{Approval, DrillReport, Rehearsal, Restored, Standing, VOTE_FACT};
+use quorate_attest::id::Sentence;
+use quorate_attest::key::NoteSigner;
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::preflight::printable;
+use quorate_proto::blocking;
+use tokio::time::Instant;
+
+use super::Reports;
+use crate::adapters::data::{Backups, Progress};
+use crate::config::DrillConfig;
+use crate::log::trust::View;
+use crate::signal::Surroundings;
+
+/// The time between two looks for a request, or for votes.
+const POLL: Duration = Duration::from_secs(1);
+/// The time that observers have to vote.
+const VOTE_WITHIN: Duration = Duration::from_secs(60);
+/// The longest wait for the first scheduled drill, and after a failed one.
+const RETRY: Span = Span::from_secs(3_600);
+
+/// The task that runs this agent's drills.
+pub(crate) struct Driller {
+    pub(crate) around: Surroundings,
+    pub(crate) signer: Arc<NoteSigner>,
+    pub(crate) backups: Backups,
+    pub(crate) config: DrillConfig,
+    pub(crate) reports: Reports,
+}
+
+impl Driller {
+    pub(crate) async fn run(self) {
+        let now = self.around.clock.now();
+        let since = if self.config.is_configured {
+            self.files(move |reports| reports.begin(now)).await
+        } else {
+            None
+        };
+        let mut standing = self.standing().await;
+        let mut next = match standing.last {
+            Some(last) => self.next(last.finished, last.passed),
+            None => self.next(since.unwrap_or(now), false),
+        };
+        loop {
+            self.publish(standing, None);
+            tokio::time::sleep(POLL).await;
+            let is_requested = self.reports.is_requested();
+            if !is_requested && next.is_none_or(|next| self.around.clock.now() < next) {
+                continue;
+            }
+            let Some(passed) = Box::pin(self.drill_unless_busy(standing)).await else { continue };
+            standing = self.standing().await;
+            next = self.next(self.around.clock.now(), passed);
+            if is_requested && self.files(|reports| reports.end_request()).await.is_none() {
+                // The request cannot be removed, and would repeat the drill at once.
+                self.publish(standing, None);
+                tokio::time::sleep(VOTE_WITHIN).await;
+            }
+        }
+    }
+
+    fn next(&self, after: LogTime, passed: bool) -> Option<LogTime> {
+        let every = self.config.every?;
+        Some(after.saturating_add(if passed { every } else { every.min(RETRY) }))
+    }
+
+    /// Runs one drill and returns whether it passed; `None` if it had to yield to a decision.
+    async fn drill_unless_busy(&self, mut standing: Standing) -> Option<bool> {
+        let mut views = self.around.view.clone();
+        let is_busy = |view: &View| {
+            let cluster = view.history().and_then(|it| it.cluster(&self.around.cluster));
+            cluster.is_some_and(|cluster| cluster.slot().is_some())
+        };
+        let view = views.borrow().clone();
+        let charter = view.history().filter(|_| !is_busy(&view))?.charter();
+        standing.running = true;
+        self.publish(standing, None);
+        let mut report = self.blank(charter);
+        let decided = async { views.wait_for(is_busy).await.is_ok() };
+        let problem = tokio::select! {
+            done = Box::pin(self.drill(charter, standing, &mut report)) => done.err(),
+            _ = decided => {
+                tracing::info!("the drill yields to a decision, and starts again after it");
+                return None;
+            }
+        };
+        report.problem = problem.and_then(|why| sentence(&why));
+        let failures = report.failures(charter);
+        let (signed, charter) = (self.signer.signed(report), charter.clone());
+        let path = self.files(move |reports| reports.write(&signed, &charter)).await;
+        if failures.is_empty() {
+            tracing::info!(?path, "the drill passed");
+        } else {
+            tracing::warn!(?path, ?failures, "the drill failed");
+        }
+        Some(failures.is_empty() && path.is_some())
+    }
+
+    fn blank(&self, charter: &Charter) -> DrillReport {
+        DrillReport {
+            origin: charter.origin.clone(),
+            epoch: charter.epoch,
+            charter: charter.id(),
+            cluster: self.around.cluster.clone(),
+            agent: self.around.name.clone(),
+            started: self.around.clock.now(),
+            backup: None,
+            vote_time: Span::ZERO,
+            restore_time: Span::ZERO,
+            recovery_target: self.config.recovery_target,
+            data_age_target: self.config.data_age_target,
+            vote: Vec::new(),
+            checked: None,
+            problem: None,
+        }
+    }
+
+    async fn drill(
+        &self,
+        charter: &Charter,
+        standing: Standing,
+        report: &mut DrillReport,
+    ) -> Result<(), String> {
+        if !charter.is_v2() {
+            return Err("drills need rules version 2; run `quorate charter next --upgrade`".into());
+        }
+        let backup = self.backups.latest().await.map_err(|why| why.to_string())?;
+        let backup = backup.ok_or("there is no backup; take one with `quorate data backup`")?;
+        let taken = LogTime::new(backup.manifest.created_ms).map_err(|why| why.to_string())?;
+        report.backup =
+            Some(Restored { digest: backup.digest, taken, bytes: backup.manifest.data_bytes });
+        let (agent, started) = (report.agent.clone(), report.started);
+        let rehearsal = Rehearsal { agent, backup: backup.digest, started };
+        let began = Instant::now();
+        self.publish(standing, Some(&rehearsal));
+        report.vote = self.collect(charter, &rehearsal).await;
+        self.publish(standing, None);
+        report.vote_time = span(began.elapsed());
+        let (began, progress) = (Instant::now(), Progress::default());
+        let verified = self.backups.verify(&backup, &progress).await;
+        report.restore_time = span(began.elapsed());
+        report.checked = sentence(&verified.map_err(|why| why.to_string())?.summary);
+        Ok(())
+    }
+
+    /// Collects approvals until they suffice, or the time is over.
+    async fn collect(&self, charter: &Charter, rehearsal: &Rehearsal) -> Vec<Approval> {
+        let end = Instant::now() + VOTE_WITHIN;
+        let mut votes =
+            Vec::from_iter(rehearsal.approve(charter, &self.signer).map(|(own, _)| own));
+        while !rehearsal.count(charter, &votes).is_some_and(|it| it.is_enough)
+            && Instant::now() < end
+        {
+            tokio::time::sleep(POLL).await;
+            let others = self.around.others(charter, VOTE_FACT).await;
+            votes.extend(rehearsal.approvals(charter, &others));
+            votes.sort();
+            votes.dedup_by(|one, other| one.agent == other.agent);
+        }
+        votes
+    }
+
+    fn publish(&self, standing: Standing, asks: Option<&Rehearsal>) {
+        let mut facts = if standing == Standing::default() { Vec::new() } else { standing.facts() };
+        facts.extend(asks.and_then(Rehearsal::fact));
+        self.around.signals.send_modify(|signals| signals.drill = facts);
+    }
+
+    async fn standing(&self) -> Standing {
+        let overdue = self.config.overdue;
+        self.files(move |reports| reports.standing(overdue)).await.unwrap_or_default()
+    }
+
+    /// Works on the drills' files, and logs a failure.
+    async fn files<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Reports) -> io::Result<T> + Send + 'static,
+    ) -> Option<T> {
+        let reports = self.reports.clone();
+        let done = blocking::run(move || work(&reports)).await.ok()?;
+        done.inspect_err(|why| tracing::warn!(%why, "cannot use the folder of drills")).ok()
+    }
+}
+
+fn sentence(text: &str) -> Option<Sentence> {
+    printable(text, Sentence::BYTES_MAX).trim().parse().ok()
+}
+
+fn span(duration: Duration) -> Span {
+    Span::from_millis(u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
+}

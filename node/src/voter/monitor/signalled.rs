@@ -1,0 +1,58 @@
+//! Opens the due step of each playbook whose measured trigger holds.
+
+use quorate_attest::history::History;
+use quorate_attest::log_time::LogTime;
+use tokio::sync::mpsc;
+
+use super::automatic::Wish;
+use super::{Monitor, MonitorState, News};
+use crate::playbook::{Due, Firing};
+
+impl Monitor {
+    /// Proposes only on this agent's own measurements.
+    pub(super) fn open_what_is_signalled(
+        &self,
+        state: &mut MonitorState,
+        tell: &mpsc::Sender<News>,
+    ) {
+        let now = self.clock.now();
+        let view = self.view.borrow().clone();
+        let Some(history) = self.may_open(&view, now) else { return };
+        for firing in self.shelf.signals().firing(history, &self.cluster, now) {
+            if firing.is_own
+                && let Some(wish) = self.wish_on(history, &firing, now)
+                && !self.is_under_way(state, history, (wish.kind, &firing.target))
+            {
+                self.open(state, history, (&firing.target, wish), tell);
+            }
+        }
+    }
+
+    fn wish_on(&self, history: &History, firing: &Firing, now: LogTime) -> Option<Wish> {
+        let playbook = self.shelf.get(&firing.playbook, &firing.digest)?;
+        let place = (&self.cluster, &firing.target);
+        if playbook.is_busy(history, place, now) {
+            return None;
+        }
+        let (incident, Due::Attempt { step, rung }) = playbook.due(history, place, now) else {
+            return None;
+        };
+        let target = firing.target.as_str();
+        let whose = target.strip_prefix("member:").unwrap_or(target);
+        let incident = incident.cloned().or_else(|| self.new_incident(history, playbook, whose))?;
+        let mut params = step.params.clone();
+        params.extend(playbook.place_of(&rung));
+        Some(Wish {
+            kind: step.kind,
+            params,
+            rung: Some(rung),
+            incident,
+            open_for: step.deadline,
+            // The trigger has counted its observers.
+            observers: 1,
+            failing_since: None,
+            reason: format!("signal {:.200} for {}", firing.names, firing.lasting.words()),
+            evidence: Vec::new(),
+        })
+    }
+}

@@ -1,0 +1,29 @@
+//! `quorate drill` on real etcd, and its frozen report.
+
+use std::path::Path;
+
+use quorate_tests::{binary, manual};
+
+use crate::signals::{run, source};
+
+#[test]
+#[ignore = "needs etcd, curl and jq; about two minutes"]
+fn the_how_to_passes_and_overdue_stale_and_damaged_backups_fail() {
+    let page = manual::commands(&manual::page("how-to/run-a-drill.md"));
+    run(&[vec![source("drill-start")], page, vec![source("drill-faults")]].concat());
+}
+
+#[test]
+fn the_frozen_report_verifies_under_its_charter_only() {
+    let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures");
+    let path = |name: &str| fixtures.join(name).display().to_string();
+    let report = path("drill/report.passed");
+    let verify =
+        |charter| binary::run(&["drill", "report", &report, "--charter", &path(charter)], None);
+    let own = verify("drill/charter.leaf");
+    assert!(manual::transcript(&own).contains("the drill passed"), "{own:?}");
+    assert_eq!(own.status.code(), Some(0));
+    let other = verify("version-2/charter.leaf");
+    assert!(manual::transcript(&other).contains("another charter"), "{other:?}");
+    assert_eq!(other.status.code(), Some(3));
+}
