@@ -18,6 +18,7 @@
 //! * [`config`]: the configuration file.
 //! * `signal`: measurements for triggers, closing checks and running decisions.
 //! * [`drill`]: rehearses a restore and its vote, and signs a report.
+//! * `telemetry`: the agent's metrics and health endpoints.
 //! * [`offline`]: peer statements and emergency permits, for starts while the coordinators are down.
 //! * [`gate`]: decides whether the member may start, and keeps it stopped.
 //! * [`voter`]: observations, automatic proposals and votes.
@@ -41,6 +42,7 @@ pub mod offline;
 pub mod playbook;
 pub mod probe;
 mod signal;
+mod telemetry;
 pub mod transport;
 pub mod voter;
 

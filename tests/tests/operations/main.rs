@@ -1,5 +1,7 @@
 //! Running Quorate in production and the runbooks' procedures, through the command line and on real
 //! programs.
 
+mod board;
 mod drills;
+mod monitoring;
 mod signals;
