@@ -8,6 +8,7 @@ mod budget;
 mod charter;
 mod completions;
 mod coordinator;
+mod data;
 mod decision;
 mod doctor;
 mod evidence;
@@ -87,6 +88,9 @@ pub(crate) enum Command {
     Backup(backup::Verb),
     /// Restore Quorate's own state from a backup, after every coordinator's store was lost
     Restore(restore::RestoreArgs),
+    /// Take, list and verify backups of the guarded member on this host
+    #[command(subcommand)]
+    Data(data::Verb),
     /// Show the running action; re-issue or abandon a stuck one
     #[command(subcommand)]
     Action(action::Verb),
@@ -150,6 +154,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Agent(verb) => agent::run(verb, &env),
         Command::Backup(verb) => backup::run(verb, &env),
         Command::Restore(args) => restore::run(args, &env),
+        Command::Data(verb) => block_on(data::run(verb, &env)),
         Command::Gate(args) => gate::run(&args, &env),
         Command::Permit(verb) => permit::run(verb, &env),
         Command::Hosts(verb) => block_on(hosts::run(verb, &env)),

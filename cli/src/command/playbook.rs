@@ -227,18 +227,20 @@ mod tests {
         let read = |text: &str| Playbook::parse(text).unwrap();
         let corrupt = include_str!("../../../deploy/playbooks/s36-database-corruption.toml");
         let mut charter = charter();
-        let warned = out_of_reach(&read(corrupt), &charter, None);
-        let [restore, resync] = warned.as_slice() else { panic!("{warned:?}") };
+        // A capability restores and resyncs beside any adapter.
+        assert_eq!(out_of_reach(&read(corrupt), &charter, None), Vec::<String>::new());
+        let lost = include_str!("../../../deploy/playbooks/e1-etcd-quorum-lost.toml");
+        let lost = lost.replacen("system = \"etcd\"", "system = \"neo\"", 1);
         assert_eq!(
-            restore,
-            "s36 restore: restore-backup is irreversible, so in neo-testnet only the charter's \
-             adapter may execute it, and neo cannot; the charter would have to name exec or http or jsonrpc"
+            out_of_reach(&read(&lost), &charter, None),
+            ["e1 declare: declare-dead is irreversible, so in neo-testnet only the charter's \
+              adapter may execute it, and neo cannot; the charter would have to name etcd or exec \
+              or http or inferadb-ledger or jsonrpc"]
         );
-        assert!(resync.starts_with("s36 resync: resync is irreversible"), "{resync}");
 
         // Named by the charter, a program does it; the gate's own needs no name.
         charter.cluster[0].adapter = "exec".parse().unwrap();
-        let copy = corrupt.replacen("system = \"neo\"", "system = \"exec\"", 1);
+        let copy = lost.replacen("system = \"neo\"", "system = \"exec\"", 1);
         assert_eq!(out_of_reach(&read(&copy), &charter, None), Vec::<String>::new());
         charter.cluster[0].adapter = "inferadb-ledger".parse().unwrap();
         let back = read(include_str!("../../../deploy/playbooks/s15-old-member-returns.toml"));

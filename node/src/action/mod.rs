@@ -14,6 +14,7 @@ mod parameters;
 pub(crate) mod permit;
 pub mod plan;
 mod preflight;
+mod snapshots;
 pub mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +38,7 @@ pub use self::permit::{Armed, Carried, NotOffered, Permission, Permits};
 use self::plan::ROLLBACK_PARAM;
 pub use self::plan::{Plan, plan_of};
 pub use self::preflight::Preflight;
+pub use self::snapshots::Snapshots;
 pub use self::witness::{Measure, Witness};
 use crate::host::GateConfig;
 
@@ -422,6 +424,16 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// Returns whether it copies a data directory for this kind, in time proportional to the data.
     fn copies(&self, _kind: Kind) -> bool {
         false
+    }
+
+    /// Returns the system's own way to make a consistent copy of its member's data, if it has one.
+    fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
+        None
+    }
+
+    /// Returns the current step of a long execution, which operators see while they wait.
+    fn progress(&self) -> Option<String> {
+        None
     }
 
     /// Returns the verifier of restarts that another adapter executes on this cluster's members.

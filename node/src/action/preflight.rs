@@ -20,6 +20,8 @@ pub struct Preflight {
     pub estimate: Option<Duration>,
     /// The revision or height of the data that the action keeps.
     pub position: Option<u64>,
+    /// Whether that data replaces the member's own, so that the member's later writes are lost.
+    pub replaces_data: bool,
     /// Consequences that operators should know, one sentence each.
     pub warnings: Vec<String>,
 }

@@ -7,6 +7,7 @@ use quorate_attest::agent_statement::Fact;
 use quorate_attest::id::{AdapterName, MemberId, Word};
 use quorate_attest::remediation::{Class, Kind};
 
+use super::data::{Backups, Data};
 use super::registry::is_capability;
 use super::restart::JudgedRestart;
 use super::{EvidenceCheck, ReadmitAdapter};
@@ -26,6 +27,8 @@ pub struct Adapters {
     addresses: BTreeSet<Fact>,
     /// The check of evidence for bans.
     evidence: Option<Arc<EvidenceCheck>>,
+    /// The table `[adapter.data]`.
+    data: Option<Arc<Data>>,
 }
 
 /// An adapter for a kind, and the place where it is configured.
@@ -64,6 +67,23 @@ impl Adapters {
         });
         let readmit = ReadmitAdapter::new(member, gate.clone()).joining_by(joiner);
         Self { place: gate.words(), ..self }.with(Arc::new(readmit))
+    }
+
+    pub(super) fn with_data(self, data: Data) -> Self {
+        Self { data: Some(Arc::new(data)), ..self }
+    }
+
+    /// Returns the member's backups, if `[adapter.data]` names a store.
+    #[must_use]
+    pub fn backups(&self) -> Option<&Backups> {
+        self.data.as_ref()?.backups()
+    }
+
+    /// Undoes a replacement of the member's data that a crash has interrupted. This call blocks.
+    pub(crate) fn recover_data(&self) {
+        if let Some(data) = &self.data {
+            data.recover();
+        }
     }
 
     /// Sets the check of evidence for bans.

@@ -186,7 +186,7 @@ pub(super) fn put_back(
 }
 
 /// Returns false for a mount point, a link, and a directory whose parent this user cannot write.
-fn is_movable(directory: &Path) -> bool {
+pub(super) fn is_movable(directory: &Path) -> bool {
     let parent = directory.join("..");
     let mounts =
         file::read_text("/proc/self/mountinfo", file::SYSTEM_BYTES_MAX).unwrap_or_default();
@@ -366,7 +366,8 @@ fn files(directory: &Path) -> Result<Vec<(PathBuf, PathBuf)>, ForensicError> {
     Ok(found)
 }
 
-fn digest_file(path: &Path) -> Result<(Digest, u64), ForensicError> {
+/// Returns a file's SHA-256 and its length.
+pub(super) fn digest_file(path: &Path) -> Result<(Digest, u64), ForensicError> {
     let mut file = File::open(path).map_err(disk(path))?;
     let (mut hasher, mut length, mut buffer) = (Sha256::new(), 0, vec![0; 65_536]);
     loop {
@@ -380,7 +381,7 @@ fn digest_file(path: &Path) -> Result<(Digest, u64), ForensicError> {
 }
 
 /// Copies files and empty directories too: a system may refuse a directory that lacks one.
-fn copy_tree(from: &Path, to: &Path, awaited: &Awaited) -> Result<(), ForensicError> {
+pub(super) fn copy_tree(from: &Path, to: &Path, awaited: &Awaited) -> Result<(), ForensicError> {
     fs::create_dir_all(to).map_err(disk(to))?;
     let permissions = fs::metadata(from).map_err(disk(from))?.permissions();
     fs::set_permissions(to, permissions).map_err(disk(to))?;

@@ -8,6 +8,7 @@ mod carriers;
 mod child;
 mod command;
 mod copies;
+pub mod data;
 mod etcd;
 mod evidence;
 mod exec;

@@ -16,8 +16,8 @@ use thiserror::Error;
 
 use super::guarded::Guarded;
 use super::{
-    Adapters, ban, ban_list, etcd, exec, http, inferadb_ledger, neo, nftables, nip86, nostream,
-    qfs, setban, systemd,
+    Adapters, ban, ban_list, data, etcd, exec, http, inferadb_ledger, neo, nftables, nip86,
+    nostream, qfs, setban, systemd,
 };
 use crate::action::{Adapter, Carrier, Parameters, PermitOffers, Permits};
 use crate::host::{GateConfig, ProcessConfig};
@@ -30,6 +30,7 @@ type Build = fn(&Site<'_>, Table) -> Result<Arc<dyn Adapter>, AdapterConfigError
 /// Every adapter by the name of its table, in the order of the names.
 const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("ban-list", ban_list::build, ban::PARAMETERS),
+    ("data", data::build, data::PARAMETERS),
     ("etcd", etcd::build, etcd::PARAMETERS),
     ("exec", exec::build, Parameters::UNTOLD),
     ("http", http::build, Parameters::UNTOLD),
@@ -48,6 +49,7 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
 /// the charter names, also for irreversible kinds, and describes only the kinds it is configured for.
 const CAPABILITIES: &[&str] = &[
     // One name on each line, in order.
+    "data",
 ];
 
 /// Returns whether the table `[adapter.NAME]` is a capability.
@@ -159,6 +161,11 @@ impl Table {
     /// Returns another adapter's table of the same configuration.
     pub(super) fn sibling(&self, name: &str) -> Option<&config::Value> {
         self.all.get(name)
+    }
+
+    /// Returns another adapter's table of the same configuration, for reading it.
+    pub(super) fn sibling_table(&self, name: &str) -> Option<Self> {
+        Some(Self { name: name.to_owned(), value: self.sibling(name)?.clone(), ..self.clone() })
     }
 
     /// Removes the tables `tls` and `auth` and checks them, so that [`Self::read`] sees only the
@@ -297,6 +304,9 @@ pub fn build(
             file,
             known: REGISTRY.iter().map(|(name, ..)| *name).collect::<Vec<_>>().join(", "),
         })?;
+        if name == data::NAME {
+            adapters = adapters.with_data(data::Data::new(site, &table)?);
+        }
         let adapter = build(site, table)?;
         for kind in adapter.describe().kinds {
             if let Some(first) = carried_out.insert(kind, name) {

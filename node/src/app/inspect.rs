@@ -91,6 +91,9 @@ async fn inspect(
         let check = HostCheck::unknown("files", why.to_string(), "read the agent's log");
         Inspection::of_this_host(vec![check])
     });
+    if let Some(backups) = adapters.backups() {
+        inspection.checks.push(super::backups::check(backups).await);
+    }
     let Config { cluster, member, probe, file, gate, .. } = config;
     let Some(system) = charter.cluster(cluster).map(|line| &line.adapter) else {
         inspection.checks.push(unusable(&format!("the charter has no cluster {cluster}")));

@@ -6,6 +6,7 @@
 //! lost. If one task fails the agent exits; its supervisor restarts it, and it resumes from the
 //! journal.
 
+mod backups;
 mod checks;
 mod coordinators;
 mod inspect;
@@ -194,6 +195,7 @@ impl Agent {
         let shelf = shelf(config.playbooks.as_deref(), system, &adapters)?;
         let (playbooks, shelf) = shelf.reloadable();
         tell_gaps(&adapters);
+        adapters.recover_data();
         let coordinators = Coordinators::new(&config, &charter.statement, transport)?;
         let link = Link::new(coordinators.client());
         let quorum = Arc::new(link.clone());
@@ -250,6 +252,7 @@ impl Agent {
         let records = Records::new(&config.data_dir);
         let shared = Shared { signer, journal, adapters, quorum, view, clock, permits, records };
         running.answer_inspections(&config, &shared, link.clone());
+        running.schedule_backups(&config, &shared);
         running.work(shared.executor(&config, nonce), stopper, link);
         let monitor = {
             let fenced = running.fences(&config);

@@ -18,11 +18,15 @@ use super::{Executor, Halt, Order, Settled};
 use crate::action::plan::undo_of;
 use crate::action::{self, Armed, Carried, Execution, PrepareRefused, Prepared, Verdict, plan_of};
 use crate::adapters::kill_orphans;
+use crate::host::{Contents, GateConfig, Place};
 use crate::journal::{ArmedUndo, Phase};
 use crate::log::trust::{DecisionStatus, Ordered};
 
 /// How long an abandoned or overdue action has to come to rest before it is dropped.
 const REST: Duration = Duration::from_secs(5);
+
+/// The interval at which an adapter's progress is published.
+const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 /// How many calls an adapter may need, one after the other, before it has its witness.
 const CALLS: u32 = 6;
@@ -88,6 +92,7 @@ impl Executor {
         // A crash from here on repeats nothing: the outcome is unknown and will be probed.
         Failpoint::ActionStarted.reach();
         let _armed = self.arm(order);
+        self.mark_lost_directory(order);
         self.quorum.explain(token.number, "executing");
         let stop = CancellationToken::new();
         let acted = {
@@ -130,6 +135,30 @@ impl Executor {
         })
     }
 
+    /// Marks a readmitted member's empty directory, as its gate would, before an action fills it.
+    /// Unmarked data would look to the gate like the member's data from before its readmission.
+    fn mark_lost_directory(&self, order: &Order) {
+        let action = &order.action;
+        let fills = matches!(action.kind, Kind::Resync | Kind::PromoteReplay)
+            || action.param("backup").is_some();
+        let view = self.view.borrow().clone();
+        let readmitted = view.history().filter(|_| fills).and_then(|history| {
+            let member = &history.charter().agent(&self.name)?.member;
+            history.cluster(&self.cluster)?.standing.readmitted.get(member)
+        });
+        let Some((readmitted, (_, directory))) = readmitted.zip(self.adapters.place()) else {
+            return;
+        };
+        let gate =
+            GateConfig { directory: Some(directory.as_str().into()), ..GateConfig::default() };
+        let marked = Place::look(&gate).and_then(|place| {
+            if place.contents == Contents::Empty { place.mark(Some(readmitted)) } else { Ok(()) }
+        });
+        if let Err(error) = marked {
+            tracing::warn!(%error, %directory, "cannot mark the data directory");
+        }
+    }
+
     /// The effect and its measurement. Nothing that was refused is measured: nothing happened.
     pub(super) async fn act(
         &self,
@@ -156,9 +185,19 @@ impl Executor {
             stop,
         };
         let executing = async {
-            match order.orders {
-                Orders::Action => adapter.execute(prepared, &under).await,
-                Orders::Rollback => adapter.rollback(prepared, &under).await,
+            let mut running = match order.orders {
+                Orders::Action => adapter.execute(prepared, &under),
+                Orders::Rollback => adapter.rollback(prepared, &under),
+            };
+            loop {
+                tokio::select! {
+                    biased;
+                    execution = &mut running => break execution,
+                    () = tokio::time::sleep(PROGRESS_EVERY) => {}
+                }
+                if let Some(step) = adapter.progress() {
+                    self.quorum.explain(order.token().number, &step);
+                }
             }
         };
         // Adapters keep the deadline themselves; this holds also for one that does not.

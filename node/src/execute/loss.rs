@@ -1,6 +1,6 @@
 //! The executor's last check of the data loss, before it claims a declaration (*no-harm*).
 
-use quorate_attest::preflight::{self, AcceptedLoss, PreflightFailure};
+use quorate_attest::preflight::{self, AcceptedLoss, Loss, PreflightFailure};
 use quorate_attest::{declaration::Declaration, history::Orders};
 
 use super::act::Unprepared;
@@ -9,8 +9,8 @@ use super::{Executor, Order};
 use crate::action::{Adapter, Plan};
 
 impl Executor {
-    /// Checks that the loss is still within the voted one. Only a declaration's loss depends on
-    /// measurements, so only that can have grown since the preflight.
+    /// Checks that the loss is still within the voted one. Only the loss of a declaration or of
+    /// a return to a backup depends on measurements, so only that can have grown since the preflight.
     pub(super) async fn check_loss(
         &self,
         order: &Order,
@@ -21,29 +21,29 @@ impl Executor {
         let Some(charter) = view.history().map(|history| history.charter()) else { return Ok(()) };
         let proposal = &order.decision().proposal;
         let accepted = AcceptedLoss::of(proposal);
+        let is_own_data = proposal.params("backup").next().is_none();
         let applies = order.orders == Orders::Action
             && preflight::is_required(charter, proposal)
-            && Declaration::declares(proposal)
+            && (Declaration::declares(proposal) || !is_own_data)
             && accepted != AcceptedLoss::Any;
         let Some(own) = charter.agent(&self.name).filter(|_| applies) else { return Ok(()) };
         let positions = Positions::fetch(&*self.quorum, charter, proposal)
             .await
             .map_err(|why| Unprepared::Waits(format!("cannot check the data loss: {why}")))?;
-        let excess = |kept| {
-            let loss = positions.loss(charter, proposal, &own.member, kept);
-            loss.filter(|loss| !accepted.covers(*loss))
-        };
+        let excess = |loss: Option<Loss>| loss.filter(|loss| !accepted.covers(*loss));
         let deadline = self.deadlines.measure;
         // The running member's position is cheap. That of a stopped member or a backup is not.
-        let is_own_data = proposal.params("backup").next().is_none();
         let running = if is_own_data { position_of(adapter, deadline).await } else { None };
-        if running.is_some() && excess(running).is_none() {
+        let loss = positions.loss(charter, proposal, &own.member, running);
+        if running.is_some() && excess(loss).is_none() {
             return Ok(());
         }
-        let kept = measure(adapter, &order.action, plan, deadline).await?.position;
-        let Some(loss) = excess(kept) else { return Ok(()) };
+        let measured = measure(adapter, &order.action, plan, deadline).await?;
+        let loss = positions.loss_of(charter, proposal, &own.member, &measured);
+        let Some(loss) = excess(loss) else { return Ok(()) };
+        let other = if is_own_data { "another survivor" } else { "a newer backup" };
         Err(Unprepared::Never(format!(
-            "{}; propose it again with --accept-loss {loss}, or with another survivor",
+            "{}; propose it again with --accept-loss {loss}, or with {other}",
             PreflightFailure::Loss { loss, accepted }
         )))
     }

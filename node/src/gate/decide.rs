@@ -132,6 +132,14 @@ impl Gate {
         super::hosts::check(&self.who.agent, charter, &self.data_dir, self.other_hosts.as_ref())
     }
 
+    /// Returns whether a decision holds the cluster's slot, by the state that the agent last wrote.
+    #[must_use]
+    pub fn is_slot_taken(&self) -> bool {
+        let known = self.known(LogTime::MAX).ok();
+        let history = known.as_ref().and_then(|known| known.view.history());
+        history.and_then(|log| log.cluster(&self.who.cluster)?.slot()).is_some()
+    }
+
     /// Decides once. After [`Start::Alone`] the caller must start the member at once; the decision
     /// permits no second attempt.
     ///
@@ -147,6 +155,7 @@ impl Gate {
         };
         let asked = Agent::ask(&self.data_dir, &self.who);
         let place = Place::look(&self.place).map_err(|source| Refusal::Place { source })?;
+        place.check_whole().map_err(|source| Refusal::Place { source })?;
         let now = self.clock.now();
         let (view, warning, outdated) = self.judged(&place, now)?;
         self.not_held(&asked)?;

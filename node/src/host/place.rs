@@ -23,6 +23,8 @@ use super::durable;
 
 /// The marker's name in the member's data directory.
 const MARKER: &str = ".quorate-identity";
+/// The file that is in the member's data directory while its contents are being replaced.
+pub(crate) const REPLACING: &str = ".quorate-replacing";
 /// The prefix of every file that Quorate keeps in the member's data directory.
 const OWN_FILES: &str = ".quorate-";
 /// The directory that `mkfs` leaves at the root of a new volume.
@@ -50,7 +52,7 @@ pub struct GateConfig {
 }
 
 impl GateConfig {
-    fn host_name(&self) -> io::Result<String> {
+    pub(crate) fn host_name(&self) -> io::Result<String> {
         match &self.host {
             Some(host) => Ok(host.clone()),
             None => Ok(file::read_text(HOST_NAME, file::LINE_BYTES_MAX)?.trim().to_owned()),
@@ -158,6 +160,17 @@ impl Place {
                 path.display()
             )
         })
+    }
+
+    /// Fails while the directory's contents are being replaced, and so may be a mix of old and new.
+    pub(crate) fn check_whole(&self) -> io::Result<()> {
+        let flag = self.directory.as_ref().map(|directory| directory.join(REPLACING));
+        let Some(flag) = flag.filter(|flag| flag.exists()) else { return Ok(()) };
+        Err(io::Error::other(format!(
+            "{} shows that its contents are being replaced; wait for that decision, or restart the \
+             agent, which puts the old data back",
+            flag.display()
+        )))
     }
 
     /// Checks whether the directory was marked under any readmission.

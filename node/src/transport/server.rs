@@ -154,7 +154,7 @@ impl Server {
         })
     }
 
-    pub(super) fn client_config(&self, alpn: &str) -> Result<ClientConfig, Failure> {
+    pub(crate) fn client_config(&self, alpn: &str) -> Result<ClientConfig, Failure> {
         let mut config = match &self.access.tls {
             _ if !self.secure => tls::without_roots(),
             Some(tls) => tls.client_config(),

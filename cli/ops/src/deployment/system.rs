@@ -89,6 +89,9 @@ impl System {
             Self::Ledger => ledger::tables(own, all),
             Self::Neo => neo::tables(own, all),
         });
+        if let Some(backups) = &own.backups {
+            text.push_str(&backups.table());
+        }
         let unit = match &own.start {
             Start::Unit(unit) => Some(unit.clone()),
             Start::Generated { .. } | Start::Command(_) => None,
@@ -138,6 +141,8 @@ pub struct SystemMember {
     pub data_dir: String,
     /// The directory for copies of it.
     pub forensic_dir: String,
+    /// The store of its scheduled backups.
+    pub backups: Option<BackupStore>,
     /// The `quorate` program that acts as its gate.
     pub gate_program: String,
     /// The credentials of its agent.
@@ -150,6 +155,34 @@ pub struct SystemMember {
     pub neo: Option<Validator>,
     /// Warnings about settings that `init` could not determine.
     pub warnings: Vec<String>,
+}
+
+/// The place that holds the members' backups.
+#[derive(Debug, Clone)]
+pub struct BackupStore {
+    /// A folder, or `s3://BUCKET/PREFIX`.
+    pub store: String,
+    /// The file with the S3 credentials.
+    pub credentials_file: Option<String>,
+    /// The URL of an S3 service other than Amazon's.
+    pub endpoint: Option<String>,
+    /// The bucket's region.
+    pub region: Option<String>,
+}
+
+impl BackupStore {
+    fn table(&self) -> String {
+        let s3 = [
+            ("credentials_file", self.credentials_file.as_ref()),
+            ("endpoint", self.endpoint.as_ref()),
+            ("region", self.region.as_ref()),
+        ];
+        format!(
+            "\n# A verified backup every hour; the newest 24 are kept.\n[adapter.data]\nstore = {}\n{}",
+            quoted(&self.store),
+            inline("s3", &s3)
+        )
+    }
 }
 
 /// The way a member is started.

@@ -63,6 +63,7 @@ impl DeclareOptions {
 /// Adds the adapter's default `method` to a declaration that has none.
 pub fn add_default_method(draft: &mut Draft, charter: &Charter) {
     let method = match charter.cluster(&draft.cluster).map(|line| line.adapter.as_str()) {
+        Some("etcd") if draft.params.iter().any(|it| it.key.as_str() == "backup") => "restore",
         Some("etcd") => "force-new-cluster",
         Some("inferadb-ledger") => "reseat",
         Some(_) | None => return,

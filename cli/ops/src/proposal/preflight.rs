@@ -144,7 +144,9 @@ impl DryRun {
             if let Ok(()) = statement.permits(AcceptedLoss::Any)
                 && let (Err(failure), Some(loss)) = (statement.permits(accepted), statement.loss)
             {
-                let help = format!("choose another survivor, or give --accept-loss {loss}");
+                let other =
+                    proposal.single("backup").map_or("another survivor", |_| "a newer backup");
+                let help = format!("choose {other}, or give --accept-loss {loss}");
                 return Err(refused(agent, failure.to_string()).with("loss", loss).help(help));
             }
         }

@@ -5,7 +5,9 @@ use std::path::Path;
 
 use clap::Args;
 use quorate_attest::id::MemberId;
-use quorate_ops::deployment::system::{Access, Auth, Identity, Start, System, SystemMember};
+use quorate_ops::deployment::system::{
+    Access, Auth, BackupStore, Identity, Start, System, SystemMember,
+};
 use quorate_ops::deployment::{Addresses, HostPort};
 use quorate_ops::failure::Failure;
 use serde::{Deserialize, Serialize};
@@ -29,6 +31,18 @@ pub(super) struct SystemArgs {
     /// Directory for the copy taken before a recovery [default: data/copies/ in the agent's folder]
     #[arg(long, value_name = "DIR")]
     forensic_dir: Option<String>,
+    /// Back up each etcd member every hour to this folder or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "STORE")]
+    backup_store: Option<String>,
+    /// AWS credentials file for an S3 --backup-store, with mode 0600
+    #[arg(long, value_name = "FILE", requires = "backup_store")]
+    s3_credentials: Option<String>,
+    /// URL of the S3 service [default: Amazon's, in --s3-region]
+    #[arg(long, value_name = "URL", requires = "s3_credentials")]
+    s3_endpoint: Option<String>,
+    /// Region of the bucket [default: us-east-1]
+    #[arg(long, value_name = "NAME", requires = "s3_credentials")]
+    s3_region: Option<String>,
     /// Control etcd through this systemd unit instead of running it under the agent
     #[arg(long, value_name = "UNIT", requires = "data_dir", conflicts_with = "command")]
     unit: Option<String>,
@@ -106,6 +120,7 @@ impl SystemArgs {
         let paths = [
             &mut self.data_dir,
             &mut self.forensic_dir,
+            &mut self.s3_credentials,
             &mut self.member_ca,
             &mut self.client_cert,
             &mut self.client_key,
@@ -116,7 +131,8 @@ impl SystemArgs {
             &mut self.gate_program,
             &mut self.neo.neo_config,
         ];
-        for path in paths.into_iter().flatten() {
+        let folder = self.backup_store.as_mut().filter(|store| !store.contains("://"));
+        for path in paths.into_iter().flatten().chain(folder) {
             let absolute = std::path::absolute(&*path);
             let absolute = absolute.map_err(|error| Failure::file(Path::new(&*path), error))?;
             *path = absolute.to_string_lossy().into_owned();
@@ -191,6 +207,7 @@ impl SystemArgs {
     fn check_flags(&self, system: System, members: &[Named<'_>]) -> Result<(), Failure> {
         let etcd_only = [
             ("--unit", self.unit.is_some()),
+            ("--backup-store", self.backup_store.is_some()),
             ("--peer-urls", !self.peer_urls.is_empty()),
             ("--server-cert", self.server_cert.is_some()),
         ];
@@ -304,6 +321,24 @@ impl SystemArgs {
         members.iter().map(of).collect()
     }
 
+    fn backups(&self, member: &MemberId) -> Result<Option<BackupStore>, Failure> {
+        let Some(given) = &self.backup_store else { return Ok(None) };
+        let store = match (given.starts_with("s3://"), &self.s3_credentials) {
+            (true, Some(_)) => given.clone(),
+            (false, None) if !given.contains("://") => resolve("--backup-store", given, member)?,
+            _ => {
+                return Err(Failure::usage(
+                    "--backup-store is a folder, or s3://BUCKET/PREFIX together with --s3-credentials",
+                ));
+            }
+        };
+        let file = self.s3_credentials.as_deref();
+        let credentials_file =
+            file.map(|it| resolve("--s3-credentials", it, member)).transpose()?;
+        let (endpoint, region) = (self.s3_endpoint.clone(), self.s3_region.clone());
+        Ok(Some(BackupStore { store, credentials_file, endpoint, region }))
+    }
+
     fn member(
         &self,
         member: &Named<'_>,
@@ -347,6 +382,7 @@ impl SystemArgs {
             data_dir: path("--data-dir", &self.data_dir)?.unwrap_or_else(|| "member".to_owned()),
             forensic_dir: path("--forensic-dir", &self.forensic_dir)?
                 .unwrap_or_else(|| "data/copies".to_owned()),
+            backups: self.backups(member.name)?,
             gate_program: path("--gate-program", &self.gate_program)?.unwrap_or_else(own_program),
             access,
             start,

@@ -163,6 +163,8 @@ mod tests {
 
     #[test]
     fn a_step_says_who_carries_it_out_where_its_system_does_not() {
+        let lost = include_str!("../../../../deploy/playbooks/e1-etcd-quorum-lost.toml");
+        let lost = lost.replacen("system = \"etcd\"", "system = \"neo\"", 1);
         for (text, at, ending) in [
             (
                 include_str!("../../../../deploy/playbooks/s15-old-member-returns.toml"),
@@ -175,9 +177,10 @@ mod tests {
                 "; not by the adapter neo, but by another one on the same agent",
             ),
             (
-                include_str!("../../../../deploy/playbooks/s36-database-corruption.toml"),
-                1,
-                "; cannot be executed if the charter names neo: it would have to name exec or http or jsonrpc",
+                lost.as_str(),
+                0,
+                "; cannot be executed if the charter names neo: it would have to name etcd or exec or \
+                 http or inferadb-ledger or jsonrpc",
             ),
         ] {
             let playbook = Playbook::parse(text).unwrap();

@@ -6,8 +6,10 @@ use quorate_attest::remediation::Kind;
 
 use crate::action::{Action, PrepareRefused};
 
-/// The only method of a declaration that this adapter executes.
+/// The method that starts the survivor on its own data.
 const METHOD: &str = "force-new-cluster";
+/// The method that starts it on a backup.
+const RESTORE: &str = "restore";
 /// The parameter that asks for a higher revision.
 pub(super) const BUMP: &str = "bump-revision";
 const BUMP_MAX: i64 = 1_000_000_000_000_000;
@@ -35,6 +37,8 @@ pub(super) struct Declared {
     pub(super) heights: BTreeMap<String, i64>,
     /// `param bump-revision`: the number added to the survivor's revision.
     pub(super) bump: Option<i64>,
+    /// Whether the survivor starts on a backup.
+    pub(super) restores: bool,
 }
 
 impl Declared {
@@ -79,9 +83,14 @@ impl Act {
 
 fn declared(action: &Action) -> Result<Declared, PrepareRefused> {
     let method = required(action, "method")?;
-    if method != METHOD {
-        let why = format!("{method} is not an etcd method; use {METHOD}");
+    let restores = method == RESTORE;
+    if restores {
+        super::super::data::required_backup(action)?;
+    } else if method != METHOD {
+        let why = format!("{method} is not an etcd method; use {METHOD} or {RESTORE}");
         return Err(refused(action, "method", &why));
+    } else if action.param("backup").is_some() {
+        return Err(refused(action, "backup", "it needs the method restore"));
     }
     let named = |key: &str| -> BTreeSet<String> {
         let params = action.params.iter().filter(|param| param.key.as_str() == key);
@@ -103,6 +112,7 @@ fn declared(action: &Action) -> Result<Declared, PrepareRefused> {
         fenced: named("fenced"),
         heights,
         bump: bump.transpose()?,
+        restores,
     })
 }
 

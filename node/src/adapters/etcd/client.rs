@@ -1,5 +1,6 @@
 //! Calls to one etcd member, each with a deadline, over TLS and with a login where configured.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,9 @@ use quorate_proto::foreign::etcd::{
     MemberPromoteRequest, MemberRemoveRequest, MoveLeaderRequest, PutRequest, RangeRequest,
     StatusRequest, StatusResponse,
 };
+use sha2::{Digest as _, Sha256};
 use thiserror::Error;
+use tokio::io::AsyncWriteExt as _;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::metadata::AsciiMetadataValue;
@@ -308,6 +311,13 @@ impl Client {
         self.call(deadline, ask).await
     }
 
+    /// Streams a consistent snapshot of the member's store into the file `path`.
+    pub(super) async fn snapshot(&self, path: &Path, deadline: Duration) -> Result<(), CallFailed> {
+        // A stale token or a member that waits for its quorum would block for the whole deadline.
+        self.keys(0, LOGIN.min(deadline)).await?;
+        self.call(deadline, |connection| Box::pin(save_snapshot(connection, path))).await
+    }
+
     /// Returns whether the member knows a leader. etcd says so even to a client that it denies.
     pub(super) async fn has_leader(&self, deadline: Duration) -> Result<bool, CallFailed> {
         let ask = |connection| async move {
@@ -479,6 +489,36 @@ async fn unary<M: prost::Message + 'static>(
     grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
     let codec = tonic_prost::ProstCodec::default();
     grpc.unary(Request::new(request), PathAndQuery::from_static(method), codec).await
+}
+
+/// One message of the `Snapshot` stream.
+#[derive(Clone, PartialEq, prost::Message)]
+struct SnapshotPiece {
+    #[prost(bytes = "vec", tag = "3")]
+    blob: Vec<u8>,
+}
+
+/// Saves the stream, whose last message is the SHA-256 of the others. etcd's restore expects that
+/// digest at the end of the file.
+async fn save_snapshot(connection: Connection, path: &Path) -> Result<Response<()>, Status> {
+    let local = |error: std::io::Error| Status::aborted(format!("{}: {error}", path.display()));
+    let mut grpc = tonic::client::Grpc::new(connection);
+    grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
+    let method = PathAndQuery::from_static("/etcdserverpb.Maintenance/Snapshot");
+    let codec = tonic_prost::ProstCodec::<(), SnapshotPiece>::default();
+    let mut pieces = grpc.server_streaming(Request::new(()), method, codec).await?.into_inner();
+    let mut file = tokio::fs::File::create(path).await.map_err(local)?;
+    let (mut hasher, mut last) = (Sha256::new(), Vec::new());
+    while let Some(SnapshotPiece { blob }) = pieces.message().await? {
+        hasher.update(&last);
+        file.write_all(&blob).await.map_err(local)?;
+        last = blob;
+    }
+    file.flush().await.map_err(local)?;
+    if hasher.finalize()[..] != last[..] {
+        return Err(Status::data_loss("the snapshot does not have the digest that etcd sent"));
+    }
+    Ok(Response::new(()))
 }
 
 #[cfg(test)]

@@ -64,5 +64,6 @@ pub(in crate::adapters) fn build(
     let adapter = EtcdAdapter::with(site.member.as_str(), config, &access, service, permits)
         .map_err(|wrong| table.refuse(wrong.key, wrong.value, wrong.why))?;
     let restore_program = restore_program.map(|program| site.path(&program));
-    Ok(Arc::new(EtcdAdapter { restore_program, checks_command: true, ..adapter }))
+    let repository = super::super::data::repository_beside(site, &table)?;
+    Ok(Arc::new(EtcdAdapter { restore_program, repository, checks_command: true, ..adapter }))
 }

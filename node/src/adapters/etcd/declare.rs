@@ -102,7 +102,11 @@ impl EtcdAdapter {
     }
 
     /// Starts the member and waits until it is the only voter and leads.
-    async fn start_and_lead(&self, service: &Service, end: Instant) -> Result<Measured, String> {
+    pub(super) async fn start_and_lead(
+        &self,
+        service: &Service,
+        end: Instant,
+    ) -> Result<Measured, String> {
         service.start().await?;
         loop {
             let seen = match self.membership(WRITE).await {
@@ -166,6 +170,10 @@ impl EtcdAdapter {
         let Some(was) = measure::Held::of_witness(&prepared.witness) else {
             return inconclusive("the witness cannot be read".to_owned());
         };
+        if declared.restores && !self.is_restored(prepared) {
+            let (after, difference) = (Witness::default(), "the backup is not in place".to_owned());
+            return Verdict { effect: Effect::Ineffective, after, difference };
+        }
         // Comparing the keys scans them all, so it is not repeated once it has passed.
         let mut held = None;
         loop {
@@ -195,7 +203,7 @@ impl EtcdAdapter {
         }
     }
 
-    async fn runs(&self) -> bool {
+    pub(super) async fn runs(&self) -> bool {
         match &self.service {
             Some(service) => service.is_starting_or_running().await,
             None => false,

@@ -1,4 +1,4 @@
-//! The `etcd` adapter: `declare-dead` by `force-new-cluster`, `add-member`, `remove-member` and
+//! The `etcd` adapter: `declare-dead` by `force-new-cluster` or `restore`, `add-member`, `remove-member` and
 //! `transfer-leader`, for etcd 3.4 to 3.6. The gate's `readmit` passes a rejoin on to [`join`].
 //!
 //! Witness: revision, number of keys, their hash at that revision, members, leader, term; never the
@@ -10,6 +10,7 @@
 //!   disk.
 //! * [`survivor`], [`declare`], [`repair`], [`intact`]: a declaration's checks, its single-node
 //!   start, the work after it, and the comparison with the witness.
+//! * [`snapshot`], [`restore`]: backups, and the declaration that starts the survivor on one.
 //! * [`member`]: membership and leadership changes. [`roster`]: their calls.
 
 mod act;
@@ -23,7 +24,9 @@ mod measure;
 mod member;
 mod repair;
 mod restart;
+mod restore;
 mod roster;
+mod snapshot;
 mod store;
 mod survivor;
 mod voters;
@@ -48,12 +51,13 @@ pub use self::config::{EtcdConfig, EtcdConfigInvalid};
 use self::measure::{Held, Measured};
 use self::store::Store;
 use super::copies::Copies;
+use super::data::{Progress, Repository};
 use super::service::Service;
 use super::survivor::{put_back, verify_put_back};
 use crate::action::{
     Action, Adapter, Description, Execution, Measure, Observation, Order, Parameter, Parameters,
-    PermitOffers, Permits, Plan, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict,
-    Witness,
+    PermitOffers, Permits, Plan, Preflight, PrepareRefused, Prepared, RestartJudge, Snapshots,
+    Verdict, Witness,
 };
 use crate::host::{GateConfig, Supervisor};
 use crate::transport::Access;
@@ -61,7 +65,11 @@ use crate::transport::Access;
 pub(super) const PARAMETERS: Parameters = Parameters {
     kinds: &Act::KINDS,
     known: &[
-        Parameter::required(Kind::DeclareDead, "method", "force-new-cluster"),
+        Parameter::required(Kind::DeclareDead, "method", "force-new-cluster or restore"),
+        Parameter::required(Kind::DeclareDead, "backup", "its digest, from `quorate data list`")
+            .only_with("method", "restore"),
+        Parameter::optional(Kind::DeclareDead, "unverified", "`yes` accepts an untested backup")
+            .only_with("method", "restore"),
         Parameter::optional(Kind::DeclareDead, act::BUMP, "the number to add to the revision"),
         Parameter::required(Kind::AddMember, "peer-url", "http(s)://host:port of its peer URL"),
         Parameter::optional(Kind::RemoveMember, "peer-url", "the peer URL of an unstarted member"),
@@ -84,6 +92,9 @@ pub struct EtcdAdapter {
     service: Option<Service>,
     permits: PermitOffers,
     restore_program: Option<PathBuf>,
+    /// The store of `[adapter.data]`.
+    repository: Option<Repository>,
+    progress: Progress,
     /// Whether the start command is checked. The caller of [`Self::new`] answers for its own.
     checks_command: bool,
 }
@@ -130,6 +141,8 @@ impl EtcdAdapter {
             service,
             permits,
             restore_program: None,
+            repository: None,
+            progress: Progress::default(),
             checks_command: false,
         })
     }
@@ -263,8 +276,12 @@ impl Adapter for EtcdAdapter {
         let (witness, preconditions) = match Act::of(action)? {
             // The fenced may answer until their own agents have stopped them.
             Act::Declare(declared) => {
-                let examined =
-                    self.examine(&declared, declared.dead.iter().collect(), each).await?;
+                let dead = declared.dead.iter().collect();
+                let examined = if declared.restores {
+                    Box::pin(self.examine_restore((&declared, action), dead, each, false)).await?
+                } else {
+                    self.examine(&declared, dead, each).await?
+                };
                 (examined.witness, examined.preflight.preconditions)
             }
             Act::Add { name, peer_url } => self.before_adding(&name, &peer_url, each).await?,
@@ -288,7 +305,12 @@ impl Adapter for EtcdAdapter {
             return Ok(Preflight { position, ..Preflight::new(prepared.preconditions) });
         };
         let dead = declared.dead.iter().collect();
-        let mut preflight = self.examine(&declared, dead, deadline / 3).await?.preflight;
+        let mut preflight = if declared.restores {
+            let examined = self.examine_restore((&declared, action), dead, deadline / 3, true);
+            Box::pin(examined).await?.preflight
+        } else {
+            self.examine(&declared, dead, deadline / 3).await?.preflight
+        };
         if let (None, Some(service)) = (declared.bump, &self.service) {
             let launch = service.launch().await.unwrap_or_default();
             preflight.warnings.push(self.reused_revisions(&launch).await);
@@ -327,6 +349,9 @@ impl Adapter for EtcdAdapter {
             }
         };
         match act {
+            Act::Declare(declared) if declared.restores => {
+                Box::pin(self.restore(&declared, prepared, order)).await
+            }
             Act::Declare(declared) => self.declare(&declared, prepared, order).await,
             Act::Add { name, peer_url } => self.add(&name, &peer_url, order).await,
             Act::Remove { name, .. } => self.remove(&name, prepared, order).await,
@@ -350,6 +375,9 @@ impl Adapter for EtcdAdapter {
     }
 
     async fn clean_up(&self, prepared: &Prepared) {
+        if matches!(Act::of(&prepared.action), Ok(Act::Declare(declared)) if declared.restores) {
+            self.resume_restore(prepared);
+        }
         if let (None, Ok(Act::Add { peer_url, .. })) =
             (prepared.why_not(), Act::of(&prepared.action))
             && let Err(failure) = self.remove_learner(&peer_url).await
@@ -366,6 +394,14 @@ impl Adapter for EtcdAdapter {
         Some(Arc::new(self.clone()))
     }
 
+    fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn progress(&self) -> Option<String> {
+        self.progress.now()
+    }
+
     fn starts_alone(&self) -> bool {
         true
     }
@@ -376,6 +412,9 @@ impl Adapter for EtcdAdapter {
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
         match Act::of(&prepared.action) {
+            Ok(Act::Declare(declared)) if declared.restores => {
+                self.roll_back_restore(prepared).await
+            }
             Ok(Act::Declare(_)) => put_back(self.service.as_ref(), &self.copies, order).await,
             Ok(Act::Add { .. } | Act::Remove { .. } | Act::Lead { .. }) => Execution::new(
                 Answer::RefusedPrecondition,
@@ -392,6 +431,9 @@ impl Adapter for EtcdAdapter {
         deadline: Duration,
     ) -> Verdict {
         match Act::of(&prepared.action) {
+            Ok(Act::Declare(declared)) if declared.restores => {
+                self.verify_restore_undone(prepared).await
+            }
             Ok(Act::Declare(_)) => {
                 verify_put_back(self.service.as_ref(), &self.copies, proposal).await
             }

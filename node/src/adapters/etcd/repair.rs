@@ -45,9 +45,19 @@ impl EtcdAdapter {
         Ok(format!("{done}, NOSPACE alarm cleared"))
     }
 
-    /// Finds a program whose `snapshot restore` can bump revisions: the configured one, the one
-    /// beside etcd, or one on the path.
+    /// Finds a program whose `snapshot restore` can bump revisions.
     pub(super) async fn restorer(&self, launch: &Launch) -> Result<PathBuf, String> {
+        self.restore_tool(launch, true).await
+    }
+
+    /// Finds a program with `snapshot restore`: the configured one, the one beside etcd, or one on
+    /// the path.
+    pub(super) async fn restore_tool(
+        &self,
+        launch: &Launch,
+        bumps: bool,
+    ) -> Result<PathBuf, String> {
+        let flag = if bumps { "--bump-revision" } else { "--initial-cluster-token" };
         let etcd = launch.etcd_program().and_then(|program| launch.find(&program));
         let find = |name: &str| match &etcd {
             // A tool from another directory may write a store of another version.
@@ -60,10 +70,16 @@ impl EtcdAdapter {
         };
         for program in candidates {
             let help = run(restore(&program).arg("--help"), HELP).await;
-            if help.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains("--bump-revision"))
-            {
+            if help.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains(flag)) {
                 return Ok(program);
             }
+        }
+        if !bumps {
+            return Err(
+                "neither etcdutl nor etcdctl is installed beside etcd; install one, or name \
+                        it in [adapter.etcd] restore_program"
+                    .to_owned(),
+            );
         }
         Err("no etcdutl or etcdctl with `snapshot restore --bump-revision` is installed beside etcd; \
              name one in [adapter.etcd] restore_program, or leave bump-revision out and restart \
@@ -129,14 +145,14 @@ impl EtcdAdapter {
     }
 }
 
-fn restore(program: &Path) -> Command {
+pub(super) fn restore(program: &Path) -> Command {
     let mut command = Command::new(program);
     command.args(["snapshot", "restore"]).env_clear().env("ETCDCTL_API", "3");
     command.stdin(Stdio::null()).kill_on_drop(true);
     command
 }
 
-async fn run(command: &mut Command, within: Duration) -> Result<Output, String> {
+pub(super) async fn run(command: &mut Command, within: Duration) -> Result<Output, String> {
     let output = tokio::time::timeout(within, command.output()).await;
     let output = output.map_err(|_| format!("the restore did not end within {within:?}"))?;
     let output = output.map_err(|error| format!("cannot start the restore: {error}"))?;

@@ -75,6 +75,11 @@ impl Store {
         Self { path: data_dir.join(DB), last: Arc::default() }
     }
 
+    /// Returns the store in another data directory, whose scan becomes this store's last one.
+    pub(super) fn sharing_scans_with(&self, data_dir: &Path) -> Self {
+        Self { path: data_dir.join(DB), last: Arc::clone(&self.last) }
+    }
+
     pub(super) async fn summary(&self) -> Result<Summary, String> {
         on_a_thread(self.path.clone(), |path| Bolt::read(path, summary)).await
     }

@@ -37,7 +37,7 @@ pub(super) struct Examined {
 }
 
 /// The survivor's answers and its store.
-struct Own {
+pub(super) struct Own {
     has_leader: Result<bool, CallFailed>,
     served: Result<Measured, String>,
     stored: Result<Summary, String>,
@@ -118,7 +118,7 @@ impl EtcdAdapter {
         Ok(Examined { witness: measured.witness(), preflight })
     }
 
-    async fn own(&self, each: Duration) -> Own {
+    pub(super) async fn own(&self, each: Duration) -> Own {
         let (has_leader, served, stored) =
             tokio::join!(self.own.has_leader(each), self.membership(each), self.store.summary());
         let stored = match (&served, stored) {
@@ -206,7 +206,7 @@ impl EtcdAdapter {
     }
 
     /// Checks that this agent can stop the member, and that its gate can start it alone.
-    async fn startable(&self, service: &Service, own: &Own) -> Result<String, String> {
+    pub(super) async fn startable(&self, service: &Service, own: &Own) -> Result<String, String> {
         let (running, setting) = (service.running().await?, service.command_setting());
         let is_absent = matches!(
             own.has_leader,
@@ -262,7 +262,7 @@ impl EtcdAdapter {
     }
 
     /// Checks that this agent will be able to read and write once the member serves.
-    async fn verifiable(
+    pub(super) async fn verifiable(
         &self,
         own: &Own,
         each: Duration,
@@ -404,7 +404,7 @@ pub(super) fn quota(launch: &Launch) -> u64 {
 
 /// Checks that the voters which the declaration omits cannot form a quorum. No operator attests that they are stopped,
 /// and no gate keeps them from starting.
-fn roster(declared: &Declared, measured: &Measured) -> Result<String, String> {
+pub(super) fn roster(declared: &Declared, measured: &Measured) -> Result<String, String> {
     let listed: Vec<&String> = declared.ended().chain([&declared.survivor]).collect();
     let names: Vec<&String> = measured.voters().map(|voter| &voter.name).collect();
     let others: Vec<&&String> = names.iter().filter(|name| !listed.contains(name)).collect();
@@ -425,7 +425,7 @@ fn roster(declared: &Declared, measured: &Measured) -> Result<String, String> {
 }
 
 /// Checks that this member knows no leader. One that is stopped, or waits for a quorum, knows none.
-fn no_leader(own: &Own) -> Precondition {
+pub(super) fn no_leader(own: &Own) -> Precondition {
     let result = match (&own.has_leader, &own.served) {
         (_, Ok(served)) => {
             let fact = format!("leader {:x}, {} members", served.leader, served.members.len());

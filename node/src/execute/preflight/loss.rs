@@ -11,7 +11,7 @@ use quorate_attest::preflight::{Loss, MemberPosition};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::{Class, Kind};
 
-use crate::action::Adapter;
+use crate::action::{Adapter, Preflight};
 use crate::log::quorum::{Asked, Quorum};
 
 /// The last known position of each member, with the time of its measurement.
@@ -49,6 +49,24 @@ impl Positions {
             last_known: self.0.get(member).copied(),
         };
         members.map(|it| line(&it.member)).collect()
+    }
+
+    /// Returns the loss of the action that `measured` describes. If it replaces the member's own data,
+    /// that member's later writes are lost too.
+    pub(crate) fn loss_of(
+        &self,
+        charter: &Charter,
+        proposal: &Proposal,
+        member: &MemberId,
+        measured: &Preflight,
+    ) -> Option<Loss> {
+        let loss = self.loss(charter, proposal, member, measured.position)?;
+        if !measured.replaces_data {
+            return Some(loss);
+        }
+        let last = self.0.get(member).map(|(position, _)| *position);
+        let own = Loss::between(measured.position, [last]);
+        Some(if Declaration::declares(proposal) { loss.or(own) } else { own })
     }
 
     /// Returns the loss that the agent beside `member` causes if it keeps the position `kept`; none

@@ -59,10 +59,10 @@ impl Measurer {
         });
         let now = self.clock.now();
         let mut preflight = Preflight::of(proposal, self.name.clone(), purpose, now);
-        if let Some(kept) = measured.position {
+        if let Some(kept) = measured.position.filter(|_| !measured.replaces_data) {
             positions.set(member, kept, now);
         }
-        preflight.loss = positions.loss(charter, proposal, member, measured.position);
+        preflight.loss = positions.loss_of(charter, proposal, member, &measured);
         preflight.position = positions.lines(charter, proposal);
         preflight.check = checks;
         preflight.free_bytes = measured.free_bytes;
@@ -127,7 +127,7 @@ pub(crate) async fn measure(
     let mut measured = measuring.await.map_err(|_| PrepareRefused::NoWitness {
         why: format!("the adapter did not finish within {} s", PREFLIGHT_MAX.as_secs()),
     })??;
-    if measured.position.is_none() && action.kind == Kind::DeclareDead {
+    if measured.position.is_none() && !measured.replaces_data && action.kind == Kind::DeclareDead {
         measured.position = position_of(adapter, deadline).await;
     }
     Ok(measured)

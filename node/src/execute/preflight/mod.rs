@@ -95,9 +95,18 @@ impl Preflighter {
     /// Signs each new position of the member. The last one stays while the member does not answer.
     async fn poll_position(&self, publish: watch::Sender<Option<Signed<Position>>>) {
         let Measurer { name, signer, adapters, clock, deadline, .. } = &self.measurer;
-        let Ok(adapter) = adapters.of(Kind::DeclareDead) else { return };
+        let kinds = [Kind::DeclareDead, Kind::RestoreBackup];
+        let sources: Vec<_> = kinds.into_iter().filter_map(|kind| adapters.of(kind).ok()).collect();
+        if sources.is_empty() {
+            return;
+        }
         loop {
-            let position = position_of(&*adapter, *deadline).await;
+            let mut position = None;
+            for adapter in &sources {
+                if position.is_none() {
+                    position = position_of(&**adapter, *deadline).await;
+                }
+            }
             let origin = self.view.borrow().history().map(|history| history.origin().clone());
             let observed = clock.now();
             let is_current = publish.borrow().as_ref().is_some_and(|last| {

@@ -1,0 +1,246 @@
+//! `quorate data`: takes, lists and verifies backups of the guarded member on this host.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use quorate_attest::id::Digest;
+use quorate_attest::shell;
+use quorate_node::action::Permits;
+use quorate_node::adapters::data::{Backup, BackupError, Backups, Progress};
+use quorate_node::clock::Clock;
+use quorate_node::config::Config;
+use quorate_node::gate::Gate;
+use quorate_ops::failure::{Failure, LocalReason, chain};
+use quorate_ops::files::AGENT_CONFIG;
+use quorate_proto::error_code::ErrorCode;
+use serde::Serialize;
+
+use crate::env::Env;
+use crate::exit::{Done, Exit};
+use crate::output::{Paper, Tone, View};
+use crate::service;
+
+/// The interval between two lines of progress, and between two looks at the slot.
+const INTERVAL: Duration = Duration::from_secs(2);
+
+/// Subcommands of `data`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum Verb {
+    /// Back up the member now, and verify the backup by a test restore
+    #[command(after_help = "\
+Examples:
+  quorate data backup
+  quorate data backup --config agent-n1/agent.toml -o json")]
+    Backup(HostArgs),
+    /// List the backups of the cluster's members, newest first
+    #[command(after_help = "\
+Examples:
+  quorate data list
+  quorate data list --config agent-n1/agent.toml -o json")]
+    List(HostArgs),
+    /// Restore a backup into the scratch folder and check it; the member is not touched
+    #[command(after_help = "\
+Examples:
+  quorate data verify
+  quorate data verify --config agent-n1/agent.toml -o json")]
+    Verify(VerifyArgs),
+}
+
+/// Arguments of `data backup` and `data list`.
+#[derive(Debug, Args)]
+pub(crate) struct HostArgs {
+    /// Configuration of the agent on this host
+    #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
+    config: PathBuf,
+}
+
+/// Arguments of `data verify`.
+#[derive(Debug, Args)]
+pub(crate) struct VerifyArgs {
+    /// The backup's digest [default: the member's newest backup]
+    digest: Option<Digest>,
+    #[command(flatten)]
+    host: HostArgs,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct BackupView {
+    digest: String,
+    member: String,
+    #[serde(serialize_with = "crate::output::value::instant")]
+    created: u64,
+    position: Option<String>,
+    #[serde(serialize_with = "crate::output::value::text")]
+    data_bytes: u64,
+    #[serde(serialize_with = "crate::output::value::text")]
+    archive_bytes: u64,
+    archive: String,
+    verified: bool,
+}
+
+impl BackupView {
+    fn of(backup: Backup) -> Self {
+        let manifest = backup.manifest;
+        Self {
+            digest: backup.digest.to_string(),
+            member: manifest.member,
+            created: manifest.created_ms,
+            position: manifest.position.map(|position| position.to_string()),
+            data_bytes: manifest.data_bytes,
+            archive_bytes: manifest.archive_bytes,
+            archive: manifest.archive,
+            verified: backup.verified_ms.is_some(),
+        }
+    }
+
+    fn position(&self) -> String {
+        self.position.clone().unwrap_or_else(|| "unknown".to_owned())
+    }
+}
+
+impl View for BackupView {
+    fn draw(&self, paper: &mut Paper) {
+        paper.line(paper.tone(Tone::Good, "✔ verified by a test restore"));
+        paper.facts(&[
+            ("backup", self.digest.clone()),
+            ("member", self.member.clone()),
+            ("taken", paper.time(self.created)),
+            ("position", self.position()),
+            ("size", format!("{} bytes, {} stored", self.data_bytes, self.archive_bytes)),
+        ]);
+    }
+}
+
+#[derive(Serialize)]
+struct Listing {
+    store: String,
+    backups: Vec<BackupView>,
+}
+
+impl View for Listing {
+    fn draw(&self, paper: &mut Paper) {
+        if self.backups.is_empty() {
+            return paper.line(format_args!("no backups in {}", self.store));
+        }
+        // A table could cut the digests, which are pasted into proposals.
+        for backup in &self.backups {
+            let state = if backup.verified { "verified" } else { "NOT VERIFIED" };
+            let (taken, position) = (paper.time(backup.created), backup.position());
+            let BackupView { digest, member, data_bytes, .. } = backup;
+            paper.line(format_args!(
+                "{digest}  {member}  {taken}  position {position}  {data_bytes} bytes  {state}"
+            ));
+        }
+    }
+}
+
+/// Runs the subcommand.
+pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
+    let progress = Progress::default();
+    match verb {
+        Verb::Backup(args) => {
+            let (config, backups) = open(&args.config)?;
+            let gate = Gate::of(&config, Clock::system())
+                .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
+            let backup = tokio::select! {
+                biased;
+                () = slot_taken(&gate) => {
+                    let message = "a decision is being executed, and a backup yields to it";
+                    return Err(Failure::known(ErrorCode::SlotBusy, message)
+                        .help("repeat this when `quorate action current` shows none"));
+                }
+                taken = showing(&progress, env, Box::pin(backups.take(&progress))) => taken?,
+            };
+            env.printer.print(&BackupView::of(backup))?;
+        }
+        Verb::List(args) => {
+            let (config, backups) = open(&args.config)?;
+            let all = backups.list().await.map_err(failure)?;
+            let next =
+                all.iter().find(|it| it.verified_ms.is_some()).map(|it| restore(&config, it));
+            let listed = all.into_iter().map(BackupView::of).collect();
+            env.printer.print(&Listing { store: backups.location(), backups: listed })?;
+            if let Some(next) = next {
+                env.printer.say("To see what a restore of the newest one would lose:");
+                env.printer.say(format!("  {next}"));
+            }
+        }
+        Verb::Verify(args) => {
+            let (_, backups) = open(&args.host.config)?;
+            let found = match &args.digest {
+                Some(digest) => backups.find(digest).await.map(Some),
+                None => backups.latest().await,
+            };
+            let backup = found.map_err(failure)?.ok_or_else(|| {
+                let message = format!("there is no backup in {}", backups.location());
+                Failure::local(LocalReason::FileFailed, message).help("run `quorate data backup`")
+            })?;
+            let verifying = Box::pin(backups.verify(&backup, &progress));
+            env.printer.explain(showing(&progress, env, verifying).await?.summary);
+            env.printer.print(&BackupView { verified: true, ..BackupView::of(backup) })?;
+        }
+    }
+    Ok(Exit::Ok)
+}
+
+fn open(path: &Path) -> Result<(Config, Backups), Failure> {
+    let config = Config::load(path).map_err(|error| service::refused(path, &error))?;
+    let adapters = config.adapters(&Permits::default()).ok();
+    let backups = adapters.and_then(|adapters| adapters.backups().cloned()).ok_or_else(|| {
+        Failure::local(LocalReason::ConfigInvalid, format!("{} names no store", path.display()))
+            .help("set [adapter.data] store to a folder or s3://BUCKET/PREFIX")
+    })?;
+    Ok((config, backups))
+}
+
+/// Builds the dry run of a restore on this host's member. etcd is restored as a whole.
+fn restore(config: &Config, backup: &Backup) -> String {
+    let command = if config.adapter.contains_key("etcd") {
+        let declare = shell::quorate("proposal create declare-dead");
+        let dead = config.probe.peers.iter().map(|(peer, _)| format!("{peer}=attest:data-lost"));
+        dead.fold(declare.option("--survivor", &config.member), |it, dead| {
+            it.option("--dead", dead)
+        })
+    } else {
+        let target = format!("member:{}", config.member);
+        shell::quorate("proposal create restore-backup").argument(target)
+    };
+    let command = command.option("--param", format_args!("backup={}", backup.digest));
+    let command = command.option("--cluster", &config.cluster).option("--reason", "data lost");
+    command.flag("--dry-run").to_string()
+}
+
+async fn slot_taken(gate: &Gate) {
+    while !gate.is_slot_taken() {
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// Awaits `work`, and prints each new step of its progress.
+async fn showing<T>(
+    progress: &Progress,
+    env: &Env,
+    mut work: impl Future<Output = Result<T, BackupError>> + Unpin,
+) -> Result<T, Failure> {
+    let mut shown = None;
+    loop {
+        tokio::select! {
+            done = &mut work => return done.map_err(failure),
+            () = tokio::time::sleep(INTERVAL) => {}
+        }
+        if let Some(step) = progress.now().filter(|step| shown.as_ref() != Some(step)) {
+            env.printer.explain(&step);
+            shown = Some(step);
+        }
+    }
+}
+
+fn failure(error: BackupError) -> Failure {
+    if matches!(error, BackupError::Corrupt(_)) {
+        Failure::unverified(error.to_string())
+    } else {
+        Failure::local(LocalReason::FileFailed, error.to_string())
+    }
+}

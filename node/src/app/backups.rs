@@ -1,0 +1,168 @@
+//! Takes the scheduled backups and applies retention.
+//!
+//! A backup changes nothing in the guarded system, so it takes neither the slot nor budget. It
+//! yields instead: it is cancelled when a decision takes the slot, and repeated afterwards.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::history::Slot;
+use quorate_attest::id::{ClusterId, Digest, MemberId};
+use quorate_attest::remediation::Kind;
+use quorate_proto::pb::v1::HostCheck;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::Running;
+use super::shared::Shared;
+use crate::adapters::data::{BackupError, Backups, Progress};
+use crate::config::Config;
+use crate::log::quorum::Quorum;
+use crate::log::trust::View;
+
+/// The first and the longest pause after a backup has failed.
+const RETRY: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));
+/// The interval of retention where no backups are scheduled.
+const PRUNE_EVERY: Duration = Duration::from_secs(3_600);
+/// The time that `doctor` waits for the store.
+const INSPECTION: Duration = Duration::from_secs(5);
+
+struct Schedule {
+    backups: Backups,
+    cluster: ClusterId,
+    member: MemberId,
+    quorum: Arc<dyn Quorum>,
+    view: watch::Receiver<View>,
+}
+
+impl Running {
+    /// Starts the schedule, if a store is configured.
+    pub(super) fn schedule_backups(&mut self, config: &Config, shared: &Shared) {
+        let Some(backups) = shared.adapters.backups().cloned() else { return };
+        let schedule = Schedule {
+            backups,
+            cluster: config.cluster.clone(),
+            member: config.member.clone(),
+            quorum: Arc::clone(&shared.quorum),
+            view: shared.view.clone(),
+        };
+        let stop = self.stop.clone();
+        self.spawn("backups", async move {
+            stop.run_until_cancelled(Box::pin(schedule.run())).await;
+            Ok(())
+        });
+    }
+}
+
+impl Schedule {
+    async fn run(self) {
+        let (mut pause, every) = (RETRY.0, self.backups.every());
+        let last = self.backups.last_verified().await.ok().flatten().map(|backup| backup.age());
+        let first = every.unwrap_or(PRUNE_EVERY).saturating_sub(last.unwrap_or(Duration::MAX));
+        let mut due = after(first);
+        loop {
+            let is_wanted = tokio::select! {
+                () = sleep_until(due) => every.is_some(),
+                () = self.quiesced() => true,
+            };
+            self.until_slot(|slot| slot.is_none()).await;
+            let done = tokio::select! {
+                () = self.until_slot(|slot| slot.is_some()) => {
+                    tracing::info!("the backup yields to a decision");
+                    due = if is_wanted { Instant::now() } else { due };
+                    continue;
+                }
+                done = Box::pin(self.round(is_wanted)) => done,
+            };
+            let interval = every.unwrap_or(PRUNE_EVERY);
+            (due, pause) = match done {
+                Ok(()) => (after(interval), RETRY.0),
+                Err(why) => {
+                    tracing::warn!(%why, "the scheduled backup failed");
+                    (after(pause.min(interval)), (pause * 2).min(RETRY.1))
+                }
+            };
+        }
+    }
+
+    /// Takes a backup if it `is_wanted`, and then deletes the expired ones.
+    async fn round(&self, is_wanted: bool) -> Result<(), BackupError> {
+        let mut taken = Ok(());
+        if is_wanted {
+            taken = self.backups.take(&Progress::default()).await.map(|backup| {
+                let (digest, bytes) = (backup.digest, backup.manifest.archive_bytes);
+                tracing::info!(%digest, bytes, "backup taken and verified");
+            });
+        }
+        match self.backups.prune(self.pinned()).await {
+            Ok(deleted) => {
+                deleted.iter().for_each(|digest| tracing::info!(%digest, "backup expired"))
+            }
+            Err(why) => tracing::warn!(%why, "expired backups are not deleted"),
+        }
+        taken
+    }
+
+    /// Returns the backups that open proposals name. Without an answer, nothing is deleted.
+    async fn pinned(&self) -> Result<BTreeSet<Digest>, BackupError> {
+        let open = self.quorum.proposals(&self.cluster).await.map_err(|why| {
+            BackupError::Failed(format!("cannot ask the coordinators for pinned backups: {why}"))
+        })?;
+        // A proposal that was just decided is no longer open, and may not be in this view yet.
+        let sizes = self.quorum.log_sizes().await;
+        let known = self.view.borrow().history().map(|history| history.size().get());
+        if sizes.values().max().is_none_or(|newest| known.is_none_or(|known| known < *newest)) {
+            return Err(BackupError::Failed("this agent's log is behind".to_owned()));
+        }
+        let params = open.iter().flat_map(|open| &open.proposal.param);
+        let named = params.filter(|param| matches!(param.key.as_str(), "backup" | "backup-digest"));
+        Ok(named.filter_map(|param| param.value.as_str().parse().ok()).collect())
+    }
+
+    /// Resolves when a quiesce of this member has taken the slot.
+    async fn quiesced(&self) {
+        let own = format!("member:{}", self.member);
+        let is_own = |target: &str| target == own || target.starts_with("cluster:");
+        let holds = |slot: Option<&Slot>| {
+            slot.is_some_and(|slot| slot.kind == Kind::Quiesce && is_own(slot.target.as_str()))
+        };
+        self.until_slot(holds).await;
+    }
+
+    async fn until_slot(&self, holds: impl Fn(Option<&Slot>) -> bool + Send + Sync) {
+        let mut view = self.view.clone();
+        let found = view.wait_for(|view| {
+            holds(view.history().and_then(|log| log.cluster(&self.cluster)?.slot()))
+        });
+        let is_stopping = found.await.is_err();
+        if is_stopping {
+            std::future::pending::<()>().await;
+        }
+    }
+}
+
+/// Returns the time `span` from now, but at most a year.
+fn after(span: Duration) -> Instant {
+    Instant::now() + span.min(Duration::from_secs(365 * 86_400))
+}
+
+/// Checks for `doctor` that the store can be read and has a recent verified backup.
+pub(super) async fn check(backups: &Backups) -> HostCheck {
+    const NAME: &str = "member-backups";
+    let next = "run `quorate data backup` on that host, which names the cause";
+    let late = || BackupError::Failed(format!("{} does not answer", backups.location()));
+    match timeout(INSPECTION, backups.last_verified()).await.unwrap_or_else(|_| Err(late())) {
+        Err(why) => HostCheck::failed(NAME, why.to_string(), next),
+        Ok(None) => HostCheck::warning(NAME, "the member has no verified backup", next),
+        Ok(Some(backup)) => {
+            let age = humantime::format_duration(Duration::from_secs(backup.age().as_secs()));
+            let fact = format!("the last verified backup is {age} old");
+            if backups.every().is_some_and(|every| backup.age() > every.saturating_mul(2)) {
+                HostCheck::warning(NAME, fact, next)
+            } else {
+                HostCheck::passed(NAME, fact)
+            }
+        }
+    }
+}
