@@ -7,13 +7,16 @@
 //! * `operator`: watches `status` and pastes its commands.
 //! * `scenario`: the loss, the faults and the rollback; `writes`: the clients and their checker.
 //! * `colocated`: the further steps when the coordinators are lost with the members.
+//! * `restored`: those when all three members are lost; `large_restore`: the cost of its size.
 //! * `report`: the figures and their limits.
 //! * `unattended`: recoveries of other systems that need no operator, one figure each.
 
 mod colocated;
 mod etcd_access;
+mod large_restore;
 mod operator;
 mod report;
+mod restored;
 mod scenario;
 mod site;
 mod unattended;
@@ -29,6 +32,7 @@ use futures::StreamExt as _;
 use serde::Serialize;
 use tokio::signal::unix::{SignalKind, signal};
 
+pub use self::large_restore::LargeRestore;
 pub use self::report::{Figures, Report, Run};
 pub use self::unattended::Unattended;
 
@@ -42,6 +46,8 @@ pub enum Scenario {
     Stopped,
     /// Two hosts are lost with their coordinators, and two of three operators recover both quorums
     Colocated,
+    /// All three hosts are lost, and two of three operators restore a backup from S3
+    Restored,
 }
 
 /// The way in which hosts are lost.
@@ -81,6 +87,9 @@ pub struct Options {
     /// Bring the lost hosts back with their old disks, instead of replacing them (in colocated: after that)
     #[arg(long)]
     old_members_return: bool,
+    /// Sizes of the large-restore scenario
+    #[arg(long, value_delimiter = ',', default_value = "200,2048", value_name = "MIB,…")]
+    restore_mib: Vec<u64>,
     /// For debugging only: skip the ageing and shorten the charter's timers; the figures do not count
     #[arg(long)]
     debug_short_timers: bool,
@@ -93,15 +102,17 @@ impl Options {
 }
 
 /// The etcd scenarios by name.
-const ETCD: [(&str, Scenario); 3] = [
+const ETCD: [(&str, Scenario); 4] = [
     ("attested", Scenario::Attested),
     ("stopped", Scenario::Stopped),
     ("colocated", Scenario::Colocated),
+    ("restored", Scenario::Restored),
 ];
 
 fn scenario_names() -> PossibleValuesParser {
     let unattended = unattended::SCENARIOS.iter().map(|scenario| scenario.name);
-    PossibleValuesParser::new(ETCD.map(|(name, _)| name).into_iter().chain(unattended))
+    let others = unattended.chain([large_restore::NAME]);
+    PossibleValuesParser::new(ETCD.map(|(name, _)| name).into_iter().chain(others))
 }
 
 /// Serializes `--only` as it was typed, or as null.
@@ -126,11 +137,17 @@ pub async fn run(options: &Options, binary: &Path, directory: &Path) -> Result<R
         .map(|plan| Box::pin(scenario::run(plan, &binary, directory)))
         .buffer_unordered(options.jobs.get())
         .collect();
-    let runs = async { (runs.await, unattended::run(options, &binary, directory).await) };
+    let sizes = if options.includes(large_restore::NAME) { &options.restore_mib[..] } else { &[] };
+    let runs = async {
+        let (runs, others) = (runs.await, unattended::run(options, &binary, directory).await);
+        (runs, others, large_restore::run(sizes, &binary, directory).await)
+    };
     // Members run in process groups of their own: only dropping the runs ends them.
     let mut terminate = signal(SignalKind::terminate())?;
     tokio::select! {
-        (runs, others) = runs => Ok(Report::new(machine, etcd, options.clone(), runs, others)),
+        (runs, others, large) = runs => {
+            Ok(Report::new(machine, etcd, options.clone(), runs, others, large))
+        }
         _ = tokio::signal::ctrl_c() => bail!("interrupted"),
         _ = terminate.recv() => bail!("terminated"),
     }

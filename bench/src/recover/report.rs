@@ -4,7 +4,7 @@ use std::io::{self, Write};
 
 use serde::Serialize;
 
-use super::{Options, Scenario, Unattended};
+use super::{LargeRestore, Options, Scenario, Unattended};
 use crate::report::Machine;
 
 /// The measurements of one recovery. Times are seconds from the loss.
@@ -66,6 +66,11 @@ pub struct Report {
     pub colocated_full_size_seconds: Option<f64>,
     /// Seconds until three members vote again, in the other scenarios.
     pub full_size_seconds: Option<f64>,
+    /// Seconds until three members vote again and hold every backed-up key, after all were lost.
+    pub restore_seconds: Option<f64>,
+    /// The figures of restoring large backups, and their runs.
+    #[serde(flatten)]
+    pub large_restore: LargeRestore,
     /// Acknowledged writes that were lost, in all runs together.
     pub keys_lost: Option<usize>,
     /// The figures of the unattended scenarios, and their runs.
@@ -92,6 +97,7 @@ impl Report {
         options: Options,
         mut runs: Vec<Run>,
         unattended: Unattended,
+        large_restore: LargeRestore,
     ) -> Self {
         runs.sort_by_key(|run| (run.seed, run.scenario));
         let all = || runs.iter().filter_map(|run| run.figures.as_ref());
@@ -108,6 +114,7 @@ impl Report {
         };
         let failed = runs.iter().filter(|run| run.error.is_some()).count();
         let failed = failed + unattended.failures().count();
+        let failed = failed + large_restore.large_restore_errors.len();
         Self {
             counts: !options.debug_short_timers,
             attested_seconds: first_write(Scenario::Attested),
@@ -118,7 +125,9 @@ impl Report {
             colocated_full_size_seconds: full_size(&[Scenario::Colocated]),
             full_size_seconds: full_size(&[Scenario::Attested, Scenario::Stopped]),
             keys_lost: all().map(|one| one.keys_lost).reduce(|sum, lost| sum + lost),
-            succeeded: runs.len() + unattended.count() - failed,
+            restore_seconds: full_size(&[Scenario::Restored]),
+            succeeded: runs.len() + unattended.count() + large_restore.count() - failed,
+            large_restore,
             failed,
             unattended,
             etcd,
@@ -138,9 +147,10 @@ impl Report {
             ("colocated_seconds", self.colocated_seconds, 300.0),
             ("colocated_commands", count(self.colocated_commands), 6.0),
             ("full_size_seconds", self.full_size_seconds, 360.0),
+            ("restore_seconds", self.restore_seconds, 300.0),
             ("keys_lost", count(self.keys_lost), 0.0),
         ];
-        etcd.into_iter().chain(self.unattended.bars())
+        etcd.into_iter().chain(self.large_restore.bars()).chain(self.unattended.bars())
     }
 
     /// Lists the figures that are above their limits.
@@ -172,6 +182,9 @@ impl Report {
             if let Some(error) = &run.error {
                 writeln!(out, "{:?}, seed {}: {error}", run.scenario, run.seed)?;
             }
+        }
+        for error in &self.large_restore.large_restore_errors {
+            writeln!(out, "{error}")?;
         }
         self.unattended.failures().try_for_each(|failure| writeln!(out, "{failure}"))
     }

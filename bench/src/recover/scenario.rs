@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use futures::future::try_join_all;
+use quorate_harness::s3::S3;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::colocated;
 use super::operator::Operators;
 use super::report::{Figures, Run};
 use super::site::{LOST, Layout, MEMBERS, Site};
 use super::writes::{self, Writers};
-use super::{Loss, Options, Scenario};
+use super::{Loss, Options, Scenario, colocated, restored};
 use crate::topology::Topology;
 
 /// The age of the deployment at the loss: every rule that favours a new one has run out by then.
@@ -42,8 +42,8 @@ impl Plan {
         let seed = options.seed.wrapping_add(nth);
         // The least time that the recovery takes, so that the kill always falls into it.
         let window_ms = match (scenario, options.debug_short_timers) {
-            (Scenario::Attested, false) => 185_000,
-            (Scenario::Attested, true) => 25_000,
+            (Scenario::Attested | Scenario::Restored, false) => 185_000,
+            (Scenario::Attested | Scenario::Restored, true) => 25_000,
             (Scenario::Stopped | Scenario::Colocated, _) => 10_000,
         };
         let mut random = DefaultHasher::new();
@@ -57,7 +57,7 @@ impl Plan {
         Self {
             scenario,
             seed,
-            drops_packets: drops && scenario != Scenario::Stopped,
+            drops_packets: drops && !matches!(scenario, Scenario::Stopped | Scenario::Restored),
             kill_leader_after: (options.kill_leader && scenario != Scenario::Colocated)
                 .then_some(moment),
             old_members_return: options.old_members_return,
@@ -68,7 +68,7 @@ impl Plan {
     /// Returns the operators who vote after the proposer.
     fn voters(&self) -> &'static [&'static str] {
         match self.scenario {
-            Scenario::Attested | Scenario::Colocated => &["--context ben"],
+            Scenario::Attested | Scenario::Colocated | Scenario::Restored => &["--context ben"],
             Scenario::Stopped => &["--context ben", "--context chen"],
         }
     }
@@ -96,7 +96,17 @@ pub(super) async fn run(plan: Plan, binary: &Path, directory: &Path) -> Run {
 async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
     let is_colocated = plan.scenario == Scenario::Colocated;
     let layout = if is_colocated { Layout::Shared } else { Layout::Separate };
+    let s3 = match plan.scenario {
+        Scenario::Restored => {
+            let folder = root.with_extension("s3");
+            std::fs::create_dir(&folder)?;
+            Some(tokio::task::spawn_blocking(move || S3::start(&folder)).await?)
+        }
+        Scenario::Attested | Scenario::Stopped | Scenario::Colocated => None,
+    };
     let topology = match Topology::namespaces(layout.coordinator_hosts().end) {
+        // The S3 service listens on loopback.
+        _ if s3.is_some() => Topology::Loopback,
         Ok(topology) => topology,
         Err(error) if is_colocated => {
             return Err(
@@ -108,16 +118,22 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
         }
         Err(_) => Topology::Loopback,
     };
-    let site = Site::init(binary, root, topology, layout).await?;
+    let flags = s3.as_ref().map(restored::init_flags).unwrap_or_default();
+    let site = Site::init(binary, root, topology, layout, &flags).await?;
     let started = timeout(SETUP_TIMEOUT, start(plan, &site)).await;
     let (mut writers, healthy) = started.context("the deployment did not start in time")??;
     if !plan.is_shortened {
         sleep_until(healthy + AGE).await;
     }
+    if s3.is_some() {
+        // Every acknowledged key is then in the backup.
+        writers.pause().await;
+        restored::back_up(&site).await?;
+    }
     let loss = Instant::now();
     lose(plan, &site)?;
     let lost = Instant::now();
-    for at in LOST {
+    for at in s3.iter().map(|_| 0).chain(LOST) {
         writers.add(&site.etcd, at, 0);
     }
     let operators = Operators::new(&site)?;
@@ -189,6 +205,10 @@ async fn start(plan: &Plan, site: &Site) -> Result<(Writers, Instant)> {
 
 fn lose(plan: &Plan, site: &Site) -> Result<()> {
     site.note("LOSS of n2 and n3")?;
+    if plan.scenario == Scenario::Restored {
+        site.note("LOSS of n1")?;
+        site.power_off(0);
+    }
     for at in LOST {
         match (&site.topology, plan.scenario) {
             // The operators attest at once that the hosts are off.
@@ -199,7 +219,7 @@ fn lose(plan: &Plan, site: &Site) -> Result<()> {
             (Topology::Namespaces(_), _) if plan.drops_packets => {
                 site.topology.set_connected(at, false)?
             }
-            (_, Scenario::Attested) => site.power_off(at),
+            (_, Scenario::Attested | Scenario::Restored) => site.power_off(at),
             (_, Scenario::Stopped) => site.kill_member(at),
         }
     }
@@ -221,6 +241,7 @@ async fn kill_leader(
 /// Proposes and approves the declaration, and waits until it is effective.
 async fn declare(plan: &Plan, site: &Site, operators: &Operators<'_>) -> Result<()> {
     let declaration = match plan.scenario {
+        Scenario::Restored => return restored::declare(site, operators).await,
         Scenario::Attested | Scenario::Colocated => {
             let declaration = operators.suggested("declare", None, "").await?;
             // The attestation says that the hosts are off. One that is only cut off still runs.
@@ -269,7 +290,7 @@ async fn prepare_host(
     if plan.drops_packets {
         site.topology.set_connected(at, true)?;
     }
-    if plan.scenario == Scenario::Attested {
+    if matches!(plan.scenario, Scenario::Attested | Scenario::Restored) {
         if !plan.old_members_return {
             site.install_host(at).await?;
             operators.follow("enrol", Some(at), "").await?;

@@ -64,6 +64,7 @@ impl Site {
         root: &Path,
         topology: Topology,
         layout: Layout,
+        more_flags: &[(&'static str, String)],
     ) -> Result<Self> {
         std::fs::create_dir(root).with_context(|| root.display().to_string())?;
         let (port, members) = match &topology {
@@ -99,7 +100,7 @@ impl Site {
             ("--user", USER.to_owned()),
             ("--password-file", etcd.file("password")),
         ];
-        let flags = flags.iter().flat_map(|(flag, value)| [*flag, value]);
+        let flags = flags.iter().chain(more_flags).flat_map(|(flag, value)| [*flag, value]);
         site.succeed(None, &["init", "prod"].into_iter().chain(flags).collect::<Vec<_>>()).await?;
         Ok(site)
     }

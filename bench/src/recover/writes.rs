@@ -45,10 +45,12 @@ impl Writers {
     /// Starts a client of member `at`, whose first `burst` writes have no pause between them.
     pub(super) fn add(&mut self, etcd: &EtcdAccess, at: usize, burst: u64) {
         let (etcd, log) = (etcd.clone(), self.log.clone());
+        // A later client of the same member must not write a lost key again.
+        let first = self.log.borrow().len();
         self.tasks.spawn(async move {
             let mut channel = etcd.connect(at)?;
             for nth in 0..u64::MAX {
-                let (key, sent) = (format!("client-{at}/{nth}"), Instant::now());
+                let (key, sent) = (format!("client-{at}-{first}/{nth}"), Instant::now());
                 let written = put(channel.clone(), &key).await;
                 if let Ok(revision) = written {
                     let write = Acknowledged { key, revision, sent, answered: Instant::now() };
@@ -75,6 +77,11 @@ impl Writers {
                 None => log.changed().await?,
             }
         }
+    }
+
+    /// Stops the clients, but keeps what was acknowledged.
+    pub(super) async fn pause(&mut self) {
+        self.tasks.shutdown().await;
     }
 
     /// Stops the clients and returns what was acknowledged.
