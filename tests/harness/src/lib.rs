@@ -4,6 +4,7 @@
 //! * [`ports`]: free ports. [`namespaces`]: hosts with addresses of their own.
 //! * [`neo`]: four real neo-go validators, alone or guarded by Quorate.
 //! * [`redis`]: three real Redis servers, guarded by a [`deployment`].
+//! * [`s3`]: a real S3 service.
 //!
 //! A function that returns no `Result` panics with the facts if it cannot go on. The crate depends on no
 //! other crate of the workspace, so it turns on none of their test-only features in the benchmarks.
@@ -14,6 +15,7 @@ pub mod neo;
 pub mod ports;
 pub mod process;
 pub mod redis;
+pub mod s3;
 pub mod wait;
 
 pub use wait::{poll, wait_until};

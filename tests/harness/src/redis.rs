@@ -59,6 +59,14 @@ impl Guarded {
         this
     }
 
+    /// Restarts a member's agent, so that it reads its configuration again. Returns its process id.
+    pub fn restart_agent(&mut self, member: &str) -> u32 {
+        let at = MEMBERS.iter().position(|name| *name == member).expect("a member");
+        self.agents[at].kill();
+        self.agents[at] = self.deployment.run(&[], "agent", member);
+        self.agents[at].pid()
+    }
+
     /// Returns the path of a member's `redis.conf`.
     #[must_use]
     pub fn config(&self, member: &str) -> PathBuf {

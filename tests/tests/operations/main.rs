@@ -1,2 +1,4 @@
 //! Running Quorate in production and the runbooks' procedures, through the command line and on real
 //! programs.
+
+mod data;

@@ -36,6 +36,8 @@ pub(crate) fn shipped() -> Vec<Playbook> {
     }
     let texts = texts! {
         "e1-etcd-quorum-lost" "s1-storage-node-failed" "s13-one-node-down"
+        "s11-replay-and-promote" "s17-etcd-all-data-lost" "s18-etcd-expand"
+        "s20-etcd-rebuild-member" "s36-any-database-corruption" "s44-point-in-time-recovery"
         "s14-quorum-lost" "s15-old-member-returns" "s19-vault-diverged"
         "s21-region-lost" "s25-relay-node-crash" "s26-network-partition"
         "s27-database-down" "s28-cache-down" "s29-malicious-peer"

@@ -1,0 +1,58 @@
+//! Backups of members and the actions that replace their data, on real etcd, Redis, PostgreSQL and S3.
+//!
+//! Each test is a script in this folder, which types the commands of an operator.
+
+use std::path::Path;
+
+use quorate_harness::s3::S3;
+use quorate_tests::{manual, ports};
+
+/// Runs the script `name` after `prelude.sh` and `settings`, with free ports from `$PORT` on.
+fn run(name: &str, settings: String) {
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let source = |name| format!("source '{}/tests/operations/data/{name}.sh'", tests.display());
+    let place = format!("PORT={} ROOT='{}/..'", ports::block(20), tests.display());
+    let output =
+        manual::run(&[place, settings, source("prelude"), source(name), "stop_all".into()]);
+    assert!(manual::transcript(&output).contains("\npassed\n"), "{name} ended early");
+}
+
+#[test]
+fn backups_are_taken_listed_and_verified_and_the_frozen_one_still_opens() {
+    run("offline", String::new());
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd, etcdctl, weed and curl"]
+fn the_how_to_restores_a_lost_etcd_cluster_from_s3() {
+    let place = tempfile::tempdir().unwrap();
+    let s3 = S3::start(place.path());
+    let page = manual::commands(&manual::page("how-to/restore-etcd.md"));
+    let page = quorate_attest::shell::command(page);
+    let (endpoint, credentials) = (&s3.endpoint, s3.credentials.display());
+    run("etcd_restore", format!("S3={endpoint} CREDENTIALS='{credentials}' PAGE=({page})"));
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn an_etcd_member_with_corrupt_data_is_wiped_and_rebuilt() {
+    run("etcd_rebuild", String::new());
+}
+
+#[test]
+#[ignore = "a minute; needs redis-server"]
+fn corrupt_redis_data_is_repaired_or_restored_and_pinned_backups_stay() {
+    run("redis_corruption", String::new());
+}
+
+#[test]
+#[ignore = "a minute; needs redis-server"]
+fn an_aborted_replay_cannot_be_promoted_and_a_finished_one_can() {
+    run("redis_replay", String::new());
+}
+
+#[test]
+#[ignore = "two minutes; needs root and PostgreSQL"]
+fn postgresql_is_rolled_back_to_a_position_and_its_standby_resynced() {
+    run("postgresql", String::new());
+}

@@ -1,0 +1,72 @@
+# shellcheck shell=bash
+# A table is emptied by mistake. The primary n1 is rolled back to the moment before, from a base backup
+# and the WAL archive, and the standby n2 is copied from it again.
+
+PATH=$(printf '%s\n' /usr/lib/postgresql/*/bin | tail -n 1):$PATH
+export PGUSER=postgres PGHOST=127.0.0.1
+# shellcheck disable=SC2034 # stop_all reads it.
+STOP_SIGNAL=QUIT
+PLAYBOOK=$SHIPPED/s44-point-in-time-recovery.toml
+COMMANDS=$ROOT/deploy/data/postgresql
+AS_OWNER=(setpriv --reuid postgres --regid postgres --clear-groups)
+sql() { psql -p "$(port "$1")" -XAtc "$2"; }
+position() { "$COMMANDS" position "port=$(port 1)"; }
+
+chmod 755 .
+install -d -o postgres -g postgres pg pg/wal pg/scratch
+init --members "$(members postgres://)" --playbook "$PLAYBOOK" \
+    --command "${AS_OWNER[*]} postgres -D $PWD/pg/{member} --config-file=$PWD/pg/{member}.conf"
+no_automation
+many_actions
+"${AS_OWNER[@]}" initdb --no-sync --data-checksums --auth=trust --wal-segsize=1 pg/n1
+for n in 1 2 3; do
+    printf '%s\n' "port = $(port "$n")" "listen_addresses = '127.0.0.1'" "unix_socket_directories = ''" \
+        'fsync = off' 'shared_buffers = 16MB' 'autovacuum = off' 'wal_keep_size = 64MB' 'archive_mode = on' \
+        "archive_command = 'cp %p $PWD/pg/wal/%f'" > "pg/n$n.conf"
+    cat >> "$(config "$n")" << END
+
+[adapter.data]
+directory = "$PWD/pg/n$n"
+store = "$PWD/store"
+scratch_dir = "$PWD/pg/scratch/n$n"
+every_ms = 0
+snapshot = ["$COMMANDS", "snapshot", "port=$(port "$n")"]
+check = ["$COMMANDS", "check"]
+position = ["$COMMANDS", "position", "port=$(port "$n")"]
+version = ["$COMMANDS", "version"]
+roll_forward = ["$COMMANDS", "roll_forward", "$PWD/pg/wal"]
+resync = ["$COMMANDS", "resync", "port=$(port 1)"]
+source_position = ["$COMMANDS", "source_position", "port=$(port 1)"]
+END
+done
+boot
+start_member 1
+eventually sql 1 'create table rows (n int)'
+for n in 2 3; do
+    "${AS_OWNER[@]}" pg_basebackup -p "$(port 1)" -D "pg/n$n" -c fast -R --no-sync
+    start_member "$n"
+done
+
+EARLY=$(position)
+sql 1 'insert into rows select generate_series(1, 100)'
+back_up 1
+BELOW=$BACKUP
+sql 1 'insert into rows select generate_series(101, 150)'
+HEIGHT=$(position)
+sql 1 'delete from rows'
+back_up 1
+
+roll_back() { confirmed quorate proposal create rollback-to-height member:n1 --reason test "$@"; }
+refused "no backup is known to be at or below $EARLY" roll_back --param "height=$EARLY"
+refused "cannot lead to $HEIGHT; use --param backup=$BELOW" roll_back --param "height=$HEIGHT" --param "backup=$BACKUP"
+propose rollback-to-height member:n1 --playbook "$PLAYBOOK" --param "height=$HEIGHT" \
+    --param "backup=$BELOW" --accept-loss any
+says effective decide
+[ "$(sql 1 'select count(*), max(n) from rows')" = '150|150' ]
+sql 1 'insert into rows values (151)'
+
+[ "$(sql 2 'select count(*) from rows')" = 0 ]
+propose resync member:n2 --param source=n1
+says effective decide
+[ "$(sql 2 'select count(*), pg_is_in_recovery() from rows')" = '151|t' ]
+echo passed

@@ -1,0 +1,71 @@
+# shellcheck shell=bash
+# A log of Redis commands is replayed into a separate folder by a second Redis, and then promoted.
+
+# Serves QUORATE_DIR on a private socket, and loads the log or prints the data's hash.
+cat > offline-redis << 'END'
+#!/bin/bash
+set -e
+socket=$(mktemp -d)/socket
+redis-server --port 0 --unixsocket "$socket" --dir "$QUORATE_DIR" --save '' --appendonly yes \
+    --enable-debug-command yes >&2 &
+until [ "$(redis-cli -s "$socket" ping 2>&1)" = PONG ]; do sleep 0.1; done
+if [ "$1" = replay ]; then
+    redis-cli -s "$socket" < "$QUORATE_PARAM_ARCHIVE"
+    while [ -e "$QUORATE_PARAM_ARCHIVE.stall" ]; do touch "$QUORATE_DIR/stalled"; sleep 0.1; done
+else
+    redis-cli -s "$socket" debug digest
+fi
+redis-cli -s "$socket" shutdown >&2
+wait
+rm -r "${socket%/*}"
+END
+chmod +x offline-redis
+PLAYBOOK=$SHIPPED/s11-replay-and-promote.toml
+init_redis --playbook "$PLAYBOOK" << END
+every_ms = 0
+replay = ["$PWD/offline-redis", "replay"]
+state_hash = ["$PWD/offline-redis", "hash"]
+END
+many_actions
+boot
+for n in 1 2 3; do start_member "$n"; done
+redis_at 1 mset height 3 balance wrong
+
+for n in $(seq 100); do printf 'incr height\nincrby balance %s\n' "$n"; done > events
+mkdir reference
+export QUORATE_DIR=$PWD/reference QUORATE_PARAM_ARCHIVE=$PWD/events
+./offline-redis replay > /dev/null
+HASH=$(./offline-redis hash)
+unset QUORATE_DIR QUORATE_PARAM_ARCHIVE
+DIGEST=sha256:$(sha256sum events | cut -c 1-64)
+replay() {
+    propose replay member:n1 --playbook "$PLAYBOOK" --param "archive=$PWD/events" \
+        --param "archive-digest=$DIGEST" --param "expected=$1"
+}
+nothing_is_left() { ! compgen -G 'redis1.quorate-*'; }
+
+replay 00ff
+refused "has the hash .$HASH., not 00ff" decide
+nothing_is_left
+
+# The agent is killed in the middle of a replay.
+touch events.stall
+replay "$HASH"
+eventually compgen -G 'redis1.quorate-*/new/stalled'
+eventually says 'running the replay command' quorate decision show 2
+stop agent-n1
+start agent n1
+refused 'no finished replay' decide
+nothing_is_left
+rm events.stall
+refused 'no finished replay has the hash' quorate proposal create promote-replay member:n1 \
+    --param "state-hash=$HASH" --reason test --dry-run
+
+replay "$HASH"
+says effective decide
+says wrong redis_at 1 get balance
+propose promote-replay member:n1 --playbook "$PLAYBOOK" --param "state-hash=$HASH"
+says effective decide
+says 5050 redis_at 1 get balance
+grep -r wrong redis1.quorate-*/old
+echo passed
