@@ -95,7 +95,8 @@ fn measure(mib: u64, quorate: &Path, root: &Path) -> Result<Run> {
         s3.endpoint,
         s3.credentials
     )?;
-    let agent = guarded.restart_agent("n2");
+    guarded.restart_agent(1, &[]);
+    let agent = guarded.agent_pid(1);
     let deployment = &guarded.deployment;
     let scheduled = || deployment.agent_log("n2").contains("backup taken").then_some(());
     poll(TIMEOUT, scheduled).context("the agent took no backup")?;

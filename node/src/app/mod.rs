@@ -13,8 +13,11 @@ mod inspect;
 mod offline;
 mod parts;
 mod probes;
+mod pulse;
 mod reload;
 mod shared;
+mod steps;
+mod upkeep;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -36,6 +39,7 @@ use self::coordinators::Coordinators;
 use self::offline::OfflineTasks;
 use self::parts::{can_hold, fresh_nonce, identify, pinned_charter, shelf, stopper, tell_gaps};
 use self::probes::Probes;
+pub use self::pulse::Pulse;
 pub use self::reload::{CheckError, Reloader};
 use self::shared::{Shared, kept_trust};
 use crate::action::Permits;
@@ -167,6 +171,7 @@ pub struct Running {
     journal: thread::JoinHandle<()>,
     view: watch::Receiver<View>,
     reloader: Reloader,
+    pulse: Pulse,
 }
 
 impl Agent {
@@ -185,6 +190,7 @@ impl Agent {
         let nonce = fresh_nonce()?;
         let owner = Owner::new(config.name.clone(), config.cluster.clone());
         key_file::check_directory(&config.data_dir)?;
+        upkeep::set_space_aside(&config);
         checks::data_directory(&config)?;
         let journal = Journal::open(&config.journal(), &owner)?;
         let trust = kept_trust(&journal, &charter, &clock)?;
@@ -200,6 +206,7 @@ impl Agent {
         let link = Link::new(coordinators.client());
         let quorum = Arc::new(link.clone());
         let newest = trust.view().history().map_or(&charter.statement, |it| it.charter()).clone();
+        steps::warn(&shelf, (&newest, &config.cluster), &adapters);
         let offline = OfflineTasks::new(&config, &tls, coordinators.client(), &newest)?;
         let (journal, thread) = JournalHandle::spawn(journal).map_err(AgentError::Thread)?;
         let (keeper, inbox, view) =
@@ -235,6 +242,7 @@ impl Agent {
             stop: CancellationToken::new(),
             tasks: JoinSet::new(),
             journal: thread,
+            pulse: Pulse::new(&config, &journal, view.clone(), clock.clone()),
             view: view.clone(),
             reloader: Reloader {
                 tls,
@@ -248,15 +256,18 @@ impl Agent {
         running.spawn("gate", async move { gate.run(stop).await.map_err(text) });
         running.spawn("tail", coordinators.run(inbox, view.clone(), running.stop.clone()));
         let (probes, readings) = Probes::new(&config, adapters.clone(), clock.clone());
+        let probed = probes.readings();
         running.spawn("probe", probes.run(view.clone(), running.stop.clone()));
         let records = Records::new(&config.data_dir);
         let shared = Shared { signer, journal, adapters, quorum, view, clock, permits, records };
+        running.keep_up(&config);
         running.answer_inspections(&config, &shared, link.clone());
         running.schedule_backups(&config, &shared);
+        let telemetry = shared.telemetry(&config, &running.reloader.tls, &link, probed);
         running.work(shared.executor(&config, nonce), stopper, link);
         let monitor = {
             let fenced = running.fences(&config);
-            offline.start(&mut running, &shared, fenced.clone());
+            offline.start(&mut running, &shared, fenced.clone(), telemetry);
             shared.monitor(config, shelf, standstill, tells, fenced)
         };
         let stop = running.stop.clone();
@@ -294,7 +305,7 @@ impl Running {
             // One part alone is no agent.
             self.stop.cancel();
         }
-        drop((self.view, self.reloader));
+        drop((self.view, self.reloader, self.pulse));
         // The last handle is gone: the thread has written all it was asked to.
         let _joined = tokio::task::spawn_blocking(move || self.journal.join()).await;
         first

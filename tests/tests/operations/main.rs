@@ -1,4 +1,7 @@
 //! Running Quorate in production and the runbooks' procedures, through the command line and on real
 //! programs.
 
+mod board;
 mod data;
+mod host;
+mod monitoring;

@@ -176,8 +176,8 @@ impl Data {
     ) -> Result<Self, AdapterConfigError> {
         let read: DataTable = table.clone().read()?;
         let (directory, system) = (read.directory(site, table)?, read.system(site, table)?);
-        let scratch = read.scratch_dir.as_deref().unwrap_or(Path::new("data/scratch"));
-        let scratch = resolved(&site.path(scratch));
+        let scratch = read.scratch_dir.as_deref().map(|path| site.path(path));
+        let scratch = resolved(&scratch.unwrap_or_else(|| table.agent().data_dir.join("scratch")));
         let repository = read.repository(site, table)?;
         let apart = |key, path: &Path| {
             if !path.starts_with(&directory.path) && !directory.path.starts_with(path) {

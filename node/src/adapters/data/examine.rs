@@ -192,17 +192,9 @@ impl Data {
         action: &Action,
         request: &Request,
     ) -> Result<(Backup, Option<u64>), PrepareRefused> {
-        let find = async |digest: &Digest| {
-            self.repository()?.find(digest).await.map_err(|why| match why {
-                BackupError::Failed(why) => no_witness(why),
-                BackupError::NotFound { .. } | BackupError::Corrupt(_) => {
-                    refused(action, "backup", &why.to_string())
-                }
-            })
-        };
         match request {
             Request::Restore { backup, height } => {
-                let backup = find(backup).await?;
+                let backup = self.named(action, backup).await?;
                 let position = backup.manifest.position;
                 if height.is_some_and(|height| position.is_some_and(|it| it != height)) {
                     let why = format!("it differs from the backup: {}", backup.summary());
@@ -211,7 +203,7 @@ impl Data {
                 Ok((backup, position.or(*height)))
             }
             Request::RollBack { backup: Some(digest), height } => {
-                let backup = find(digest).await?;
+                let backup = self.named(action, digest).await?;
                 if self.leads_to(&backup, *height) {
                     return Ok((backup, Some(*height)));
                 }
@@ -228,6 +220,15 @@ impl Data {
             | Request::Replay { .. }
             | Request::Promote { .. } => Err(PrepareRefused::KindUnknown { kind: action.kind }),
         }
+    }
+
+    async fn named(&self, action: &Action, digest: &Digest) -> Result<Backup, PrepareRefused> {
+        self.repository()?.find(digest).await.map_err(|why| match why {
+            BackupError::Failed(why) => no_witness(why),
+            BackupError::NotFound { .. } | BackupError::Corrupt(_) => {
+                refused(action, "backup", &why.to_string())
+            }
+        })
     }
 
     /// Returns whether `backup` is at `height`, or below it and can be rolled forward.
