@@ -7,6 +7,7 @@ use quorate_attest::agent_statement::Fact;
 use quorate_attest::id::{AdapterName, MemberId, Word};
 use quorate_attest::remediation::{Class, Kind};
 
+use super::agent_state::AgentState;
 use super::data::{Backups, Data};
 use super::registry::is_capability;
 use super::restart::JudgedRestart;
@@ -29,6 +30,8 @@ pub struct Adapters {
     evidence: Option<Arc<EvidenceCheck>>,
     /// The table `[adapter.data]`.
     data: Option<Arc<Data>>,
+    /// The connection from these adapters to the running agent.
+    pub(crate) agent: AgentState,
 }
 
 /// An adapter for a kind, and the place where it is configured.
@@ -57,6 +60,12 @@ impl Adapters {
     pub fn with_table(mut self, name: &str, adapter: &Arc<dyn Adapter>) -> Self {
         self.tables.insert(name.to_owned());
         self.add(Some(name), adapter)
+    }
+
+    /// Removes the adapters of `kinds`.
+    pub(super) fn without(mut self, kinds: &[Kind]) -> Self {
+        self.by_kind.retain(|kind, _| !kinds.contains(kind));
+        self
     }
 
     /// Adds the gate's `readmit` for `member`. It passes a rejoin on to the table that can join one.

@@ -2,6 +2,7 @@
 //! configuration. [`crate::action`] states what every adapter must do.
 
 mod address_ban;
+mod agent_state;
 mod ban;
 mod ban_list;
 mod carriers;
@@ -12,6 +13,7 @@ pub mod data;
 mod etcd;
 mod evidence;
 mod exec;
+mod failover;
 mod forensic;
 mod forgery;
 mod guarded;
@@ -32,6 +34,7 @@ mod readmit;
 mod registry;
 pub(crate) mod rehearsal;
 mod restart;
+mod revoke_key;
 mod service;
 mod setban;
 mod startup;

@@ -33,6 +33,8 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("data", data::build, data::PARAMETERS),
     ("etcd", etcd::build, etcd::PARAMETERS),
     ("exec", exec::build, Parameters::UNTOLD),
+    ("failover", super::failover::build, super::failover::PARAMETERS),
+    ("fence", super::failover::build_fence, super::failover::FENCE_PARAMETERS),
     ("host", super::host_care::build, super::host_care::PARAMETERS),
     ("http", http::build, Parameters::UNTOLD),
     ("inferadb-ledger", inferadb_ledger::build, inferadb_ledger::PARAMETERS),
@@ -42,7 +44,9 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("nftables", nftables::build, ban::PARAMETERS),
     ("nip86", nip86::build, ban::PARAMETERS),
     ("nostream", nostream::build, ban::PARAMETERS),
+    ("postgres", super::failover::build_postgres, super::failover::PARAMETERS),
     ("qfs", qfs::build, qfs::PARAMETERS),
+    ("revoke-key", super::revoke_key::build, super::revoke_key::PARAMETERS),
     ("setban", setban::build, ban::PARAMETERS),
     ("systemd", systemd::build, systemd::PARAMETERS),
 ];
@@ -51,7 +55,12 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
 /// the charter names, also for irreversible kinds, and describes only the kinds it is configured for.
 const CAPABILITIES: &[&str] = &[
     // One name on each line, in order.
-    "data", "host", "modes",
+    "data",
+    "failover",
+    "fence",
+    "host",
+    "modes",
+    "revoke-key",
 ];
 
 /// Returns whether the table `[adapter.NAME]` is a capability.
@@ -179,7 +188,7 @@ impl Table {
         self.all.get(name)
     }
 
-    /// Returns another adapter's table of the same configuration, for reading it.
+    /// Returns another adapter's table, to be read and checked like this one.
     pub(super) fn sibling_table(&self, name: &str) -> Option<Self> {
         Some(Self { name: name.to_owned(), value: self.sibling(name)?.clone(), ..self.clone() })
     }
@@ -317,6 +326,7 @@ pub(crate) fn build_for(
     let mut carried_out: BTreeMap<Kind, &String> = BTreeMap::new();
     let all = Arc::new(tables.clone());
     let mut guarded = Guarded::default();
+    adapters.agent = guarded.agent.clone();
     let mut in_order: Vec<_> = tables.iter().collect();
     in_order.sort_by_key(|(name, _)| is_capability(name));
     for (name, value) in in_order {
@@ -340,6 +350,13 @@ pub(crate) fn build_for(
             adapters = adapters.with_data(data::Data::new(site, &table)?);
         }
         let adapter = build(site, table)?;
+        if let ("fence", Ok(system)) = (name.as_str(), adapters.of(Kind::IsolateMember)) {
+            let (cluster, agent) = (site.cluster.clone(), guarded.agent.clone());
+            let both: Arc<dyn Adapter> =
+                Arc::new(super::failover::FenceBeside { fence: adapter, system, cluster, agent });
+            adapters = adapters.without(&both.describe().kinds).with_table(name, &both);
+            continue;
+        }
         for kind in adapter.describe().kinds {
             if let Some(first) = carried_out.insert(kind, name) {
                 let (first, second) = (first.clone(), name.clone());

@@ -11,6 +11,7 @@ pub mod launch;
 pub(crate) mod place;
 pub(crate) mod procfs;
 pub(crate) mod reserve;
+pub(crate) mod returning;
 pub(crate) mod supervisor;
 
 pub use self::boot::Boot;

@@ -4,6 +4,7 @@
 //! * [`ports`]: free ports. [`namespaces`]: hosts with addresses of their own.
 //! * [`browser`]: headless Chromium. [`board`]: a running `quorate board`.
 //! * [`neo`]: four real neo-go validators, alone or guarded by Quorate.
+//! * [`postgres`]: three real PostgreSQL servers on hosts of their own.
 //! * [`redis`]: three real Redis servers, guarded by a [`deployment`].
 //! * [`s3`]: a real S3 service.
 //!
@@ -16,6 +17,7 @@ pub mod deployment;
 pub mod namespaces;
 pub mod neo;
 pub mod ports;
+pub mod postgres;
 pub mod process;
 pub mod redis;
 pub mod s3;

@@ -3,5 +3,6 @@
 
 mod board;
 mod data;
+mod failover;
 mod host;
 mod monitoring;
