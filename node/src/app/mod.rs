@@ -6,6 +6,7 @@
 //! lost. If one task fails the agent exits; its supervisor restarts it, and it resumes from the
 //! journal.
 
+mod backups;
 mod checks;
 mod coordinators;
 mod inspect;
@@ -204,6 +205,7 @@ impl Agent {
             .signals()
             .map_err(|why| AgentError::Halted { part: "the start", why: why.to_string() })?;
         tell_gaps(&adapters);
+        adapters.recover_data();
         let coordinators = Coordinators::new(&config, &charter.statement, transport)?;
         let link = Link::new(coordinators.client());
         let quorum = Arc::new(link.clone());
@@ -214,6 +216,7 @@ impl Agent {
         let (keeper, inbox, view) =
             TrustKeeper::new(trust, config.cluster.clone(), journal.clone(), clock.clone());
 
+        adapters.agent.attach(view.clone(), &config.data_dir);
         let who = Who {
             cluster: config.cluster.clone(),
             member: config.member.clone(),
@@ -238,6 +241,7 @@ impl Agent {
         let gate = Gatekeeper::bind(context, config.data_dir.clone(), view.clone())
             .map_err(|source| AgentError::Gate { path: config.data_dir.clone(), source })?
             .holding(Some(holding))
+            .for_fenceable(config.is_fenceable())
             .confirming(offline.wait());
 
         let mut running = Running {
@@ -266,6 +270,7 @@ impl Agent {
         let shelf = running.measure((&config, measuring), &mut shared, shelf);
         running.keep_up(&config);
         running.answer_inspections(&config, &shared, link.clone());
+        running.schedule_backups(&config, &shared);
         let telemetry = shared.telemetry(&config, &running.reloader.tls, &link, probed);
         running.work(shared.executor(&config, nonce), stopper, link);
         let monitor = {

@@ -66,6 +66,29 @@ impl Guarded {
         this
     }
 
+    /// Returns the process id of the agent at index `at`.
+    #[must_use]
+    pub fn agent_pid(&self, at: usize) -> u32 {
+        self.agents[at].pid()
+    }
+
+    /// Kills the agent at index `at` with SIGKILL.
+    pub fn kill_agent(&mut self, at: usize) {
+        self.agents[at].kill();
+    }
+
+    /// Kills the agent at index `at` if it runs, and starts it behind the command `prefix`.
+    pub fn restart_agent(&mut self, at: usize, prefix: &[String]) {
+        self.kill_agent(at);
+        self.agents[at] = self.deployment.run(prefix, "agent", MEMBERS[at]);
+    }
+
+    /// Returns the port of the member at index `at`.
+    #[must_use]
+    pub fn port(&self, at: usize) -> u16 {
+        (self.first_port..).nth(at).expect("a port")
+    }
+
     /// Returns the path of a member's `redis.conf`.
     #[must_use]
     pub fn config(&self, member: &str) -> PathBuf {

@@ -3,5 +3,8 @@
 
 mod board;
 mod drills;
+mod data;
+mod failover;
+mod host;
 mod monitoring;
 mod signals;

@@ -5,14 +5,18 @@ use std::path::Path;
 
 use clap::Args;
 use quorate_attest::id::MemberId;
-use quorate_ops::deployment::system::{Access, Auth, Identity, Start, System, SystemMember};
+use quorate_ops::deployment::system::{
+    Access, Auth, BackupStore, Identity, Start, System, SystemMember,
+};
 use quorate_ops::deployment::{Addresses, HostPort};
 use quorate_ops::failure::Failure;
 use serde::{Deserialize, Serialize};
 
+use super::fence::FenceArgs;
 use super::neo::NeoArgs;
 
-const HEADING: &str = "Guarded etcd, InferaDB Ledger or neo-go (paths are on the members' hosts)";
+const HEADING: &str =
+    "Guarded etcd, InferaDB Ledger, neo-go or PostgreSQL (paths are on the members' hosts)";
 /// The program that the shipped systemd units run.
 const PACKAGED_PROGRAM: &str = "/usr/bin/quorate";
 
@@ -29,7 +33,19 @@ pub(super) struct SystemArgs {
     /// Directory for the copy taken before a recovery [default: data/copies/ in the agent's folder]
     #[arg(long, value_name = "DIR")]
     forensic_dir: Option<String>,
-    /// Control etcd through this systemd unit instead of running it under the agent
+    /// Back up each etcd member every hour to this folder or s3://BUCKET/PREFIX
+    #[arg(long, value_name = "STORE")]
+    backup_store: Option<String>,
+    /// AWS credentials file for an S3 --backup-store, with mode 0600
+    #[arg(long, value_name = "FILE", requires = "backup_store")]
+    s3_credentials: Option<String>,
+    /// URL of the S3 service [default: Amazon's, in --s3-region]
+    #[arg(long, value_name = "URL", requires = "s3_credentials")]
+    s3_endpoint: Option<String>,
+    /// Region of the bucket [default: us-east-1]
+    #[arg(long, value_name = "NAME", requires = "s3_credentials")]
+    s3_region: Option<String>,
+    /// Control etcd or PostgreSQL through this systemd unit instead of running it under the agent
     #[arg(long, value_name = "UNIT", requires = "data_dir", conflicts_with = "command")]
     unit: Option<String>,
     /// Peer URL of each etcd member [default: the first unused port above its client port]
@@ -54,7 +70,7 @@ pub(super) struct SystemArgs {
     /// Private key of --server-cert
     #[arg(long, value_name = "FILE", requires = "server_cert")]
     server_key: Option<String>,
-    /// User that an agent logs in as; for etcd it needs the root role
+    /// User that an agent logs in as; for etcd it needs the root role, for PostgreSQL a superuser
     #[arg(long, value_name = "NAME", requires = "password_file")]
     user: Option<String>,
     /// File with the password of --user
@@ -69,6 +85,12 @@ pub(super) struct SystemArgs {
     /// Path of `quorate` on the members' hosts [default: this program's path]
     #[arg(long, value_name = "FILE")]
     gate_program: Option<String>,
+    /// Folder of PostgreSQL's programs [default: the newest /usr/lib/postgresql/*/bin here, else the PATH]
+    #[arg(long, value_name = "DIR")]
+    pg_bin: Option<String>,
+    #[command(flatten)]
+    #[serde(skip_serializing_if = "FenceArgs::is_empty")]
+    fence: FenceArgs,
     #[command(flatten)]
     neo: NeoArgs,
 }
@@ -106,6 +128,7 @@ impl SystemArgs {
         let paths = [
             &mut self.data_dir,
             &mut self.forensic_dir,
+            &mut self.s3_credentials,
             &mut self.member_ca,
             &mut self.client_cert,
             &mut self.client_key,
@@ -114,9 +137,11 @@ impl SystemArgs {
             &mut self.password_file,
             &mut self.token_file,
             &mut self.gate_program,
+            &mut self.pg_bin,
             &mut self.neo.neo_config,
         ];
-        for path in paths.into_iter().flatten() {
+        let folder = self.backup_store.as_mut().filter(|store| !store.contains("://"));
+        for path in paths.into_iter().flatten().chain(folder) {
             let absolute = std::path::absolute(&*path);
             let absolute = absolute.map_err(|error| Failure::file(Path::new(&*path), error))?;
             *path = absolute.to_string_lossy().into_owned();
@@ -150,6 +175,7 @@ impl SystemArgs {
 
     /// Removes the entries of a member that has left.
     pub(super) fn forget(&mut self, member: &MemberId) {
+        self.fence.forget(member);
         let prefix = format!("{member}=");
         for list in [&mut self.peer_urls, &mut self.neo.p2p, &mut self.neo.validator_keys] {
             list.retain(|entry| !entry.starts_with(&prefix));
@@ -175,7 +201,7 @@ impl SystemArgs {
         }
         let peer_urls = match system {
             System::Etcd => self.peer_urls(members, &clients, taken)?,
-            System::Ledger | System::Neo => vec![None; members.len()],
+            System::Ledger | System::Neo | System::Postgres => vec![None; members.len()],
         };
         let resolved = members.iter().zip(clients).zip(peer_urls);
         let mut resolved = resolved
@@ -184,13 +210,41 @@ impl SystemArgs {
         match system {
             System::Neo => self.neo.complete(&mut resolved, self.has_data_dir())?,
             System::Etcd | System::Ledger => self.check_directories(&resolved)?,
+            System::Postgres => {
+                self.check_directories(&resolved)?;
+                self.complete_postgres(&mut resolved)?;
+            }
         }
+        self.fence.complete(&mut resolved)?;
         Ok(resolved)
+    }
+
+    fn complete_postgres(&self, members: &mut [SystemMember]) -> Result<(), Failure> {
+        if self.password_file.is_none() {
+            return Err(Failure::usage("--adapter postgres needs a superuser's login")
+                .help("add --user postgres --password-file FILE; the file must have mode 0600"));
+        }
+        if self.member_ca.is_some() || !self.peer_urls.is_empty() || self.forensic_dir.is_some() {
+            let why =
+                "--member-ca, --peer-urls and --forensic-dir do not apply to --adapter postgres";
+            return Err(Failure::usage(why).help("for TLS, set `connection` in [adapter.postgres]"));
+        }
+        for member in members {
+            let given = self.pg_bin.as_deref().map(|dir| resolve("--pg-bin", dir, &member.name));
+            member.bin_dir = given.transpose()?.or_else(debian_postgres);
+            if self.fence.is_empty() {
+                let why = "without --fence-agent, a lost primary is replaced only after two \
+                           operators attest that its host is off";
+                member.warnings.push(why.to_owned());
+            }
+        }
+        Ok(())
     }
 
     fn check_flags(&self, system: System, members: &[Named<'_>]) -> Result<(), Failure> {
         let etcd_only = [
             ("--unit", self.unit.is_some()),
+            ("--backup-store", self.backup_store.is_some()),
             ("--peer-urls", !self.peer_urls.is_empty()),
             ("--server-cert", self.server_cert.is_some()),
         ];
@@ -198,6 +252,15 @@ impl SystemArgs {
             (system, etcd_only.iter().find(|one| one.1))
         {
             return Err(Failure::usage(format!("{flag} applies to --adapter etcd only")));
+        }
+        if system != System::Postgres && self.pg_bin.is_some() {
+            return Err(Failure::usage("--pg-bin applies to --adapter postgres only"));
+        }
+        if system == System::Neo && !self.fence.is_empty() {
+            return Err(Failure::usage(
+                "--fence-agent needs a gate, and --adapter neo writes none",
+            )
+            .help("add the gate and [adapter.fence] as in docs/how-to/fail-over-a-validator.md"));
         }
         if system != System::Neo && self.neo.is_given() {
             return Err(Failure::usage("--neo-config applies to --adapter neo only"));
@@ -304,6 +367,24 @@ impl SystemArgs {
         members.iter().map(of).collect()
     }
 
+    fn backups(&self, member: &MemberId) -> Result<Option<BackupStore>, Failure> {
+        let Some(given) = &self.backup_store else { return Ok(None) };
+        let store = match (given.starts_with("s3://"), &self.s3_credentials) {
+            (true, Some(_)) => given.clone(),
+            (false, None) if !given.contains("://") => resolve("--backup-store", given, member)?,
+            _ => {
+                return Err(Failure::usage(
+                    "--backup-store is a folder, or s3://BUCKET/PREFIX together with --s3-credentials",
+                ));
+            }
+        };
+        let file = self.s3_credentials.as_deref();
+        let credentials_file =
+            file.map(|it| resolve("--s3-credentials", it, member)).transpose()?;
+        let (endpoint, region) = (self.s3_endpoint.clone(), self.s3_region.clone());
+        Ok(Some(BackupStore { store, credentials_file, endpoint, region }))
+    }
+
     fn member(
         &self,
         member: &Named<'_>,
@@ -347,11 +428,14 @@ impl SystemArgs {
             data_dir: path("--data-dir", &self.data_dir)?.unwrap_or_else(|| "member".to_owned()),
             forensic_dir: path("--forensic-dir", &self.forensic_dir)?
                 .unwrap_or_else(|| "data/copies".to_owned()),
+            backups: self.backups(member.name)?,
             gate_program: path("--gate-program", &self.gate_program)?.unwrap_or_else(own_program),
             access,
             start,
             scratch_vault: self.scratch_vault,
             neo: None,
+            bin_dir: None,
+            device: None,
             warnings: Vec::new(),
         })
     }
@@ -393,6 +477,17 @@ pub(super) fn resolve(flag: &str, given: &str, member: &MemberId) -> Result<Stri
     }
     let path = std::path::absolute(path).map_err(|error| refused(&error.to_string()))?;
     path.into_os_string().into_string().map_err(|_| refused("the path is not UTF-8"))
+}
+
+/// Returns the newest of the folders in which Debian keeps PostgreSQL's programs off the `PATH`.
+fn debian_postgres() -> Option<String> {
+    let entries = std::fs::read_dir("/usr/lib/postgresql").ok()?.flatten();
+    let versions = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    let folder = |version: &u32| format!("/usr/lib/postgresql/{version}/bin");
+    versions
+        .filter(|it| Path::new(&folder(it)).join("postgres").exists())
+        .max()
+        .map(|it| folder(&it))
 }
 
 fn own_program() -> String {
