@@ -2,8 +2,8 @@
 //! programs.
 
 mod board;
-mod drills;
 mod data;
+mod drills;
 mod failover;
 mod host;
 mod monitoring;
