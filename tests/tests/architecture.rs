@@ -68,7 +68,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "node/src",
-        "host transport probe action playbook journal log adapters config telemetry offline gate \
+        "host transport probe action playbook journal log adapters config telemetry signal drill \
+         offline gate \
          voter execute app",
     ),
     (

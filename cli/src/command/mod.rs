@@ -9,9 +9,11 @@ mod budget;
 mod charter;
 mod completions;
 mod coordinator;
+mod data;
 mod decision;
 mod doctor;
 mod draft;
+mod drill;
 mod evidence;
 mod gate;
 mod help;
@@ -97,6 +99,9 @@ pub(crate) enum Command {
     Backup(backup::Verb),
     /// Restore Quorate's own state from a backup, after every coordinator's store was lost
     Restore(restore::RestoreArgs),
+    /// Take, list and verify backups of the guarded member on this host
+    #[command(subcommand)]
+    Data(data::Verb),
     /// Show the running action; re-issue or abandon a stuck one
     #[command(subcommand)]
     Action(action::Verb),
@@ -133,6 +138,9 @@ pub(crate) enum Command {
     Board(board::BoardArgs),
     /// Check whether this deployment could recover right now, and name each fix
     Doctor(doctor::DoctorArgs),
+    /// Rehearse a restore and its vote, and verify the signed report
+    #[command(subcommand)]
+    Drill(drill::Verb),
     /// Override one named rule for one proposal
     #[command(subcommand, name = "override")]
     Overrides(overrides::Verb),
@@ -164,6 +172,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Agent(verb) => agent::run(verb, &env),
         Command::Backup(verb) => backup::run(verb, &env),
         Command::Restore(args) => restore::run(args, &env),
+        Command::Data(verb) => block_on(data::run(verb, &env)),
         Command::Gate(args) => gate::run(&args, &env),
         Command::Permit(verb) => permit::run(verb, &env),
         Command::Hosts(verb) => block_on(hosts::run(verb, &env)),
@@ -184,6 +193,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Board(args) => block_on(board::run(args, &env)),
         Command::Budget(verb) => block_on(budget::run(verb, &env)),
         Command::Doctor(args) => block_on(doctor::run(args, &env)),
+        Command::Drill(verb) => drill::run(verb, &env),
         Command::Status(args) => block_on(status::run(args, &env)),
         Command::Overrides(verb) => block_on(overrides::run(verb, &env)),
     }

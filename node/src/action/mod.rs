@@ -15,6 +15,7 @@ mod parameters;
 pub(crate) mod permit;
 pub mod plan;
 mod preflight;
+mod snapshots;
 pub mod witness;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +39,7 @@ pub use self::permit::{Armed, Carried, NotOffered, Permission, Permits};
 use self::plan::ROLLBACK_PARAM;
 pub use self::plan::{Plan, plan_of};
 pub use self::preflight::Preflight;
+pub use self::snapshots::Snapshots;
 pub use self::witness::{Measure, Witness};
 use crate::host::GateConfig;
 
@@ -321,6 +323,14 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// Measures the target. No effect.
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation;
 
+    /// Takes the measurements that playbooks and closing checks may name. No effect.
+    ///
+    /// It may be called every five seconds, so an adapter whose [`probe`](Self::probe) is costly
+    /// overrides it.
+    async fn signals(&self, action: &Action, deadline: Duration) -> Observation {
+        self.probe(action, deadline).await
+    }
+
     /// Takes the witness and the preconditions. No effect on the target.
     ///
     /// # Errors
@@ -440,6 +450,16 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     /// Returns whether it copies a data directory for this kind, in time proportional to the data.
     fn copies(&self, _kind: Kind) -> bool {
         false
+    }
+
+    /// Returns the system's own way to make a consistent copy of its member's data, if it has one.
+    fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
+        None
+    }
+
+    /// Returns the current step of a long execution, which operators see while they wait.
+    fn progress(&self) -> Option<String> {
+        None
     }
 
     /// Returns the verifier of restarts that another adapter executes on this cluster's members.

@@ -16,8 +16,8 @@ use thiserror::Error;
 
 use super::guarded::Guarded;
 use super::{
-    Adapters, ban, ban_list, etcd, exec, http, inferadb_ledger, neo, nftables, nip86, nostream,
-    qfs, setban, systemd,
+    Adapters, ban, ban_list, data, etcd, exec, http, inferadb_ledger, neo, nftables, nip86,
+    nostream, qfs, setban, systemd,
 };
 use crate::action::{Adapter, Carrier, Parameters, PermitOffers, Permits};
 use crate::host::{GateConfig, ProcessConfig};
@@ -30,6 +30,7 @@ type Build = fn(&Site<'_>, Table) -> Result<Arc<dyn Adapter>, AdapterConfigError
 /// Every adapter by the name of its table, in the order of the names.
 const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("ban-list", ban_list::build, ban::PARAMETERS),
+    ("data", data::build, data::PARAMETERS),
     ("etcd", etcd::build, etcd::PARAMETERS),
     ("exec", exec::build, Parameters::UNTOLD),
     ("failover", super::failover::build, super::failover::PARAMETERS),
@@ -54,6 +55,7 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
 /// the charter names, also for irreversible kinds, and describes only the kinds it is configured for.
 const CAPABILITIES: &[&str] = &[
     // One name on each line, in order.
+    "data",
     "failover",
     "fence",
     "host",
@@ -344,6 +346,9 @@ pub(crate) fn build_for(
             file,
             known: REGISTRY.iter().map(|(name, ..)| *name).collect::<Vec<_>>().join(", "),
         })?;
+        if name == data::NAME {
+            adapters = adapters.with_data(data::Data::new(site, &table)?);
+        }
         let adapter = build(site, table)?;
         if let ("fence", Ok(system)) = (name.as_str(), adapters.of(Kind::IsolateMember)) {
             let (cluster, agent) = (site.cluster.clone(), guarded.agent.clone());

@@ -6,6 +6,7 @@
 //! lost. If one task fails the agent exits; its supervisor restarts it, and it resumes from the
 //! journal.
 
+mod backups;
 mod checks;
 mod coordinators;
 mod inspect;
@@ -15,6 +16,7 @@ mod probes;
 mod pulse;
 mod reload;
 mod shared;
+mod signals;
 mod steps;
 mod upkeep;
 
@@ -199,7 +201,11 @@ impl Agent {
         let system = charter.statement.cluster(&config.cluster).map(|line| &line.adapter);
         let shelf = shelf(config.playbooks.as_deref(), system, &adapters)?;
         let (playbooks, shelf) = shelf.reloadable();
+        let measuring = config
+            .signals()
+            .map_err(|why| AgentError::Halted { part: "the start", why: why.to_string() })?;
         tell_gaps(&adapters);
+        adapters.recover_data();
         let coordinators = Coordinators::new(&config, &charter.statement, transport)?;
         let link = Link::new(coordinators.client());
         let quorum = Arc::new(link.clone());
@@ -259,9 +265,12 @@ impl Agent {
         let probed = probes.readings();
         running.spawn("probe", probes.run(view.clone(), running.stop.clone()));
         let records = Records::new(&config.data_dir);
-        let shared = Shared { signer, journal, adapters, quorum, view, clock, permits, records };
+        let mut shared =
+            Shared { signer, journal, adapters, quorum, view, clock, permits, records };
+        let shelf = running.measure((&config, measuring), &mut shared, shelf);
         running.keep_up(&config);
         running.answer_inspections(&config, &shared, link.clone());
+        running.schedule_backups(&config, &shared);
         let telemetry = shared.telemetry(&config, &running.reloader.tls, &link, probed);
         running.work(shared.executor(&config, nonce), stopper, link);
         let monitor = {

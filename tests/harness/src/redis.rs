@@ -66,6 +66,12 @@ impl Guarded {
         this
     }
 
+    /// Returns the process id of the agent at index `at`.
+    #[must_use]
+    pub fn agent_pid(&self, at: usize) -> u32 {
+        self.agents[at].pid()
+    }
+
     /// Kills the agent at index `at` with SIGKILL.
     pub fn kill_agent(&mut self, at: usize) {
         self.agents[at].kill();

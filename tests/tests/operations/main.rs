@@ -2,7 +2,10 @@
 //! programs.
 
 mod board;
+mod data;
+mod drills;
 mod failover;
 mod host;
 mod monitoring;
 mod notify;
+mod signals;
