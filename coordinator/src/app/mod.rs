@@ -37,6 +37,7 @@ pub use crate::runtime::Readiness;
 use crate::{
     admission::{AdmissionLayer, Verifiers, Watches},
     api::grpc::{Context, feed::Feed},
+    notify::{self, Notifier},
     replica::{
         authority,
         handle::Handle,
@@ -78,26 +79,32 @@ impl Coordinator {
         config: Config,
         environment: Environment,
     ) -> BoxFuture<'static, Result<Running, StartError>> {
-        Box::pin(async { Self::open_on(config, environment).await?.join().await })
+        let opening = Self::open_on(config, environment, notify::Settings::default());
+        Box::pin(async { opening.await?.join().await })
     }
 
     /// Does the part of [`Coordinator::start`] that needs no peer: opens the store and listens.
+    /// It also takes the sinks and Alertmanager's token.
     ///
     /// # Errors
     /// See [`StartError`].
-    pub fn open(config: Config) -> BoxFuture<'static, Result<Opened, StartError>> {
-        Self::open_on(config, Environment::machine())
+    pub fn open(
+        config: Config,
+        notify: notify::Settings,
+    ) -> BoxFuture<'static, Result<Opened, StartError>> {
+        Self::open_on(config, Environment::machine(), notify)
     }
 
     fn open_on(
         config: Config,
         environment: Environment,
+        notify: notify::Settings,
     ) -> BoxFuture<'static, Result<Opened, StartError>> {
         // Boxed here: every program that awaited the bare future would compile all of a coordinator again.
         Box::pin(async {
             telemetry::recorder();
             let files = Files::load(&config)?;
-            assemble(config, environment, files).await.map(Opened)
+            assemble(config, environment, files, notify).await.map(Opened)
         })
     }
 }
@@ -140,6 +147,7 @@ async fn assemble(
     config: Config,
     environment: Environment,
     files: Files,
+    notify: notify::Settings,
 ) -> Result<Assembled, StartError> {
     let replica = Replica::build(&config, &environment, &files).await?;
     // Before any listener: no peer is accepted by a charter older than the one on this disk.
@@ -172,7 +180,7 @@ async fn assemble(
     );
     let serving =
         Serving { config: &config, environment: &environment, files: &files, replica: &replica };
-    let served = serving.listen(server, signer.clone(), verifiers, &stop).await?;
+    let served = serving.listen(server, signer.clone(), verifiers, notify, &stop).await?;
     let tasks = TaskTracker::new();
     let handle = replica.handle.clone();
     PeerTasks { handle, outbox, signer: signer.clone(), stop: stop.clone(), tasks: tasks.clone() }
@@ -195,6 +203,7 @@ impl Serving<'_> {
         server: RaftServer,
         signer: SignerHandle,
         verifiers: Verifiers,
+        notify: notify::Settings,
         stop: &CancellationToken,
     ) -> Result<Served, StartError> {
         let Self { config, environment, files, replica } = self;
@@ -220,11 +229,14 @@ impl Serving<'_> {
                 stop.clone(),
             ),
             inspections: check::inspections(config.clone(), files.tls.clone()),
+            notifier: Notifier::new(replica.handle.clone(), notify),
             readiness: readiness.clone(),
             news: Arc::clone(&news),
             stop: clients.drain.clone(),
             peers: config.peers.clone(),
         };
+        let watched = context.clone();
+        context.notifier.start(Box::new(move || Box::pin(watched.clone().members_health())), stop);
         let handle = replica.handle.clone();
         let plan = serve::Plan {
             config,

@@ -185,6 +185,10 @@ impl Plan<'_> {
             catalog: self.context.catalog.clone(),
         };
         let router = http::router(state).layer(axum::Extension(self.context.presence.clone()));
+        let notifier = self.context.notifier.clone();
+        let alerts =
+            http::alertmanager::router(self.context.handle.clone(), notifier.settings.token);
+        let router = router.layer(axum::Extension(notifier)).merge(alerts);
         grpc::routes(Routes::from(router), &self.context, self.config.reflection)
             .map_err(|error| StartError::Reflection(error.to_string()))
     }

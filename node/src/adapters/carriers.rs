@@ -7,6 +7,8 @@ use quorate_attest::agent_statement::Fact;
 use quorate_attest::id::{AdapterName, MemberId, Word};
 use quorate_attest::remediation::{Class, Kind};
 
+use super::agent_state::AgentState;
+use super::data::{Backups, Data};
 use super::registry::is_capability;
 use super::restart::JudgedRestart;
 use super::{EvidenceCheck, ReadmitAdapter};
@@ -26,6 +28,10 @@ pub struct Adapters {
     addresses: BTreeSet<Fact>,
     /// The check of evidence for bans.
     evidence: Option<Arc<EvidenceCheck>>,
+    /// The table `[adapter.data]`.
+    data: Option<Arc<Data>>,
+    /// The connection from these adapters to the running agent.
+    pub(crate) agent: AgentState,
 }
 
 /// An adapter for a kind, and the place where it is configured.
@@ -56,6 +62,12 @@ impl Adapters {
         self.add(Some(name), adapter)
     }
 
+    /// Removes the adapters of `kinds`.
+    pub(super) fn without(mut self, kinds: &[Kind]) -> Self {
+        self.by_kind.retain(|kind, _| !kinds.contains(kind));
+        self
+    }
+
     /// Adds the gate's `readmit` for `member`. It passes a rejoin on to the table that can join one.
     #[must_use]
     pub(crate) fn with_gate(self, member: &str, gate: &GateConfig) -> Self {
@@ -64,6 +76,23 @@ impl Adapters {
         });
         let readmit = ReadmitAdapter::new(member, gate.clone()).joining_by(joiner);
         Self { place: gate.words(), ..self }.with(Arc::new(readmit))
+    }
+
+    pub(super) fn with_data(self, data: Data) -> Self {
+        Self { data: Some(Arc::new(data)), ..self }
+    }
+
+    /// Returns the member's backups, if `[adapter.data]` names a store.
+    #[must_use]
+    pub fn backups(&self) -> Option<&Backups> {
+        self.data.as_ref()?.backups()
+    }
+
+    /// Undoes a replacement of the member's data that a crash has interrupted. This call blocks.
+    pub(crate) fn recover_data(&self) {
+        if let Some(data) = &self.data {
+            data.recover();
+        }
     }
 
     /// Sets the check of evidence for bans.

@@ -16,8 +16,8 @@ use thiserror::Error;
 
 use super::guarded::Guarded;
 use super::{
-    Adapters, ban, ban_list, etcd, exec, http, inferadb_ledger, neo, nftables, nip86, nostream,
-    qfs, setban, systemd,
+    Adapters, ban, ban_list, data, etcd, exec, http, inferadb_ledger, neo, nftables, nip86,
+    nostream, qfs, setban, systemd,
 };
 use crate::action::{Adapter, Carrier, Parameters, PermitOffers, Permits};
 use crate::host::{GateConfig, ProcessConfig};
@@ -30,8 +30,11 @@ type Build = fn(&Site<'_>, Table) -> Result<Arc<dyn Adapter>, AdapterConfigError
 /// Every adapter by the name of its table, in the order of the names.
 const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("ban-list", ban_list::build, ban::PARAMETERS),
+    ("data", data::build, data::PARAMETERS),
     ("etcd", etcd::build, etcd::PARAMETERS),
     ("exec", exec::build, Parameters::UNTOLD),
+    ("failover", super::failover::build, super::failover::PARAMETERS),
+    ("fence", super::failover::build_fence, super::failover::FENCE_PARAMETERS),
     ("host", super::host_care::build, super::host_care::PARAMETERS),
     ("http", http::build, Parameters::UNTOLD),
     ("inferadb-ledger", inferadb_ledger::build, inferadb_ledger::PARAMETERS),
@@ -41,7 +44,9 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("nftables", nftables::build, ban::PARAMETERS),
     ("nip86", nip86::build, ban::PARAMETERS),
     ("nostream", nostream::build, ban::PARAMETERS),
+    ("postgres", super::failover::build_postgres, super::failover::PARAMETERS),
     ("qfs", qfs::build, qfs::PARAMETERS),
+    ("revoke-key", super::revoke_key::build, super::revoke_key::PARAMETERS),
     ("setban", setban::build, ban::PARAMETERS),
     ("systemd", systemd::build, systemd::PARAMETERS),
 ];
@@ -50,7 +55,12 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
 /// the charter names, also for irreversible kinds, and describes only the kinds it is configured for.
 const CAPABILITIES: &[&str] = &[
     // One name on each line, in order.
-    "host", "modes",
+    "data",
+    "failover",
+    "fence",
+    "host",
+    "modes",
+    "revoke-key",
 ];
 
 /// Returns whether the table `[adapter.NAME]` is a capability.
@@ -176,6 +186,11 @@ impl Table {
     /// Returns another adapter's table of the same configuration.
     pub(super) fn sibling(&self, name: &str) -> Option<&config::Value> {
         self.all.get(name)
+    }
+
+    /// Returns another adapter's table, to be read and checked like this one.
+    pub(super) fn sibling_table(&self, name: &str) -> Option<Self> {
+        Some(Self { name: name.to_owned(), value: self.sibling(name)?.clone(), ..self.clone() })
     }
 
     /// Removes the tables `tls` and `auth` and checks them, so that [`Self::read`] sees only the
@@ -311,6 +326,7 @@ pub(crate) fn build_for(
     let mut carried_out: BTreeMap<Kind, &String> = BTreeMap::new();
     let all = Arc::new(tables.clone());
     let mut guarded = Guarded::default();
+    adapters.agent = guarded.agent.clone();
     let mut in_order: Vec<_> = tables.iter().collect();
     in_order.sort_by_key(|(name, _)| is_capability(name));
     for (name, value) in in_order {
@@ -330,7 +346,17 @@ pub(crate) fn build_for(
             file,
             known: REGISTRY.iter().map(|(name, ..)| *name).collect::<Vec<_>>().join(", "),
         })?;
+        if name == data::NAME {
+            adapters = adapters.with_data(data::Data::new(site, &table)?);
+        }
         let adapter = build(site, table)?;
+        if let ("fence", Ok(system)) = (name.as_str(), adapters.of(Kind::IsolateMember)) {
+            let (cluster, agent) = (site.cluster.clone(), guarded.agent.clone());
+            let both: Arc<dyn Adapter> =
+                Arc::new(super::failover::FenceBeside { fence: adapter, system, cluster, agent });
+            adapters = adapters.without(&both.describe().kinds).with_table(name, &both);
+            continue;
+        }
         for kind in adapter.describe().kinds {
             if let Some(first) = carried_out.insert(kind, name) {
                 let (first, second) = (first.clone(), name.clone());

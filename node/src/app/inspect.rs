@@ -91,6 +91,9 @@ async fn inspect(
         let check = HostCheck::unknown("files", why.to_string(), "read the agent's log");
         Inspection::of_this_host(vec![check])
     });
+    if let Some(backups) = adapters.backups() {
+        inspection.checks.push(super::backups::check(backups).await);
+    }
     let Config { cluster, member, probe, file, gate, .. } = config;
     let Some(system) = charter.cluster(cluster).map(|line| &line.adapter) else {
         inspection.checks.push(unusable(&format!("the charter has no cluster {cluster}")));
@@ -101,6 +104,10 @@ async fn inspect(
     let site = Site { cluster, member, file, probe, process, verify, gate, permits };
     let systemd = config.adapter.get("systemd");
     Rehearsal { site, systemd, adapters, charter, system }.run(&mut inspection).await;
+    if let Ok(shelf) = shelf(config.playbooks.as_deref(), Some(system), adapters) {
+        let signals = Box::pin(crate::signal::inspect(config, charter, adapters, &shelf));
+        inspection.checks.extend(signals.await);
+    }
     inspection
 }
 
@@ -123,6 +130,7 @@ fn files(
         },
         inspection::disk(&config.data_dir),
     ];
+    checks.extend(crate::drill::inspect(config, adapters));
     let files = &config.tls;
     checks.extend(inspection::certificates(tls, [&files.certificate, &files.key, &files.ca]));
     let system = charter.cluster(&config.cluster).map(|line| &line.adapter);

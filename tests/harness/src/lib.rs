@@ -4,7 +4,9 @@
 //! * [`ports`]: free ports. [`namespaces`]: hosts with addresses of their own.
 //! * [`browser`]: headless Chromium. [`board`]: a running `quorate board`.
 //! * [`neo`]: four real neo-go validators, alone or guarded by Quorate.
+//! * [`postgres`]: three real PostgreSQL servers on hosts of their own.
 //! * [`redis`]: three real Redis servers, guarded by a [`deployment`].
+//! * [`s3`]: a real S3 service.
 //!
 //! A function that returns no `Result` panics with the facts if it cannot go on. The crate depends on no
 //! other crate of the workspace, so it turns on none of their test-only features in the benchmarks.
@@ -15,8 +17,10 @@ pub mod deployment;
 pub mod namespaces;
 pub mod neo;
 pub mod ports;
+pub mod postgres;
 pub mod process;
 pub mod redis;
+pub mod s3;
 pub mod wait;
 
 pub use wait::{poll, wait_until};

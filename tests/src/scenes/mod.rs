@@ -38,6 +38,8 @@ mod lone_signer;
 mod no_show;
 mod offline;
 mod old_majority;
+mod open_checks;
+mod rehearsal;
 mod relapse;
 mod removed;
 mod returning;
@@ -91,6 +93,8 @@ pub const ALL: &[Scene] = &[
         "view changes try one validator after another, and one is harmful",
         candidates::play,
     ),
+    scene("open-checks", "operators close incidents whatever their checks say", open_checks::play),
+    scene("rehearsal", "the votes of a drill are submitted to the real log", rehearsal::play),
     scene("relapse", "a restart is harmful, and the next one is approved at once", relapse::play),
     scene(
         "lone-signer",
@@ -141,6 +145,11 @@ pub const ALL: &[Scene] = &[
     scene("late-vote", "a voter equivocates while the audit runs", late_vote::play),
     scene("other-log", "a coordinator's log is replaced by another one", disks::other_log),
     scene("homecoming", "a readmitted member's first start command runs", homecoming::play),
+    scene(
+        "failover",
+        "a fenced primary starts at each moment of a failover and its return",
+        offline::failover::play,
+    ),
     scene("gates", "every member starts again after a declaration", gates::play),
     scene(
         "one-stop",

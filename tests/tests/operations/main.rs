@@ -2,6 +2,13 @@
 //! programs.
 
 mod board;
+mod data;
+mod drills;
+mod failover;
+mod host;
 mod host;
 mod monitoring;
+mod monitoring;
+mod notify;
 mod package;
+mod signals;

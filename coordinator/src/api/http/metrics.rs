@@ -19,6 +19,7 @@ use crate::{storage::catalog::Counts, tasks::presence::Presence, telemetry};
 pub(super) async fn metrics(
     State(state): State<HttpState>,
     presence: Option<Extension<Presence>>,
+    notifier: Option<Extension<crate::notify::Notifier>>,
 ) -> impl IntoResponse {
     // Counts that rose again while a restarted replica reads its log would look like new events.
     let counts = match state.readiness.is_ready() {
@@ -30,6 +31,9 @@ pub(super) async fn metrics(
     }
     let snapshot = telemetry::render_snapshot(|| {
         record_replica(&state);
+        if let Some(notifier) = &notifier {
+            notifier.record_metrics();
+        }
         let now = state.handle.clock().now();
         // A replica that has stopped shows no replicated state.
         drop(state.handle.machine(|machine| {
@@ -142,7 +146,8 @@ fn record(machine: &Machine, now: LogTime) {
             let labels = [("cluster", name.clone()), ("waiting_for", word.to_owned())];
             gauge!("quorate_approval_waiting_seconds", &labels).set(waiting);
         }
-        let drill = running.is_some_and(|running| running.proposal().kind == Kind::Drill);
+        let drill = super::drills::record(machine, cluster, now)
+            || running.is_some_and(|running| running.proposal().kind == Kind::Drill);
         gauge!("quorate_drill_running", "cluster" => name.clone()).set(if drill {
             1.0
         } else {
