@@ -244,7 +244,6 @@ impl SystemArgs {
     fn check_flags(&self, system: System, members: &[Named<'_>]) -> Result<(), Failure> {
         let etcd_only = [
             ("--unit", self.unit.is_some()),
-            ("--backup-store", self.backup_store.is_some()),
             ("--peer-urls", !self.peer_urls.is_empty()),
             ("--server-cert", self.server_cert.is_some()),
         ];
@@ -252,6 +251,11 @@ impl SystemArgs {
             (system, etcd_only.iter().find(|one| one.1))
         {
             return Err(Failure::usage(format!("{flag} applies to --adapter etcd only")));
+        }
+        if system != System::Etcd && self.backup_store.is_some() {
+            return Err(Failure::usage("--backup-store applies to --adapter etcd only").help(
+                "add [adapter.data] to each agent.toml, as in docs/reference/member-data.md",
+            ));
         }
         if system != System::Postgres && self.pg_bin.is_some() {
             return Err(Failure::usage("--pg-bin applies to --adapter postgres only"));

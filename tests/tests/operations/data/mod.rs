@@ -52,6 +52,12 @@ fn an_aborted_replay_cannot_be_promoted_and_a_finished_one_can() {
 }
 
 #[test]
+#[ignore = "half a minute; needs redis-server"]
+fn a_busy_member_is_backed_up_during_a_quiesce() {
+    run("redis_quiesce", String::new());
+}
+
+#[test]
 #[ignore = "two minutes; needs root and PostgreSQL"]
 fn postgresql_is_rolled_back_to_a_position_and_its_standby_resynced() {
     run("postgresql", String::new());

@@ -53,6 +53,7 @@ touch events.stall
 replay "$HASH"
 eventually compgen -G 'redis1.quorate-*/new/stalled'
 eventually says 'running the replay command' quorate decision show 2
+refused 'a backup yields' quorate data backup --config "$(config 2)"
 stop agent-n1
 start agent n1
 refused 'no finished replay' decide
