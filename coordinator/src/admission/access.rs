@@ -160,6 +160,7 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/", Admits::Roles(READERS), Lane::Questions),
     ("/assets/", Admits::Roles(READERS), Lane::Free),
     ("/clusters/", Admits::Roles(READERS), Lane::Questions),
+    ("/drills", Admits::Roles(READERS), Lane::Questions),
     ("/events", Admits::Roles(READERS), Lane::Free),
     ("/help", Admits::Roles(READERS), Lane::Questions),
     ("/incidents", Admits::Roles(READERS), Lane::Questions),

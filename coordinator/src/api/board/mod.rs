@@ -5,11 +5,12 @@
 //! that neither the markup nor the verifier comes from a coordinator.
 //!
 //! `source` reads the API. `widgets`, `cards` and `timeline` turn its messages into the parts in
-//! `templates/parts`. `overview`, `log`, `proposal`, `incident` and `tools` are the pages. `proofs`
+//! `templates/parts`. `overview`, `log`, `proposal`, `incident`, `drills` and `tools` are the pages. `proofs`
 //! and `events` serve the script in `assets`, which verifies certificates.
 
 mod assets;
 mod cards;
+mod drills;
 mod error;
 mod events;
 mod frame;
@@ -75,6 +76,7 @@ fn router(board: Board) -> Router {
         .route("/", get(overview::all))
         .route("/assets/{name}", get(assets::asset))
         .route("/clusters/{name}", get(overview::cluster))
+        .route("/drills", get(drills::list))
         .route("/events", get(events::events))
         .route("/help", get(tools::help))
         .route("/incidents", get(incident::list))

@@ -3,7 +3,9 @@
 use askama::{Template, filters::HtmlSafe};
 use axum::extract::{Path, State};
 use quorate_attest::shell;
-use quorate_proto::pb::v1::{self as pb, AgentState, CoordinatorRole, MemberState, ProposalState};
+use quorate_proto::pb::v1::{
+    self as pb, AgentState, CoordinatorRole, DraftState, MemberState, ProposalState,
+};
 
 use super::{
     Board,
@@ -26,6 +28,7 @@ struct Overview {
     /// The cluster that the page is limited to, or nothing.
     only: String,
     alarms: Vec<Notice>,
+    drafts: Vec<DraftCard>,
     actions: Vec<ActionCard>,
     proposals: Vec<ProposalCard>,
     has_more_proposals: bool,
@@ -86,6 +89,10 @@ async fn overview(board: &Board, only: String) -> Page {
         }),
         source.coordinators(frame.is_current),
     )?;
+    // An older coordinator has no drafts to list. After another failure, they are shown as alarms.
+    let drafts = source.list_drafts(pb::ListDraftsRequest::default()).await.ok();
+    let alarms = notices(&frame, drafts.is_some());
+    let drafts = drafts.into_iter().flat_map(|it| it.drafts).filter(|it| is_shown(&it.cluster));
     let mut decisions = recent.decisions;
     decisions
         .extend(frame.status.unacknowledged.iter().filter(|it| is_shown(&it.cluster)).cloned());
@@ -98,7 +105,8 @@ async fn overview(board: &Board, only: String) -> Page {
     let (budgets, unused_budgets) = budgets.partition(|row| row.is_used);
     let card = |proposal| ProposalCard::new(proposal, &frame, &board.options);
     render(&Overview {
-        alarms: notices(&frame),
+        alarms,
+        drafts: drafts.map(|draft| DraftCard::new(draft, &frame)).collect(),
         actions: clusters
             .iter()
             .filter_map(|it| ActionCard::new(it.action.as_ref()?, &frame))
@@ -123,8 +131,9 @@ struct Notice {
     facts: Facts,
 }
 
-fn notices(frame: &Frame) -> Vec<Notice> {
-    let alarms = frame.status.alarms.iter().map(|alarm| Notice {
+fn notices(frame: &Frame, has_draft_cards: bool) -> Vec<Notice> {
+    let alarms = frame.status.alarms.iter().filter(|it| !has_draft_cards || it.name != "draft");
+    let alarms = alarms.map(|alarm| Notice {
         chip: Chip::new(Tone::Bad, alarm.name.as_str()),
         message: alarm.message.clone(),
         facts: Facts::default().time("Since", alarm.since, frame.now_ms),
@@ -140,6 +149,38 @@ fn notices(frame: &Frame) -> Vec<Notice> {
         facts: Facts::default().time("Ends", pause.until, frame.now_ms),
     });
     alarms.chain(pauses).collect()
+}
+
+/// A remediation that an alert suggests.
+struct DraftCard {
+    draft: pb::Draft,
+    state: Chip,
+    facts: Facts,
+    approve: Option<Command>,
+}
+
+impl DraftCard {
+    fn new(draft: pb::Draft, frame: &Frame) -> Self {
+        let state = match draft.state() {
+            DraftState::Open | DraftState::Unspecified => {
+                Chip::new(Tone::Warn, "needs an operator")
+            }
+            DraftState::Proposed => Chip::new(Tone::Busy, "proposed"),
+            DraftState::Running => Chip::new(Tone::Busy, "running"),
+            DraftState::Done => Chip::new(Tone::Good, "done, alert not resolved yet"),
+        };
+        let is_waiting = !matches!(draft.state(), DraftState::Running | DraftState::Done);
+        Self {
+            state,
+            facts: Facts::default().text("Playbook", draft.playbook.as_str()).time(
+                "Firing since",
+                draft.since,
+                frame.now_ms,
+            ),
+            approve: Command::unless_empty("Approve", &draft.command).filter(|_| is_waiting),
+            draft,
+        }
+    }
 }
 
 /// The action that holds a cluster's slot.

@@ -7,9 +7,10 @@ use std::time::{Duration, SystemTime};
 use quorate_proto::{
     client::{Client, DECODE_BYTES_MAX, Route},
     pb::v1::{
-        self as pb, Consistency, automation_client::AutomationClient,
+        self as pb, Consistency, agents_server::Agents, automation_client::AutomationClient,
         automation_server::Automation, charters_server::Charters, log_server::Log,
-        proposals_server::Proposals, quorum_server::Quorum, status_server::Status as StatusService,
+        notifications_server::Notifications, proposals_server::Proposals, quorum_server::Quorum,
+        status_server::Status as StatusService,
     },
 };
 use tonic::{Request, metadata::MetadataValue};
@@ -64,6 +65,7 @@ macro_rules! reads {
 }
 
 reads! {
+    Agents.list_facts(ListFactsRequest) -> ListFactsResponse;
     Automation.list_budgets(ListBudgetsRequest) -> ListBudgetsResponse;
     Automation.list_incidents(ListIncidentsRequest) -> ListIncidentsResponse;
     Charters.get_charter(GetCharterRequest) -> GetCharterResponse;
@@ -75,6 +77,7 @@ reads! {
     Log.get_leaf(GetLeafRequest) -> GetLeafResponse;
     Log.list_decisions(ListDecisionsRequest) -> ListDecisionsResponse;
     Log.list_leaves(ListLeavesRequest) -> ListLeavesResponse;
+    Notifications.list_drafts(ListDraftsRequest) -> ListDraftsResponse;
     Proposals.get_proposal(GetProposalRequest) -> GetProposalResponse;
     Proposals.list_proposals(ListProposalsRequest) -> ListProposalsResponse;
 }

@@ -1,15 +1,29 @@
 //! The board without a browser: who may read it, its headers, and bad requests.
 
 use quorate_tests::deployment::Options;
+use quorate_tests::wait;
 use reqwest::RequestBuilder;
+use serde_json::json;
 
-use super::{Site, assert_has};
+use super::{Site, WITHIN, assert_has};
 
 /// Returns the status, and the headers and body as text.
 async fn fetch(request: RequestBuilder) -> (u16, String) {
     let response = request.send().await.expect("a response");
     let (status, headers) = (response.status().as_u16(), format!("{:?}", response.headers()));
     (status, headers + &response.text().await.expect("a body"))
+}
+
+/// Returns a client that trusts the deployment, and has no certificate.
+fn anonymous(site: &Site) -> reqwest::Client {
+    let authority = quorate_proto::tls::certificates(&site.deployment.root.join("ca.pem"));
+    let mut roots = rustls::RootCertStore::empty();
+    roots.add_parsable_certificates(authority.expect("a certificate"));
+    let provider = rustls::crypto::ring::default_provider().into();
+    let tls =
+        rustls::ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
+    let tls = tls.expect("versions").with_root_certificates(roots).with_no_client_auth();
+    reqwest::Client::builder().no_proxy().tls_backend_preconfigured(tls).build().expect("a client")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -19,11 +33,26 @@ async fn coordinators_and_the_command_serve_the_same_read_only_pages() {
     site.deployment.certified(3).await;
     let (board, client) = (site.board(&[]), site.client());
     let embedded = format!("https://{}", site.deployment.coordinators[&1].endpoint.address);
+    let token = site.deployment.coordinators[&1].folder.join("alertmanager.token");
+    let token = std::fs::read_to_string(token).expect("init wrote a token");
+    let alert = json!({"version": "4", "alerts": [{
+        "status": "firing", "labels": {"alertname": "MemberDown", "quorate_target": "n2"},
+        "annotations": {"summary": "n2 is <b>down"}, "startsAt": "2026-01-01T00:00:00Z",
+    }]});
+    let post =
+        anonymous(&site).post(format!("{embedded}/api/v1/alertmanager")).bearer_auth(token.trim());
+    assert_eq!(fetch(post.body(alert.to_string())).await.0, 200);
+    wait::until("the draft", WITHIN, async || {
+        fetch(client.get(board.url("/"))).await.1.contains("Drafts from alerts").then_some(())
+    })
+    .await;
     let cluster = format!("/clusters/{}", site.cluster);
-    for base in [embedded, board.url("")] {
+    for base in [embedded.clone(), board.url("")] {
         for (path, status, words) in [
             ("/", 200, "service:s1"),
             (&cluster, 200, "service:s1"),
+            ("/", 200, "n2 is &#60;b&#62;down"),
+            ("/", 200, "<code>quorate draft approve "),
             ("/members", 200, "n3"),
             ("/incidents", 200, "decisions: 1"),
             ("/log?q=MAINTENANCE+o2&kind=decision", 200, "halt service:s1"),
@@ -34,6 +63,7 @@ async fn coordinators_and_the_command_serve_the_same_read_only_pages() {
             ("/log/1.tlog-proof", 200, "c2sp.org/tlog-proof@v1\n"),
             ("/proofs/charters/1", 200, "quorate-charter/v1\n"),
             ("/verify/offline", 200, "attachment"),
+            ("/drills", 200, "quorate drill run"),
             ("/help", 200, "Badges"),
             ("/assets/board.js", 200, "text/javascript"),
             ("/log/99", 400, "the log has 3 leaves"),
@@ -51,6 +81,8 @@ async fn coordinators_and_the_command_serve_the_same_read_only_pages() {
         assert_eq!(fetch(client.post(format!("{base}/"))).await.0, 405);
     }
 
+    let (status, text) = fetch(anonymous(&site).get(format!("{embedded}/"))).await;
+    assert!(status == 401 && !text.contains("service:s1"), "{status}: {text}");
     let (status, text) = fetch(client.get(board.url("/")).header("host", "other.test")).await;
     assert!(status == 403 && !text.contains(&site.cluster), "{status}: {text}");
     assert_has(&text, &["--allow-host"]);

@@ -143,7 +143,7 @@ const CONTRAST: &str = r"(() => {
 fn without_sight_or_mouse(board: &Board, browser: &mut Browser) {
     let words =
         "[...new Set(document.body.innerText.match(/[a-z✔✖▲●○]{3,}|[✔✖▲●○]/gi))].sort().join(' ')";
-    for path in ["/log/1", "/log", "/members", "/incidents", "/verify", "/help", "/"] {
+    for path in ["/log/1", "/log", "/members", "/incidents", "/drills", "/verify", "/help", "/"] {
         browser.open(&board.url(path));
         browser.wait("'ready' in document.body.dataset");
         browser.eval("document.getElementById('pause').click()");
