@@ -12,6 +12,8 @@ mod coordinator;
 mod data;
 mod decision;
 mod doctor;
+mod draft;
+mod drill;
 mod evidence;
 mod gate;
 mod help;
@@ -22,6 +24,7 @@ mod join;
 mod key;
 mod log;
 mod man;
+mod notify;
 mod overrides;
 mod parse;
 mod permit;
@@ -76,6 +79,12 @@ pub(crate) enum Command {
     /// Vote on a proposal, online or offline
     #[command(subcommand)]
     Vote(vote::Verb),
+    /// List the drafts that alerts have opened; approve or dismiss one
+    #[command(subcommand)]
+    Draft(draft::Verb),
+    /// Test the notification sinks, list deliveries, and print the webhook key
+    #[command(subcommand)]
+    Notify(notify::Verb),
     /// Ban a peer on evidence that the observers verify, and read that evidence
     #[command(subcommand)]
     Evidence(evidence::Verb),
@@ -129,6 +138,9 @@ pub(crate) enum Command {
     Board(board::BoardArgs),
     /// Check whether this deployment could recover right now, and name each fix
     Doctor(doctor::DoctorArgs),
+    /// Rehearse a restore and its vote, and verify the signed report
+    #[command(subcommand)]
+    Drill(drill::Verb),
     /// Override one named rule for one proposal
     #[command(subcommand, name = "override")]
     Overrides(overrides::Verb),
@@ -167,6 +179,8 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Proposal(verb) => block_on(proposal::run(verb, &env)),
         Command::Restart(args) => block_on(proposal::restart::run(args, &env)),
         Command::Vote(verb) => block_on(vote::run(verb, &env)),
+        Command::Draft(verb) => block_on(draft::run(verb, &env)),
+        Command::Notify(verb) => block_on(notify::run(verb, &env)),
         Command::Evidence(verb) => block_on(evidence::run(verb, &env)),
         Command::Decision(verb) => block_on(decision::run(verb, &env)),
         Command::Log(verb) => block_on(log::run(verb, &env)),
@@ -179,6 +193,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> Done {
         Command::Board(args) => block_on(board::run(args, &env)),
         Command::Budget(verb) => block_on(budget::run(verb, &env)),
         Command::Doctor(args) => block_on(doctor::run(args, &env)),
+        Command::Drill(verb) => drill::run(verb, &env),
         Command::Status(args) => block_on(status::run(args, &env)),
         Command::Overrides(verb) => block_on(overrides::run(verb, &env)),
     }

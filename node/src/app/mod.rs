@@ -16,6 +16,7 @@ mod probes;
 mod pulse;
 mod reload;
 mod shared;
+mod signals;
 mod steps;
 mod upkeep;
 
@@ -200,6 +201,9 @@ impl Agent {
         let system = charter.statement.cluster(&config.cluster).map(|line| &line.adapter);
         let shelf = shelf(config.playbooks.as_deref(), system, &adapters)?;
         let (playbooks, shelf) = shelf.reloadable();
+        let measuring = config
+            .signals()
+            .map_err(|why| AgentError::Halted { part: "the start", why: why.to_string() })?;
         tell_gaps(&adapters);
         adapters.recover_data();
         let coordinators = Coordinators::new(&config, &charter.statement, transport)?;
@@ -261,7 +265,9 @@ impl Agent {
         let probed = probes.readings();
         running.spawn("probe", probes.run(view.clone(), running.stop.clone()));
         let records = Records::new(&config.data_dir);
-        let shared = Shared { signer, journal, adapters, quorum, view, clock, permits, records };
+        let mut shared =
+            Shared { signer, journal, adapters, quorum, view, clock, permits, records };
+        let shelf = running.measure((&config, measuring), &mut shared, shelf);
         running.keep_up(&config);
         running.answer_inspections(&config, &shared, link.clone());
         running.schedule_backups(&config, &shared);

@@ -73,6 +73,8 @@ const OPENED: &[Opened] = &[
     ("s20", "rejoin", "member:n2", &["member n2", "host h2", "directory /var/lib/etcd"]),
     ("s21", "fence", "region:eu", &["fence dns"]),
     ("s21", "activate", "region:eu", &["region us", "accepted-gap 12"]),
+    ("s22", "restart", "member:n1", &[]),
+    ("s34", "restart", "member:n1", &[]),
     ("s25", "restart", "member:n1", &[]),
     ("s26", "repair", "cluster:demo", &["rules-digest sha256:00"]),
     ("s27", "restart", "dependency:postgresql", &[]),

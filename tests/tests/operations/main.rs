@@ -3,6 +3,9 @@
 
 mod board;
 mod data;
+mod drills;
 mod failover;
 mod host;
 mod monitoring;
+mod notify;
+mod signals;
