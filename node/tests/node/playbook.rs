@@ -74,7 +74,7 @@ const ROWS: &[Row] = &[
     ("s21-activate", Severity::P1, Some((15 * MINUTE, 30 * MINUTE)), Source::Alert, "activate-region*3"),
     ("s40-revoke", Severity::P1, None, Source::Operator, "isolate-member*1 revoke-key*3"),
     ("s43-switchover", Severity::P1, None, Source::Operator, "isolate-member*3 failover*3"),
-    ("s43-unattended", Severity::P1, Some((MINUTE, 5 * MINUTE)), Source::Agents, "failover*3"),
+    ("s43-unattended", Severity::P1, Some((MINUTE, 5 * MINUTE)), Source::Agents, "failover*2"),
     ("s40", Severity::P1, None, Source::Evidence, "isolate-member*1 revoke-key*1"),
     ("s41", Severity::P2, None, Source::Agents, "force-view-change*1"),
     ("view-change", Severity::P2, None, Source::Agents, "force-view-change*1"),

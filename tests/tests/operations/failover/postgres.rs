@@ -73,8 +73,8 @@ fn a_cut_off_primary_is_fenced_and_returns_only_by_a_decision_as_a_standby() {
         let found = all.find(|one| one["kind"] == "failover" && one["target"] == "member:n2");
         let id = found.and_then(|one| one["id"].as_str());
         id.is_some_and(|id| {
-            let shown = site.quorate(&format!("proposal show {id}")).1.to_lowercase();
-            shown.contains("cooldown") || shown.contains("budget")
+            let shown = site.quorate(&format!("proposal show {id} -o json")).1;
+            shown.contains("COOLDOWN") || shown.contains("BUDGET") || shown.contains("RATE_LIMITED")
         })
     });
     assert_eq!(site.read("n2.power"), "on");
@@ -89,8 +89,12 @@ fn without_a_fence_nothing_is_promoted_until_two_operators_attest() {
     let read_only = std::fs::Permissions::from_mode(0o444);
     std::fs::set_permissions(site.path("n1.power"), read_only).expect("a file");
     site.hosts().network.set_connected(0, false).expect("a link");
-    let declined = || site.logs().contains("fence_dummy off ended with");
-    site.wait("the executor declines", declined);
+    site.wait("both attempts of the playbook are made", || {
+        let list = site.guarded.deployment.json(&["decision", "list"]);
+        let all = list["decisions"].as_array().into_iter().flatten();
+        all.filter(|one| one["kind"] == "failover").count() == 2
+    });
+    assert!(site.logs().contains("fence_dummy off ended with"), "{}", site.logs());
     assert_eq!(site.hosts().write(&[1, 2], "SELECT 1"), None);
     assert_eq!((site.primaries(), site.count(EFFECTIVE)), (vec!["n1"], 0));
 

@@ -71,6 +71,8 @@ impl Site {
         let mut site = Self { samplers: Vec::new(), power, has_ended, guarded, _dir: dir };
         (0..3).for_each(|at| site.sample(at));
         site.hosts().write(&[0], "CREATE TABLE t (n int)").expect("the primary takes writes");
+        let has_table = |at: u8| site.hosts().sql(&[at], "SELECT FROM t").is_some();
+        site.wait("the standbys have the table", || has_table(1) && has_table(2));
         site
     }
 
@@ -119,17 +121,28 @@ impl Site {
         (output.status.success(), text(&output))
     }
 
+    /// Runs a command with the confirmation that it asks for, and returns its JSON.
+    fn confirmed(&self, line: &str) -> serde_json::Value {
+        let line = format!("{line} --confirm=db -o json");
+        let run =
+            |line: &str| self.guarded.deployment.quorate(&line.split(' ').collect::<Vec<_>>());
+        let mut output = run(&line);
+        if let Some((_, rest)) = text(&output).split_once("--expect-answering ")
+            && !output.status.success()
+        {
+            output = run(&format!("{line} --expect-answering {rest:.1}"));
+        }
+        assert!(output.status.success(), "{line}: {}\n{}", text(&output), self.logs());
+        serde_json::from_slice(&output.stdout).unwrap_or_default()
+    }
+
     /// Proposes an action as `ana`, lets `others` approve it, and waits until it is effective.
     pub(super) fn decide(&self, action: &str, others: &[&str]) {
         let before = self.count("DECISION_STATE_EFFECTIVE");
-        let line = format!("proposal create {action} --reason test --approve --confirm=db");
-        let created = self.guarded.deployment.json(&line.split(' ').collect::<Vec<_>>());
-        let id = created["proposal"]["id"].as_str().or(created["id"].as_str());
-        let id = id.unwrap_or_else(|| panic!("{action}: {created}\n{}", self.logs()));
+        let created = self.confirmed(&format!("proposal create {action} --reason test --approve"));
+        let id = created["proposal"]["id"].as_str().unwrap_or_else(|| panic!("{created}"));
         for operator in others {
-            let (is_cast, said) =
-                self.quorate(&format!("vote approve {id} --context {operator} --confirm=db"));
-            assert!(is_cast, "{said}");
+            drop(self.confirmed(&format!("vote approve {id} --context {operator}")));
         }
         self.wait(action, || self.count("DECISION_STATE_EFFECTIVE") > before);
     }
