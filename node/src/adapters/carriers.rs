@@ -233,6 +233,16 @@ mod tests {
     }
 
     #[test]
+    fn only_a_capability_executes_an_irreversible_kind_beside_the_charters_adapter() {
+        let (charter, kind) = ("etcd".parse().unwrap(), Kind::WipeMember);
+        let only = |table| Adapters::none().with_table(table, &exec(&[kind]));
+        let beside_etcd = |table| only(table).with_table("etcd", &exec(&[]));
+        assert!(beside_etcd("data").named_by(&charter, kind).is_ok());
+        assert!(beside_etcd("exec").named_by(&charter, kind).is_err());
+        assert!(only("data").named_by(&charter, kind).is_err(), "etcd could not judge it");
+    }
+
+    #[test]
     fn what_the_charter_names_is_what_acts() {
         let kinds = [Kind::DeclareDead, Kind::RemoveMember, Kind::Restart];
         let only_exec = Adapters::none().with_table("exec", &exec(&kinds));

@@ -34,6 +34,7 @@ pub const CHECKS: &[&str] = &[
     "recovery-time",
     "restart",
     "slot",
+    "steps",
     "version",
 ];
 

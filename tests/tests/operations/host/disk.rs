@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use quorate_harness::process::Daemon;
 use quorate_harness::{ports, wait_until};
 
-use super::{Site, WITHIN, assert_effective, assert_fails, redis, run};
+use super::{Site, WITHIN, assert_fails, redis, run};
 
 /// A mount of this test, removed when dropped.
 struct Mount(String);
@@ -62,7 +62,7 @@ impl Drop for Ends<'_> {
 
 #[test]
 #[ignore = "needs root, a loop device and redis-server"]
-fn a_full_disk_that_holds_the_agents_own_journal_is_cleaned() {
+fn a_full_disk_that_holds_the_agents_own_journal_is_cleaned_unattended() {
     let mut site = Site::bare(&["s38"]);
     let (root, port) = (site.dir.path().to_owned(), ports::block(1));
     let (image, volume) = (root.join("image").display().to_string(), root.join("volume"));
@@ -99,6 +99,8 @@ fn a_full_disk_that_holds_the_agents_own_journal_is_cleaned() {
     site.configure(0, &tables);
     site.operators().await_members();
 
+    // The agent must even start on the full disk.
+    site.guarded.kill_agent(0);
     let mut filler = File::create(volume.join("filler")).expect("a file");
     assert!(take_space(&mut filler, 128 << 20) < 128 << 20);
     let is_over = AtomicBool::new(false);
@@ -114,7 +116,7 @@ fn a_full_disk_that_holds_the_agents_own_journal_is_cleaned() {
         });
         wait_until("the service cannot save", WITHIN, || redis(port, &["save"]) != "OK");
         site.restart_agent(0);
-        assert_effective(site.operators().one("clean-disk member:n1 --playbook s38"));
+        wait_until("the agents clean it", WITHIN, || site.operators().state("1") == "EFFECTIVE");
     });
 
     assert!(old.iter().all(|path| !path.exists()));

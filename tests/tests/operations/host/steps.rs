@@ -1,10 +1,24 @@
-//! An agent and `doctor` name the pinned steps that the agent cannot execute.
+//! Every kind has an executor, and an agent and `doctor` name the pinned steps that lack one.
 
+use quorate_attest::remediation::Kind;
 use quorate_harness::deployment::Deployment;
 use quorate_harness::wait_until;
+use quorate_node::adapters::{carrier_of, carriers_of};
 use quorate_tests::{binary, manual};
 
 use super::{WITHIN, append, example, playbook};
+
+/// The kinds that need no adapter: the coordinators abandon, the gate readmits, and agents drill.
+const WITHOUT_ADAPTER: [Kind; 3] = [Kind::Abandon, Kind::Readmit, Kind::Drill];
+
+#[test]
+fn every_kind_has_a_built_in_executor() {
+    for kind in Kind::ALL {
+        // `exec`, `http` and `jsonrpc` accept any kind but declare none, so they do not count.
+        let built_in: Vec<_> = carriers_of(*kind).filter_map(|it| carrier_of(it, *kind)).collect();
+        assert_eq!(built_in.is_empty(), WITHOUT_ADAPTER.contains(kind), "{kind}: {built_in:?}");
+    }
+}
 
 #[test]
 fn a_step_without_an_executor_is_named_at_start_and_by_doctor() {
