@@ -534,3 +534,25 @@ tests:
       - alertname: QuorateNotificationsFailing
         eval_time: 10m
         exp_alerts: []
+  - name: 'QuorateDrillOverdue fires'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_drill_overdue{job="quorate-coordinator", instance="a", cluster="kv"}', values: '1x70'}
+      - {series: 'quorate_drill_failed{job="quorate-coordinator", instance="a", cluster="kv"}', values: '0x70'}
+    alert_rule_test:
+      - alertname: QuorateDrillOverdue
+        eval_time: 70m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv}
+            exp_annotations:
+              summary: 'A drill on kv is overdue or has failed'
+              runbook_url: docs/how-to/respond-to-alerts.md#quoratedrilloverdue
+  - name: 'QuorateDrillOverdue is quiet: a late drill passes'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_drill_overdue{job="quorate-coordinator", instance="a", cluster="kv"}', values: '1x10 0x60'}
+      - {series: 'quorate_drill_failed{job="quorate-coordinator", instance="a", cluster="kv"}', values: '0x70'}
+    alert_rule_test:
+      - alertname: QuorateDrillOverdue
+        eval_time: 70m
+        exp_alerts: []

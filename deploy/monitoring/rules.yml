@@ -197,3 +197,11 @@ groups:
         annotations:
           summary: 'Notifications to {{ $labels.sink }} are not delivered'
           runbook_url: docs/how-to/respond-to-alerts.md#quoratenotificationsfailing
+      - alert: QuorateDrillOverdue
+        expr: max without (instance, pod) (quorate_drill_overdue + quorate_drill_failed) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A drill on {{ $labels.cluster }} is overdue or has failed'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratedrilloverdue

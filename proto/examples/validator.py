@@ -29,7 +29,7 @@ def approval(identity: Path, proposal_id: str, proposal: bytes) -> bytes:
     # A coordinator could send any text, so check its digest before signing.
     digest = f"sha256:{hashlib.sha256(proposal).hexdigest()}"
     if digest != proposal_id:
-        sys.exit(f"the proposal's digest is {digest}; pass its full id")
+        sys.exit(f"the coordinator sent another proposal: {digest}")
     # Your own checks of the proposal go here. Never sign both verdicts for one proposal.
     fields = dict(line.split(" ", 1) for line in proposal.decode().splitlines()[1:])
     vote = (

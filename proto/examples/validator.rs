@@ -39,7 +39,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let text = client.get_proposal(request).await?.proposal.unwrap_or_default().text;
     let proposal = Proposal::parse(std::str::from_utf8(&text)?)?;
     if proposal.id().to_string() != *id {
-        return Err(format!("the proposal's digest is {}; pass its full id", proposal.id()).into());
+        return Err(format!("the coordinator sent another proposal: {}", proposal.id()).into());
     }
 
     // Your own checks of the proposal go here. Never sign both verdicts for one proposal.

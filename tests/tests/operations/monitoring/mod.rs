@@ -1,6 +1,7 @@
 //! Metrics, alerts and the dashboard, and the API as validators and auditors use it.
 
 mod auditors;
+mod chain;
 mod metrics;
 mod prometheus;
 mod rules;

@@ -26,9 +26,9 @@ fn two_operators_vote(site: &Site, validator: impl Fn(&str, &str, u16) -> Comman
             text => Err(format!("{wanted:?} in {text}")),
         });
     };
-    // An abbreviated id does not prove which text would be signed.
+    // The coordinator's refusal reaches the user.
     let (_chen, log) = start("chen", &id[..20], 1);
-    prints(&log, &["pass its full id"]);
+    prints(&log, &["digest must be sha256:"]);
 
     // The member works, so no observer approves. At most one coordinator leads.
     let (_ana, ana) = start("ana", &id, 1);
