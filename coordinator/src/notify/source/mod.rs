@@ -61,10 +61,9 @@ pub(super) fn events(
     let over = scene.outbox.open().values().filter(|last| !current.contains(&last.topic));
     let closing: Vec<Event> = over.map(|last| closing(scene, ledger, last)).collect();
     conditions.retain(|now| scene.announced(&now.topic).is_none_or(|last| last.id != now.id));
-    let failures = failures.into_iter().map(|event| (event, false));
-    let events = failures
-        .chain(conditions.into_iter().map(|event| (event, true)))
-        .chain(closing.into_iter().map(|event| (event, false)));
+    // Closing events go before new topics, which may be waiting for room.
+    let ends = failures.into_iter().chain(closing).map(|event| (event, false));
+    let events = ends.chain(conditions.into_iter().map(|event| (event, true)));
     Some((events.take(max).collect(), cursor))
 }
 
