@@ -209,6 +209,7 @@ impl ExecAdapter {
             needed_bytes: answered.needed_bytes,
             estimate: answered.estimate_ms.map(Duration::from_millis),
             position: answered.position,
+            replaces_data: false,
             warnings: answered.warnings,
         };
         Ok((witness, preflight))
