@@ -59,9 +59,9 @@ impl Monitor {
                 facts.extend(format!("agent {} running", self.member).parse::<Fact>().ok());
             }
             report_roster(&view, &self.cluster, &mut facts);
+            let signals = self.shelf.signals();
             let abstentions = state.abstentions.facts().filter(|_| history.charter().is_v2());
             let addresses = self.adapters.addresses().filter(|_| history.charter().is_v2());
-            let signals = self.shelf.signals();
             let drills = signals.drill.iter().chain(&signals.drill_votes);
             let measured = signals.measured(now).iter().chain(drills);
             let measured = measured.filter(|_| history.charter().is_v2());
