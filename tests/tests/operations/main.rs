@@ -6,8 +6,6 @@ mod data;
 mod drills;
 mod failover;
 mod host;
-mod host;
-mod monitoring;
 mod monitoring;
 mod notify;
 mod package;
