@@ -73,8 +73,8 @@ export function parseSignatureLines(block, max) {
   const lines = block.split("\n");
   demand(lines.pop() === "" && lines.length >= 1 && lines.length <= max, `a note needs 1 to ${max} signature lines`);
   return lines.map((line) => {
-    const [, name, encoded] = /^— ([^\p{White_Space}\p{Cc}+]+) (\S+)$/u.exec(line) ?? [];
-    demand(name !== undefined, "a signature line is malformed");
+    const [, name, encoded] = /^— ([^\p{White_Space}+]+) (\S+)$/u.exec(line) ?? [];
+    demand(name !== undefined && [...name].every((it) => it > " "), "a signature line is malformed");
     const bytes = fromBase64(encoded);
     demand(bytes.length > 4, `the signature of ${name} is empty`);
     return { name, keyId: `${name} ${toHex(bytes.subarray(0, 4))}`, payload: bytes.subarray(4) };

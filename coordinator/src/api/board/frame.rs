@@ -24,6 +24,8 @@ pub(super) struct Frame {
     pub(super) is_current: bool,
     /// The last time at which the replica was known to be current.
     pub(super) as_of: Option<Time>,
+    /// The time of the newest certified head, and its size.
+    pub(super) cosigned: Option<Time>,
     pub(super) certified: u64,
     /// The id of the charter that `quorate board` was given, or nothing.
     pub(super) pin: String,
@@ -48,6 +50,7 @@ impl Frame {
             exercise,
             is_current,
             as_of: age.and_then(|age| now_ms.checked_sub(age)).map(|ms| Time::at(ms, now_ms)),
+            cosigned: Time::of(status.head.as_ref().and_then(|head| head.time), now_ms),
             certified: status.head.as_ref().map_or(0, |head| head.size),
             pin: board.options.pin.map(|id| id.to_string()).unwrap_or_default(),
             network,

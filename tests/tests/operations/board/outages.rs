@@ -57,7 +57,7 @@ async fn the_board_stays_useful_and_verified_through_outages() {
         &browser.text(&id("no-quorum")),
         &["Coordinator 2 has no contact", "quorate doctor"],
     );
-    assert_has(&browser.text(&id("data-age")), &["current ", "s ago"]);
+    assert_has(&browser.text(&id("data-age")), &["Coordinator 2, ", "s ago"]);
     assert_has(&browser.text(&id("tile")), &["n1", "n2", "n3"]);
     assert_eq!(browser.badge(&site.cluster, "1.3"), "verified");
 
@@ -98,7 +98,7 @@ async fn stale_replica(site: &mut Site, browser: &mut Browser) {
     let alone = site.board(&["--endpoints", &endpoints[2]]);
     browser.open(&alone.url("/"));
     browser.wait_for_text(&id("no-quorum"), "Coordinator 3 has no contact");
-    assert_has(&browser.text(&id("data-age")), &["not current since its start"]);
+    browser.wait_for_text(&id("data-age"), "Coordinator 3, last certified");
     let decisions = browser.text(&id("decision"));
     assert!(decisions.contains("service:s2") && !decisions.contains("service:s3"), "{decisions}");
     let first_stale = site.board(&["--endpoints", &format!("{},{}", endpoints[2], endpoints[0])]);

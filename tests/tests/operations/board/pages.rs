@@ -35,7 +35,7 @@ async fn an_operator_follows_a_decision_in_any_browser_setting() {
     // The page stays open: everything below arrives as an update.
     let second = site.propose(MARKUP, &format!("Jürgen says {MARKUP}"));
     site.run("o2", &format!("vote approve {second} --confirm"));
-    site.run("o3", "automation pause --reason CHG-1234 --for 2h --confirm");
+    site.run("o3", "automation pause --reason CHG-1234 --for 2h");
     site.deployment.members.get_mut("n3").expect("n3").kill();
     browser.wait_for_text(&id("mode"), "PAUSED by o3");
     browser.wait_for_text(&id("waiting-for"), "Next allowed in ");

@@ -70,6 +70,8 @@ fn the_saved_verifier_agrees_with_the_program() {
     let page = browser.eval("fetch('/verify/offline').then((it) => it.text())");
     std::fs::write(path("saved.html"), page.as_str().expect("a page")).expect("a file");
     drop(board);
+    // The browser's own viewer of plain text breaks the policy.
+    browser.take_errors();
     vectors(&mut browser, &path("vectors.html"));
     browser.open(&format!("file://{}", path("saved.html").display()));
     browser.wait("'ready' in document.body.dataset");
@@ -215,11 +217,7 @@ fn compare(browser: &mut Browser, charter: &Charter, files: &[Vec<u8>]) {
         );
         accepted += usize::from(expected.is_ok());
     }
-    assert!(
-        accepted * 10 > files.len() && accepted * 10 < files.len() * 9,
-        "{accepted} of {}",
-        files.len()
-    );
+    assert!(accepted > 40 && files.len() - accepted > 40, "{accepted} of {}", files.len());
 }
 
 /// The header and proposal of a decision. `lines` are its executors and parameters, joined by `;`.
