@@ -34,7 +34,8 @@ async fn the_board_stays_useful_and_verified_through_outages() {
     assert_has(&browser.text(&id("decision")), &["halt service:s1"]);
     site.save("o1", "charter next --upgrade", "next.charter");
     for operator in ["o1", "o2", "o3"] {
-        site.save(operator, "charter sign @next.charter", &format!("{operator}.note"));
+        let sign = format!("charter sign --key @operators/{operator}/key.pem @next.charter");
+        site.save(operator, &sign, &format!("{operator}.note"));
     }
     site.run(
         "o1",
