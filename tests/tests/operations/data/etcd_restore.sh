@@ -8,7 +8,7 @@ page() {
     typed=${typed/n1=10.0.0.1:2379,n2=10.0.0.2:2379,n3=10.0.0.3:2379/$(members)}
     typed=${typed/https:\/\/s3.example.org/$S3}
     typed=${typed/\/etc\/quorate\/s3.credentials/$CREDENTIALS}
-    eval "confirmed ${typed%%#*} \"\${@:2}\""
+    eval "confirmed $typed \"\${@:2}\""
 }
 keys() { etcd_at "$1" get --prefix key/ | sha256sum; }
 has_a_backup() { quorate data list --config "$(config 1)" | grep -E " $1 .* verified"; }

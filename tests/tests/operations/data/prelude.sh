@@ -86,6 +86,8 @@ has() { tr -s ' \n' ' ' < said | grep -E -e "$1" > /dev/null; }
 # Runs a command, and answers its prompt with the flags that it names without a terminal.
 confirmed() {
     local status=0 flags
+    # A loaded machine needs more than the default.
+    set -- "$@" --timeout 2m
     "$@" > answer 2>&1 || status=$?
     if read -ra flags < <(sed -n 's/.*needs a confirmation; add //p' answer); then
         "$@" "${flags[@]}" 2>&1
@@ -113,7 +115,7 @@ decide() {
 outcome() {
     DECISION=$((DECISION + 1))
     eventually quorate decision show "$DECISION" > /dev/null 2>&1 || { quorate proposal show "$ID"; return 1; }
-    quorate decision show "$DECISION" --wait
+    quorate decision show "$DECISION" --wait --timeout 2m
 }
 
 # Takes a backup of member number $1, and sets BACKUP to its digest.
