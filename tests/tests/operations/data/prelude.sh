@@ -83,14 +83,23 @@ says() {
 
 has() { tr -s ' \n' ' ' < said | grep -E -e "$1" > /dev/null; }
 
+# Runs a command, and repeats it while the coordinators of a loaded machine have no quorum.
+patiently() {
+    local status _
+    for _ in 1 2 3 4 5; do
+        status=0
+        "$@" --timeout 1m || status=$?
+        [ "$status" = 4 ] || break
+    done
+    return "$status"
+}
+
 # Runs a command, and answers its prompt with the flags that it names without a terminal.
 confirmed() {
     local status=0 flags
-    # A loaded machine needs more than the default.
-    set -- "$@" --timeout 2m
-    "$@" > answer 2>&1 || status=$?
+    patiently "$@" > answer 2>&1 || status=$?
     if read -ra flags < <(sed -n 's/.*needs a confirmation; add //p' answer); then
-        "$@" "${flags[@]}" 2>&1
+        patiently "$@" "${flags[@]}" 2>&1
     else
         cat answer
         return "$status"
@@ -99,7 +108,8 @@ confirmed() {
 
 # Opens and approves a proposal as ana, and sets ID.
 propose() {
-    says . confirmed quorate proposal create "$@" --reason test --approve
+    says . confirmed quorate proposal create "$@" --reason test --approve \
+        --request-id "$(cat /proc/sys/kernel/random/uuid)"
     last_id
 }
 last_id() { ID=$(awk '/^proposal/ { print $2; exit }' said); }
@@ -115,7 +125,7 @@ decide() {
 outcome() {
     DECISION=$((DECISION + 1))
     eventually quorate decision show "$DECISION" > /dev/null 2>&1 || { quorate proposal show "$ID"; return 1; }
-    quorate decision show "$DECISION" --wait --timeout 2m
+    patiently quorate decision show "$DECISION" --wait
 }
 
 # Takes a backup of member number $1, and sets BACKUP to its digest.
