@@ -5,7 +5,7 @@ PLAYBOOK=$SHIPPED/s20-etcd-rebuild-member.toml
 init --adapter etcd --members "$(members)" --backup-store store --playbook "$PLAYBOOK"
 no_automation
 boot
-for n in 1 2 3; do start_member "$n"; done
+for n in 1 2 3; do eventually start_member "$n"; done
 eventually etcd_at 1 put key value
 back_up 1
 kill_member 2

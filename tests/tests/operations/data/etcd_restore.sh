@@ -17,7 +17,7 @@ has_a_backup() { quorate data list --config "$(config 1)" | grep -E " $1 .* veri
 page 0 --port "$PORT" --playbook "$SHIPPED/s35-node-crash.toml" \
     --playbook "$SHIPPED/s17-etcd-all-data-lost.toml" --playbook "$SHIPPED/s18-etcd-expand.toml"
 boot
-for n in 1 2 3; do start_member "$n"; done
+for n in 1 2 3; do eventually start_member "$n"; done
 for n in n1 n2 n3; do eventually has_a_backup "$n"; done
 for n in $(seq 20); do etcd_at 1 put "key/$n" "value $n"; done
 BEFORE=$(keys 2)

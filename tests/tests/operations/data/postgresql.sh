@@ -40,11 +40,11 @@ source_position = ["$COMMANDS", "source_position", "port=$(port 1)"]
 END
 done
 boot
-start_member 1
+eventually start_member 1
 eventually sql 1 'create table rows (n int)'
 for n in 2 3; do
     "${AS_OWNER[@]}" pg_basebackup -p "$(port 1)" -D "pg/n$n" -c fast -R --no-sync
-    start_member "$n"
+    eventually start_member "$n"
 done
 
 EARLY=$(position)

@@ -10,7 +10,7 @@ END
 sed -i 's/^every_ms = 0/every_ms = 3000/' "$(config 1)"
 many_actions
 boot
-for n in 1 2 3; do start_member "$n"; done
+for n in 1 2 3; do eventually start_member "$n"; done
 height_at() { [ "$(redis_at "$1" get height)" = "$2" ]; }
 listed() { quorate data list --config "$(config 1)" | grep -E "^sha256.* n1 .*$1"; }
 grow() { redis_at 1 mset height "$1" "key$1" value; }

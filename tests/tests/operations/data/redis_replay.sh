@@ -28,7 +28,7 @@ state_hash = ["$PWD/offline-redis", "hash"]
 END
 many_actions
 boot
-for n in 1 2 3; do start_member "$n"; done
+for n in 1 2 3; do eventually start_member "$n"; done
 redis_at 1 mset height 3 balance wrong
 
 for n in $(seq 100); do printf 'incr height\nincrby balance %s\n' "$n"; done > events
