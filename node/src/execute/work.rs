@@ -21,7 +21,7 @@ use crate::execute::{Executor, Halt, Settled};
 use crate::gate::stopper::{Stopper, StopperHalt};
 use crate::journal::{Entry, JournalError, Phase};
 use crate::log::quorum::{Offered, Quorum};
-use crate::log::trust::DecisionStatus;
+use crate::log::trust::{DecisionStatus, View};
 use crate::offline::Statements;
 
 /// How often it looks again at what waits for time.
@@ -125,7 +125,8 @@ impl Worker {
         let view = self.executor.view.borrow().clone();
         let held = self.stopper.look(&view).await?;
         self.executor.close_ended().await?;
-        if let Some(slot) = self.order() {
+        // By the same view: in a newer one the member may be readmitted, with its hold still to end.
+        if let Some(slot) = self.order(&view) {
             if pace.may_ask(slot.token) {
                 self.carry_out(&slot, held, pace).await?;
             }
@@ -138,8 +139,7 @@ impl Worker {
     }
 
     /// The decision in the slot, if this agent's answer is awaited and nothing contradicts the log.
-    fn order(&self) -> Option<Slot> {
-        let view = self.executor.view.borrow();
+    fn order(&self, view: &View) -> Option<Slot> {
         let order = view.order_for(&self.executor.cluster, &self.executor.name);
         order.filter(|_| view.alarm().is_none()).cloned()
     }
