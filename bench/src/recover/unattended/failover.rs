@@ -101,7 +101,7 @@ fn with_patroni(dir: &Path, logs: &Path, timeout: Option<u32>) -> Result<f64> {
                 "bin_dir": Hosts::program(""),
                 "pgpass": dir.join(format!("{name}.pgpass")),
                 "authentication": {"superuser": login("postgres"), "replication": login("replicator")},
-                "parameters": {"unix_socket_directories": "."},
+                "parameters": {"unix_socket_directories": ""},
             },
             // The machine's own watchdog must never be armed by a benchmark.
             "watchdog": {"mode": "off"},

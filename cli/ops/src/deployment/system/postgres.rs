@@ -93,7 +93,8 @@ synchronous_standby_names = '{synchronous}'
 # Enough for a standby to catch up, and for pg_rewind after a failover.
 wal_keep_size = 1GB
 wal_retrieve_retry_interval = 1s
-unix_socket_directories = '.'
+# TCP only: the agent's user may not be able to write to the default socket directory.
+unix_socket_directories = ''
 END
     cat >>"$data/pg_hba.conf" <<'END'
 host all all all scram-sha-256
@@ -103,8 +104,11 @@ END
 standby)
     PGPASSWORD=$(head -n 1 "$password_file" | tr -d '\r')
     export PGPASSWORD
-    {basebackup} -D "$data" -U "$user" -w -R --checkpoint=fast \
-        -d {source}
+    source={source}
+    # The primary may have been started a moment ago.
+    tries=0
+    until {is_ready} -q -d "$source" || [ $((tries += 1)) -ge 30 ]; do sleep 1; done
+    {basebackup} -D "$data" -U "$user" -w -R --checkpoint=fast -d "$source"
     ;;
 *)
     echo "usage: sh $0 primary|standby" >&2
@@ -117,6 +121,7 @@ esac
         password_file = word(password_file),
         initdb = word(&program(own, "initdb")),
         basebackup = word(&program(own, "pg_basebackup")),
+        is_ready = word(&program(own, "pg_isready")),
         source = word(&source),
     )
 }
