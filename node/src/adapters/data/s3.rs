@@ -234,6 +234,8 @@ impl<'a> Keys<'a> {
             if let Some(profile) = line.strip_prefix('[') {
                 is_default = profile.trim_end_matches(']').trim() == "default";
             } else if let Some((key, value)) = line.split_once('=').filter(|_| is_default) {
+                let value = value.split_once(" #").map_or(value, |(value, _comment)| value);
+                let value = value.split_once(" ;").map_or(value, |(value, _comment)| value);
                 values.push((key.trim(), value.trim().trim_matches('"')));
             }
         }
@@ -261,7 +263,7 @@ mod tests {
     #[test]
     fn the_default_profile_is_read_and_errors_quote_no_secret() {
         let text = "# keys\r\n[other]\r\naws_access_key_id = no\r\n[default]\r\n\
-                    AWS_ACCESS_KEY_ID=id\r\n\taws_secret_access_key = a=b \r\n";
+                    AWS_ACCESS_KEY_ID=id\r\n\taws_secret_access_key = a=b # ours\r\n";
         let keys = Keys::parse(text).unwrap();
         assert_eq!((keys.id, keys.secret, keys.token), ("id", "a=b", None));
         for bad in ["hunter2", "aws_access_key_id = hunter2", "aws_access_key_id = hunter2 x"] {
