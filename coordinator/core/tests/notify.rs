@@ -183,20 +183,3 @@ fn the_frozen_commands_replay_to_the_frozen_snapshot() {
     let unknown = Machine::restore(&[snapshot, &[200][..]].concat()).unwrap_err();
     assert!(unknown.to_string().contains("unknown section 200"), "{unknown}");
 }
-
-#[test]
-fn zz_write_fixture() {
-    let mut world = world();
-    let alerts = [firing("a", "member:a", 0), firing("b", "member:b", 0), resolved("c", 0)];
-    let draft = post(&mut world, &alerts)[0];
-    world.apply(Body::Notify(Notify::Dismiss { draft, by: key_name("operator", "ana") }));
-    for change in [
-        enqueue(&Outbox::default(), &["chat", "hook", "pager"]),
-        record(0, "chat", DeliveryState::Failed),
-        record(0, "hook", DeliveryState::Delivered),
-    ] {
-        world.apply(Body::Notify(Notify::Outbox(change)));
-    }
-    std::fs::write("/tmp/notify-commands", &world.history).unwrap();
-    std::fs::write("/tmp/notify-snapshot", world.machine.snapshot()).unwrap();
-}
