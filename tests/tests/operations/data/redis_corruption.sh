@@ -21,7 +21,7 @@ eventually listed 'position 5 .* verified'
 eventually height_at 2 5
 kill_member 2
 for file in redis2/appendonlydir/*.incr.aof; do printf '*3\r\ngarbage\r\n' >> "$file"; done
-refused 'cannot start n2' start_member 2
+refused 'Bad file format' timeout 60 redis-server n2.conf
 propose repair-data member:n2 --playbook "$PLAYBOOK"
 says effective decide
 height_at 2 5
