@@ -23,7 +23,7 @@ async fn an_alert_executes_nothing_until_the_notified_command_is_run() {
     let playbooks = vec![by_hand(folder.path(), "")];
     let mut deployment = Options { playbooks, ..Options::of(3) }.build();
     configure(&deployment, &webhook("hook", &fake.url("/hook")));
-    deployment.start().await;
+    super::start(&mut deployment).await;
     deployment.member_answers("n2", WITHIN).await;
     deployment.members.get_mut("n2").expect("a member").kill();
 

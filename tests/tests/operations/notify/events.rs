@@ -23,7 +23,7 @@ async fn a_failed_restart_and_its_recovery_time_are_notified() {
     settings::edit(&deployment.agents["n2"].folder.join("agent.toml"), |table| {
         settings::sub(table, "member_process").insert("command".into(), vec!["/bin/false"].into());
     });
-    deployment.start().await;
+    super::start(&mut deployment).await;
     deployment.member_answers("n2", WITHIN).await;
     deployment.members.get_mut("n2").expect("a member").kill();
     // By the alert, the outage began long before the first decision.
@@ -51,7 +51,7 @@ async fn a_missing_vote_and_a_stuck_action_are_notified() {
     configure(&deployment, &webhook("hook", &fake.url("/hook")));
     let hold = deployment.root.join("effects-n1.hold");
     std::fs::write(&hold, "").expect("written");
-    deployment.start().await;
+    super::start(&mut deployment).await;
     run(
         &deployment,
         "o1",

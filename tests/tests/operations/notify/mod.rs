@@ -27,6 +27,15 @@ fn configure(deployment: &Deployment, tables: &str) {
     }
 }
 
+/// Starts everything, the coordinators first: on a loaded machine they elect sooner alone.
+async fn start(deployment: &mut Deployment) {
+    deployment.start_coordinators();
+    let answers = || paste(deployment, "o1", "quorate charter show").status.success();
+    quorate_tests::wait::until_true("the coordinators answer", WITHIN, answers).await;
+    deployment.start_members();
+    deployment.start_agents();
+}
+
 fn webhook(name: &str, url: &str) -> String {
     format!("[notify.sinks.{name}]\ntype = \"webhook\"\nurl = \"{url}\"\n")
 }
