@@ -62,7 +62,10 @@ async function verifyExport(file, onProgress) {
     read += chunk.value.length;
     onProgress(read / file.size);
   }
-  await walk.finish(rest + decoder.decode());
+  const head = await walk.finish(rest + decoder.decode());
+  // A served head may have lines for other tools, but an export may not.
+  const known = new Set([...walk.chain.newest.coordinators, ...walk.chain.newest.logKeys].map((key) => key.keyId));
+  await step("cosignatures", () => demand(head.lines.every((line) => known.has(line.keyId)), "an unknown key signed the head"));
   await checkPin(walk.chain);
   return summary(walk);
 }

@@ -99,10 +99,7 @@ export class Walk {
       demand(head.size === this.tree.size, `the signed log has ${head.size} entries, but ${this.tree.size} are here`);
       demand(head.root === (await this.tree.root()), "the entries do not lead to the signed root");
     });
-    const charter = this.chain.newest;
-    await verifyHead(head, charter);
-    const known = new Set([...charter.coordinators, ...charter.logKeys].map((key) => key.keyId));
-    await step("cosignatures", () => demand(head.lines.every((line) => known.has(line.keyId)), "an unknown key signed the head"));
+    await verifyHead(head, this.chain.newest);
     return head;
   }
 
