@@ -46,7 +46,7 @@ await() {
 holds() {
   local filter=$1
   shift
-  { quorate "$@" -o json || true; } | tee /dev/stderr | jq -en "input | $filter"
+  { quorate "$@" -o json || true; } | tee -a /dev/stderr | jq -en "input | $filter"
 }
 
 # exits CODE COMMAND…: checks the exit code, and leaves the output in said.log.
