@@ -19,14 +19,14 @@ for n in $(seq 10); do etcdctl --endpoints "$(client 1)" put "key$n" value; done
 
 # The revision is high on every member, but an empty flag is absent, not zero.
 sleep 15
-holds '.proposals // [] | length == 0' proposal list
+await holds '.proposals // [] | length == 0' proposal list
 before=$(member_pid 3)
 echo 0 > prod/agent-n3/flag
 await holds '[.proposals[].target] == ["member:n3"]' proposal list
-id=$(quorate proposal list -o json | jq -r '.proposals[0].id')
+id=$(jq -r '.proposals[0].id' answer.json)
 await holds '.tally.have == 3' proposal show "$id"
-holds '.decisions // [] | length == 0' decision list
-quorate vote approve "$id"
+await holds '.decisions // [] | length == 0' decision list
+await quorate vote approve "$id"
 await holds '.state == "DECISION_STATE_EFFECTIVE"' decision show 1
 [ "$(member_pid 3)" != "$before" ]
 echo passed

@@ -30,7 +30,7 @@ start_all() {
   await etcdctl --endpoints "$(client 1)" put first value
   for n in 1 2 3; do await etcdctl --endpoints "$(client "$n")" get first; done
   sleep 3
-  quorate automation resume --reason started
+  await quorate automation resume --reason started
 }
 
 # await COMMAND…: repeats it until it succeeds, for three minutes at most.
@@ -46,7 +46,9 @@ await() {
 holds() {
   local filter=$1
   shift
-  { quorate "$@" -o json || true; } | tee -a /dev/stderr | jq -en "input | $filter"
+  quorate "$@" -o json > answer.json || true
+  cat answer.json
+  jq -en "input | $filter" answer.json
 }
 
 # exits CODE COMMAND…: checks the exit code, and leaves the output in said.log.
