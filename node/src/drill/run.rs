@@ -23,6 +23,8 @@ use crate::signal::Surroundings;
 const POLL: Duration = Duration::from_secs(1);
 /// The time that observers have to vote.
 const VOTE_WITHIN: Duration = Duration::from_secs(60);
+/// The time that the other observers have once the votes suffice.
+const STRAGGLERS: Duration = Duration::from_secs(30);
 /// The longest wait for the first scheduled drill, and after a failed one.
 const RETRY: Span = Span::from_secs(3_600);
 
@@ -58,9 +60,9 @@ impl Driller {
             let Some(passed) = Box::pin(self.drill_unless_busy(standing)).await else { continue };
             standing = self.standing().await;
             next = self.next(self.around.clock.now(), passed);
+            self.publish(standing, None);
             if is_requested && self.files(|reports| reports.end_request()).await.is_none() {
                 // The request cannot be removed, and would repeat the drill at once.
-                self.publish(standing, None);
                 tokio::time::sleep(VOTE_WITHIN).await;
             }
         }
@@ -138,11 +140,9 @@ impl Driller {
             Some(Restored { digest: backup.digest, taken, bytes: backup.manifest.data_bytes });
         let (agent, started) = (report.agent.clone(), report.started);
         let rehearsal = Rehearsal { agent, backup: backup.digest, started };
-        let began = Instant::now();
         self.publish(standing, Some(&rehearsal));
-        report.vote = self.collect(charter, &rehearsal).await;
+        (report.vote, report.vote_time) = self.collect(charter, &rehearsal).await;
         self.publish(standing, None);
-        report.vote_time = span(began.elapsed());
         let (began, progress) = (Instant::now(), Progress::default());
         let verified = self.backups.verify(&backup, &progress).await;
         report.restore_time = span(began.elapsed());
@@ -150,21 +150,28 @@ impl Driller {
         Ok(())
     }
 
-    /// Collects approvals until they suffice, or the time is over.
-    async fn collect(&self, charter: &Charter, rehearsal: &Rehearsal) -> Vec<Approval> {
-        let end = Instant::now() + VOTE_WITHIN;
-        let mut votes =
-            Vec::from_iter(rehearsal.approve(charter, &self.signer).map(|(own, _)| own));
-        while !rehearsal.count(charter, &votes).is_some_and(|it| it.is_enough)
-            && Instant::now() < end
-        {
+    /// Collects approvals until all observers have voted, or the time is over. Also returns how long it
+    /// took until they sufficed.
+    async fn collect(&self, charter: &Charter, rehearsal: &Rehearsal) -> (Vec<Approval>, Span) {
+        let (began, observers) = (Instant::now(), charter.observers(&self.around.cluster).count());
+        let own = rehearsal.approve(charter, &self.signer).map(|(own, _)| own);
+        let (mut votes, mut sufficed) = (Vec::from_iter(own), None);
+        loop {
+            let (count, waited) = (rehearsal.count(charter, &votes), began.elapsed());
+            if count.as_ref().is_some_and(|it| it.is_enough) {
+                sufficed.get_or_insert(waited);
+            }
+            let is_complete = count.is_some_and(|it| it.observers.len() >= observers);
+            let limit = sufficed.map_or(VOTE_WITHIN, |at| (at + STRAGGLERS).min(VOTE_WITHIN));
+            if is_complete || waited >= limit {
+                return (votes, span(sufficed.unwrap_or(waited)));
+            }
             tokio::time::sleep(POLL).await;
             let others = self.around.others(charter, VOTE_FACT).await;
             votes.extend(rehearsal.approvals(charter, &others));
             votes.sort();
             votes.dedup_by(|one, other| one.agent == other.agent);
         }
-        votes
     }
 
     fn publish(&self, standing: Standing, asks: Option<&Rehearsal>) {

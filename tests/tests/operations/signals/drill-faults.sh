@@ -3,7 +3,7 @@
 
 holds '.passed and (.observers | length) >= 2 and .dataAgeMs > 0 and (.checked | length) > 0' \
   drill report --config "$(config 1)"
-holds '.decisions // [] | length == 0' decision list
+await holds '.decisions // [] | length == 0' decision list
 # shellcheck disable=SC2154
 sed 's/^restore-time .*/restore-time 0/' "$report" > edited
 exits 3 quorate drill report edited --charter prod/charter.leaf
@@ -23,7 +23,7 @@ await holds '.passed' drill report --config "$(config 3)"
 kill -9 "$(member_pid 2)"
 await holds '.state == "DECISION_STATE_EXECUTING"' decision show 1
 quorate drill run --config "$(config 1)"
-holds '.state == "DECISION_STATE_EFFECTIVE"' decision show 1
+await holds '.state == "DECISION_STATE_EFFECTIVE"' decision show 1
 
 # A damaged backup.
 quorate data backup --config "$(config 1)"

@@ -24,7 +24,7 @@ before=$(member_pid 3)
 echo 0 > prod/agent-n3/flag
 await holds '[.proposals[].target] == ["member:n3"]' proposal list
 id=$(jq -r '.proposals[0].id' answer.json)
-await holds '.tally.have == 3' proposal show "$id"
+await holds '.proposals[0].tally.have == 3' proposal list
 await holds '.decisions // [] | length == 0' decision list
 await quorate vote approve "$id"
 await holds '.state == "DECISION_STATE_EFFECTIVE"' decision show 1
