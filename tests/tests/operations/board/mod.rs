@@ -29,6 +29,14 @@ impl Site {
     async fn start(options: Options) -> Self {
         let mut deployment =
             Options { adapter: Adapter::Counted, pace: Pace::AsInit, ..options }.build();
+        // Chromium takes much of the machine, which must not cause elections.
+        let timers = [("HEARTBEAT", 400), ("ELECTION_MIN", 2_500), ("ELECTION_MAX", 4_000)];
+        for (key, ms) in timers {
+            let variable = format!("QUORATE__RAFT__{key}_MS");
+            for coordinator in deployment.coordinators.values_mut() {
+                coordinator.process.runs_with(&[(&variable, ms.to_string())]);
+            }
+        }
         deployment.start().await;
         Self { cluster: deployment.cluster.to_string(), deployment }
     }
