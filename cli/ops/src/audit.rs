@@ -10,7 +10,6 @@ use quorate_attest::charter::Charter;
 use quorate_attest::export::{
     ExportRefused, ExportVerifier, HEADER, Root, VerifiedExport, export_leaf,
 };
-use quorate_attest::head::CosignedHead;
 use quorate_attest::leaf::{CanonicalLeaf, Leaf};
 use quorate_attest::log_time::{CosignTime, Span};
 use quorate_attest::number::LeafIndex;
@@ -68,13 +67,7 @@ pub async fn export_to(
             return Err(Failure::unverified(format!("the coordinator has no leaf {next}")));
         }
     }
-    // An export's head holds only cosignatures, not the line that is named like the log.
-    let mut note = CosignedHead::parse(&head.note).map_err(|error| {
-        Failure::unverified(format!("the coordinator's head: {}", chain(&error)))
-    })?;
-    let origin = note.checkpoint.origin.to_string();
-    note.lines.retain(|line| line.name != origin);
-    out(&note.to_bytes())?;
+    out(&head.note)?;
     Ok(head.size)
 }
 

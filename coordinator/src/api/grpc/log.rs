@@ -8,7 +8,6 @@ use quorate_attest::{
 use quorate_proto::{
     blocking, convert,
     error_code::ErrorCode,
-    identity::Role,
     page::Page,
     pb::v1::{
         self as pb, GetCertificateRequest, GetCertificateResponse, GetCheckpointRequest,
@@ -44,8 +43,6 @@ impl Log for Context {
         &self,
         request: Request<GetCheckpointRequest>,
     ) -> Result<Response<GetCheckpointResponse>, Status> {
-        // Agents poll this method, and have no use for a log line.
-        let is_agent = caller(&request).is_ok_and(|caller| caller.role() == Role::Agent);
         let request = request.into_inner();
         let read = self.read(request.consistency).await?;
         let certified = self.certified().ok_or_else(|| leaves::not_certified(self, 0))?;
@@ -53,11 +50,7 @@ impl Log for Context {
         if request.size != 0 && request.size != certified.size {
             return Err(out_of_range("size", request.size, certified.size));
         }
-        let mut head = show::head(&certified);
-        if !is_agent {
-            head.note = self.signer.checkpoint_note(&certified).await;
-        }
-        let head = Some(head);
+        let head = Some(show::head(&certified));
         Ok(Response::new(GetCheckpointResponse { head, applied_size, read: Some(read) }))
     }
 

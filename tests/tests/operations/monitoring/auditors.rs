@@ -59,10 +59,7 @@ fn the_stock_note_package_of_go_opens_a_checkpoint() {
         command.stdin(std::fs::File::open(place.join("note")).expect("the file"));
         command
     };
-    let mut notes: Vec<String> = (1..=3).map(|id| checkpoint(&site, id)).collect();
-    let printed = site.deployment.quorate(&["log", "checkpoint", "--note"]).stdout;
-    notes.push(String::from_utf8(printed).expect("UTF-8"));
-    for note in notes {
+    for note in (1..=3).map(|id| checkpoint(&site, id)) {
         let text = stdout(&mut open(&note));
         assert!(text.lines().count() == 3 && note.starts_with(&text), "{text}");
         let changed = open(&note.replacen('\n', "\n1", 1)).output().expect("it runs");
