@@ -51,7 +51,7 @@ pub const ALL: &[Mutant] = &[
     mutant("harmful-ban-reapplied", "authority", "returning",
         "an agent that returns applies a ban that was rolled back"),
     mutant("drill-under-real-origin", "authority", "rehearsal",
-        "the votes of a drill help to decide a real restore"),
+        "the votes of a drill are valid for a real restore"),
     mutant("join-trusts-any-recovery", "authority", "false-successor",
         "`join` builds on a recovered charter that too few operators signed"),
     mutant("threshold-minus-one", "authority", "debate",

@@ -3,6 +3,7 @@
 
 use quorate_attest::charter::Version;
 use quorate_attest::drill::Rehearsal;
+use quorate_attest::history::judge_proposal;
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
@@ -29,6 +30,11 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     let drilled = rehearsal.proposal(&charter).expect("a proposal");
     let real = Proposal { origin: charter.origin.clone(), ..drilled.clone() };
     let mut violations = Vec::new();
+    // An honest leader opens no irreversible proposal for an agent. A Byzantine one could append the
+    // decision, which only this check of every cosigner and executor would stop.
+    if judge_proposal(&charter, charter.id(), &drilled).is_ok() {
+        violations.push("authority: a decision on the drill's proposal would be valid".to_owned());
+    }
     for proposal in [&real, &drilled] {
         council.put_to_vote(proposal, &OPERATORS[..1]);
         let vote = Vote::on(&drilled, Verdict::Approve);
