@@ -130,7 +130,9 @@ async fn approve(args: ApproveArgs, session: &Session, env: &Env) -> Done {
         let (open, _) = fetch(session, &found.proposal_id).await?;
         draft::check_answers(&found, &playbook, &open)?;
         env.printer.explain(format!("{} {} is already proposed; voting", open.kind, open.target));
-        let options = (args.mutation, args.expect, args.confirmation, args.wait);
+        // A retry's request id may be that of the opening. A vote needs none: it counts once.
+        let mutation = Mutation { request_id: None, ..args.mutation };
+        let options = (mutation, args.expect, args.confirmation, args.wait);
         let cast = vote::CastArgs::on(found.proposal_id, args.key, options);
         return Box::pin(vote::run(vote::Verb::Approve(cast), env)).await;
     }
