@@ -15,6 +15,9 @@ use crate::failure::Failure;
 use crate::proposal;
 use crate::session::Session;
 
+/// A coordinator that was last known to be current longer ago is out of touch with the leader.
+pub(crate) const AGE_MAX_SECONDS: i64 = 10;
+
 /// Advice for one cluster that has lost a member or its quorum.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -72,6 +75,8 @@ pub enum Action {
     Enrol,
     /// Start an agent.
     RunAgent,
+    /// Begin the recovery of the coordinators.
+    Collect,
     /// Propose that a member joins again.
     Rejoin,
     /// Re-issue a stuck action to its executor.
@@ -111,10 +116,11 @@ pub async fn advise(
         return Ok(None);
     }
     let situation = situation(session, cluster).await?;
-    Ok(advice::advise(&Situation {
-        names_cluster: status.clusters.len() > 1,
-        context,
-        ..situation
+    let situation = Situation { names_cluster: status.clusters.len() > 1, context, ..situation };
+    let age = status.read.as_ref().and_then(|read| read.age).map_or(0, |age| age.seconds);
+    let has_no_leader = status.leader_id == 0 || age > AGE_MAX_SECONDS;
+    Ok(advice::advise(&situation).map(|recovery| {
+        if has_no_leader { advice::without_coordinators(recovery) } else { recovery }
     }))
 }
 

@@ -173,7 +173,12 @@ async fn inspect(
     env: &Env,
 ) -> Result<(Vec<InspectSinksResponse>, bool), Failure> {
     let (mut answers, mut failed) = (Vec::new(), None);
-    let all = session.client.inspect_sinks().await;
+    let (charter, mut all) =
+        tokio::join!(Box::pin(session.charter()), session.client.inspect_sinks());
+    // The configuration may still name a coordinator that an amendment has removed.
+    if let Ok(charter) = charter {
+        all.retain(|(id, _)| charter.node_ids().any(|listed| listed == *id));
+    }
     for (id, answer) in all.into_iter().filter(|(id, _)| only.is_none_or(|only| only == *id)) {
         match answer.map_err(Failure::from) {
             Ok(answer) => answers.push(answer),

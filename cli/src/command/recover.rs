@@ -242,6 +242,9 @@ fn save(plan: &mut Plan, path: &Path, env: &Env) -> Done {
     let next = if plan.needs_signature() { "recover sign" } else { "recover apply" };
     let next_steps = vec![shell::quorate(next).argument(path.display()).into()];
     env.printer.print(&Step { result: PlanView::of(plan), next_steps })?;
+    if plan.needs_signature() {
+        env.printer.explain("each operator signs once; on one machine, add `--context NAME`");
+    }
     Ok(Exit::Ok)
 }
 

@@ -84,7 +84,10 @@ async fn health(
         None => None,
     };
     let fix = match advice.as_ref().and_then(|advice| advice.next.first()) {
-        Some(step) => format!("{} `{}`; `quorate status` has all steps", step.why, step.command),
+        Some(step) => {
+            let why = step.why.replace('\n', " ");
+            format!("{why} `{}`; `quorate status` has all steps", step.command)
+        }
         None => "start these members and their agents; `quorate status` has the details".to_owned(),
     };
     let message = format!("not seen up: {}; {consequence}", missing.join(", "));

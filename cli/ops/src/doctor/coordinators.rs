@@ -9,12 +9,11 @@ use quorate_proto::pb::v1::HostStatus;
 use super::report::{Findings, Outcome};
 use super::survey::{Answers, Survey, millis};
 use crate::clock::now_ms;
+use crate::recovery::AGE_MAX_SECONDS;
 
 const ALL: &str = "coordinators";
 /// A store that has used more of its quota is a warning.
 const STORE_PERCENT_MAX: u64 = 80;
-/// A coordinator that was last known to be current longer ago is out of touch with the leader.
-const AGE_MAX_SECONDS: i64 = 10;
 
 pub(super) fn check(survey: &Survey, charter: &Charter, findings: &mut Findings) {
     if survey.session.is_none() {
@@ -40,6 +39,24 @@ pub(super) fn check(survey: &Survey, charter: &Charter, findings: &mut Findings)
     certification(survey, charter, findings);
     alarms(survey, findings);
     versions(survey, findings);
+    sinks(survey, charter, findings);
+}
+
+/// Warns if the coordinators differ in whom they notify, because only the leader sends.
+fn sinks(survey: &Survey, charter: &Charter, findings: &mut Findings) {
+    let listed = survey.answered().filter(|(id, _)| charter.node_ids().any(|listed| listed == *id));
+    let all: Vec<_> = listed.filter_map(|(_, answers)| answers.sinks.as_ref()).collect();
+    let Some(first) = all.first() else { return };
+    if all
+        .iter()
+        .all(|it| it.sinks == first.sinks && it.alertmanager_token == first.alertmanager_token)
+    {
+        return findings.pass("sinks", ALL, "they all notify the same sinks");
+    }
+    let message = "they differ in their sinks or in Alertmanager's token; only the leader notifies";
+    let fix = "compare them with `quorate notify sinks`; copy [notify], webhook.pem and \
+               alertmanager.token to the one that lacks them, and restart it";
+    findings.add(Outcome::Warning, "sinks", ALL, message, fix);
 }
 
 /// Warns if the coordinators and this program are not all of one release.

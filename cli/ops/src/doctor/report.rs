@@ -33,6 +33,7 @@ pub const CHECKS: &[&str] = &[
     "quorum",
     "recovery-time",
     "restart",
+    "sinks",
     "slot",
     "steps",
     "version",

@@ -9,8 +9,8 @@ use quorate_attest::signed::Signed;
 use quorate_proto::client::{CallError, Client, Route};
 use quorate_proto::pb::v1::{
     AgentInspection, AgentState, Budget, Consistency, GetCharterRequest, GetStatusRequest,
-    GetStatusResponse, HostReport, InspectRequest, Inspection, ListBudgetsRequest, MemberStatus,
-    View,
+    GetStatusResponse, HostReport, InspectRequest, InspectSinksResponse, Inspection,
+    ListBudgetsRequest, MemberStatus, View,
 };
 use quorate_proto::wkt::Timestamp;
 use tokio::task::JoinSet;
@@ -41,6 +41,7 @@ pub(super) struct Answers {
     pub(super) agents: BTreeMap<String, AgentInspection>,
     pub(super) clock: Option<Offset>,
     pub(super) host: Option<HostReport>,
+    pub(super) sinks: Option<InspectSinksResponse>,
 }
 
 /// The answers of all coordinators.
@@ -62,13 +63,19 @@ impl Survey {
         let consistency = Consistency::Linearizable.into();
         let current = client.get_status(GetStatusRequest { consistency, with_hashes: false });
         let mut survey = Self::default();
-        let (current, hosts, ()) =
-            tokio::join!(current, client.inspect_hosts(), survey.ask_new(&client));
+        let (hosts, sinks) = (Box::pin(client.inspect_hosts()), Box::pin(client.inspect_sinks()));
+        let (current, hosts, sinks, ()) =
+            tokio::join!(current, hosts, sinks, survey.ask_new(&client));
         // The first answers may have named coordinators that the configuration lacks.
         survey.ask_new(&client).await;
         for (id, report) in hosts {
             if let Some(Ok(answers)) = survey.coordinators.get_mut(&id) {
                 answers.host = report.ok();
+            }
+        }
+        for (id, answer) in sinks {
+            if let Some(Ok(answers)) = survey.coordinators.get_mut(&id) {
+                answers.sinks = answer.ok();
             }
         }
         survey.has_quorum = current.is_ok();
@@ -136,8 +143,14 @@ async fn ask(client: &Client, id: u64) -> Result<Answers, String> {
     let live = members(&status).filter(|member| member.agent_state() == AgentState::Live);
     let live: Vec<String> = live.map(|member| member.agent.clone()).collect();
     let inspection = Err("it sent none".to_owned());
-    let mut answers =
-        Answers { status, inspection, agents: BTreeMap::new(), clock: None, host: None };
+    let mut answers = Answers {
+        status,
+        inspection,
+        agents: BTreeMap::new(),
+        clock: None,
+        host: None,
+        sinks: None,
+    };
     for round in 0.. {
         let request = InspectRequest {
             max_age: Some(began.elapsed().into()),

@@ -51,6 +51,16 @@ pub(super) fn advise(situation: &Situation<'_>) -> Option<Recovery> {
     Some(recovery)
 }
 
+/// Replaces the steps that need a decision, for coordinators that have no leader.
+pub(super) fn without_coordinators(mut recovery: Recovery) -> Recovery {
+    recovery.next.retain(|step| matches!(step.action, Action::StartMember | Action::RunAgent));
+    let why = "The coordinators have no quorum, so nothing can be decided. Start them; if most are \
+               lost for good, run this on a surviving coordinator's host:";
+    let words = ["quorate", "recover", "collect", "--out", "survivor.collection"];
+    recovery.next.push(step(Action::Collect, None, why, &words));
+    recovery
+}
+
 /// A member that `remove-member` took out stays in the charter, but its cluster does not count it.
 fn is_missing(member: &MemberStatus) -> bool {
     !member.removed && (is_tombstoned(member) || is_failing(member))
@@ -435,7 +445,12 @@ impl<'a> Situation<'a> {
     }
 
     fn bring_back(&self, member: &MemberStatus) -> Vec<Step> {
-        if let Some(decision) = self.joining(member) {
+        let restarts = |one: &&Decision| {
+            one.kind == Kind::Restart.to_string()
+                && one.target.strip_prefix("member:") == Some(&member.member)
+                && has_agent(member)
+        };
+        if let Some(decision) = self.joining(member).or(self.in_slot().filter(restarts)) {
             return vec![self.follow(decision, Some(member))];
         }
         let mut proposals = self.proposals.iter();
@@ -449,7 +464,8 @@ impl<'a> Situation<'a> {
             let why = format!(
                 "If the host of {name} is gone, install the folder agent-{name} from `quorate init` \
                  on a new host, and run there as an operator (on the old host, only the second line). \
-                 Without that folder, begin with `quorate join request --agent {name}` instead:"
+                 Without that folder, or if the host also ran a coordinator, begin with `quorate join \
+                 request` instead:"
             );
             let agent = last(&member.agent);
             let words = ["quorate", "agent", "enrol", agent, "--new-journal", AGENT_CONFIG];

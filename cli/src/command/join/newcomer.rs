@@ -190,6 +190,7 @@ pub(super) fn accept(args: &AcceptArgs, env: &Env) -> Done {
         name: one.identity.key_name().to_string(),
         config: one.config.clone(),
     };
+    let has_coordinator = accepted.roles.iter().any(|it| it.identity.role() == Role::Coordinator);
     env.printer.print(&AcceptView {
         fingerprint: fingerprint.to_string(),
         charter: accepted.charter.to_string(),
@@ -197,6 +198,12 @@ pub(super) fn accept(args: &AcceptArgs, env: &Env) -> Done {
         next_steps: accepted.roles.iter().flat_map(next_steps).collect(),
         warnings: accepted.warnings,
     })?;
+    if has_coordinator {
+        env.printer.explain(
+            "if other coordinators notify or take alerts, first copy their [notify] tables, \
+             webhook.pem and alertmanager.token; add this host to Prometheus and Alertmanager",
+        );
+    }
     Ok(Exit::Ok)
 }
 

@@ -144,6 +144,31 @@ fn a_joining_member_does_not_count_against_the_quorum() {
 }
 
 #[test]
+fn nothing_is_proposed_to_coordinators_without_a_quorum() {
+    let lost = cluster(&[
+        (MemberState::Up, true, 5),
+        (MemberState::Down, false, 5),
+        (MemberState::Down, false, 5),
+    ]);
+    let next = super::without_coordinators(super::advise(&situation(&lost)).expect("advice")).next;
+    let commands: Vec<&str> = next.iter().map(|step| step.command.as_str()).collect();
+    assert_eq!(commands, ["quorate recover collect --out survivor.collection"]);
+}
+
+#[test]
+fn a_member_that_is_being_restarted_is_left_to_that_decision() {
+    let mut damaged = cluster(&[
+        (MemberState::Up, true, 5),
+        (MemberState::Down, true, 5),
+        (MemberState::Up, true, 5),
+    ]);
+    damaged.action.get_or_insert_default().decision =
+        decision("restart", "member:n2", DecisionState::Executing);
+    let next = super::advise(&situation(&damaged)).expect("advice").next;
+    assert_eq!(next.iter().map(|step| step.action).collect::<Vec<_>>(), [Action::Wait]);
+}
+
+#[test]
 fn one_lost_host_is_replaced() {
     let lost = cluster(&[(Up, true, 7), (Up, true, 7), (Unreachable, false, 7)]);
     assert_eq!(outline(&situation(&lost)), (false, "Enrol n3, RunAgent n3, Rejoin n3".to_owned()));
