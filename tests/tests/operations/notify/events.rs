@@ -5,7 +5,7 @@ use quorate_tests::deployment::{Adapter, Options};
 use quorate_tests::{settings, wait};
 use serde_json::json;
 
-use super::fake::{Fake, HANG};
+use super::fake::{Fake, HANG, Received};
 use super::{
     WITHIN, alert, by_hand, command_of, configure, json_of, paste, post, run, shipped, webhook,
 };
@@ -84,13 +84,21 @@ async fn a_lost_quorum_pages_and_its_declaration_can_be_vetoed() {
         status.to_string().matches("\"health\":\"MEMBER_STATE_UP\"").count() == 3
     })
     .await;
+    // A slow start of etcd is an outage too.
+    let count =
+        |kind: &str| fake.received("/hook").iter().filter(|it| it.json["type"] == kind).count();
+    let is_calm = || count("quorate.recovery.overdue") == count("quorate.recovery.closed");
+    wait::until_true("no recovery is overdue", WITHIN, is_calm).await;
+    let before = std::time::Instant::now();
     for lost in ["n2", "n3"] {
         deployment.agents.get_mut(lost).expect("an agent").process.kill();
         deployment.lose(lost).await;
     }
     // Nobody has proposed anything.
-    let overdue = fake.event("quorate.recovery.overdue").await;
-    assert!(run(&deployment, "o1", command_of(&overdue)).contains("declare-dead"));
+    let is_new = |it: &Received| it.at > before && it.json["type"] == "quorate.recovery.overdue";
+    let overdue = fake.first("/hook", is_new).await.json;
+    let advises = || run(&deployment, "o1", command_of(&overdue)).contains("declare-dead");
+    wait::until_true("the command leads to a declaration", WITHIN, advises).await;
 
     let labels = json!({"alertname": "NoQuorum", "quorate_playbook": "e1"});
     post(&deployment, 1, &alert("firing", &labels, "2026-01-01T00:00:00Z", "")).await;
