@@ -132,7 +132,7 @@ const CONTRAST: &str = r"(() => {
     const [r, g, b] = [...canvas.getImageData(0, 0, 1, 1).data].map((it) => ((it / 255 + 0.055) / 1.055) ** 2.4);
     return 0.2126 * r + 0.7152 * g + 0.0722 * b + 0.05;
   };
-  const behind = (it) => getComputedStyle(it).backgroundColor === 'rgba(0, 0, 0, 0)'
+  const behind = (it) => /^rgba.*, 0[)]$/.test(getComputedStyle(it).backgroundColor)
     ? behind(it.parentElement) : getComputedStyle(it).backgroundColor;
   const shown = [...document.querySelectorAll('body *')].filter((it) => it.innerText?.trim());
   const ratios = shown.map((it) => light(getComputedStyle(it).color) / light(behind(it)));
