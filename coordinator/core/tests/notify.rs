@@ -20,9 +20,9 @@ fn world() -> World {
 
 fn firing(name: &str, target: &str, starts: u64) -> Alert {
     let subject = DraftSubject {
-        cluster: "c".parse().unwrap(),
-        target: target.parse().unwrap(),
-        playbook: Some("s35".parse().unwrap()),
+        cluster: "c".parse().expect("valid"),
+        target: target.parse().expect("valid"),
+        playbook: Some("s35".parse().expect("valid")),
     };
     let key = Digest::of(name.as_bytes());
     Alert { key, starts: at(starts), firing: Some(subject), summary: name.to_owned() }
@@ -33,7 +33,7 @@ fn resolved(name: &str, starts: u64) -> Alert {
 }
 
 fn post(world: &mut World, alerts: &[Alert]) -> Vec<Digest> {
-    world.apply(Body::Notify(Notify::Alerts(alerts.to_vec()))).outcome.unwrap();
+    world.apply(Body::Notify(Notify::Alerts(alerts.to_vec()))).outcome.expect("valid");
     world.machine.state().drafts().open(world.time()).map(|draft| draft.id).collect()
 }
 

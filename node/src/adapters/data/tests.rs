@@ -9,14 +9,17 @@ use tokio_util::sync::CancellationToken;
 
 use super::*;
 use crate::action::{Permits, plan_of};
-use crate::config::Config;
+use crate::adapters::{Adapters, ProcessAdapter, build};
+use crate::host::{GateConfig, ProcessConfig};
+use crate::probe::ProbeConfig;
 
 const DEADLINE: Duration = Duration::from_secs(60);
 
 /// A member that runs for as long as its file `height` holds no 13.
 struct Host {
     root: tempfile::TempDir,
-    config: Config,
+    adapters: Adapters,
+    process: ProcessAdapter,
     adapter: Arc<dyn Adapter>,
     backups: Backups,
 }
@@ -24,23 +27,40 @@ struct Host {
 impl Host {
     fn new(settings: &str) -> Self {
         let root = tempfile::tempdir().unwrap();
+        let folder = root.path().display();
         let text = format!(
-            "name = \"quorate.example/testnet/agent/n1\"\ncluster = \"demo\"\nmember = \"n1\"\n\
-             data_dir = \"data\"\ncharter = \"charter.leaf\"\nvote_key = \"vote.pem\"\n\
-             endpoints = [{{ id = 1, address = \"127.0.0.1:1\" }}]\n\
-             [tls]\ncertificate = \"tls.pem\"\nkey = \"tls.key\"\nca = \"ca.pem\"\n\
-             [member_process]\ndirectory = \".\"\npid_file = \"pid\"\n\
+            "[member_process]\ndirectory = \"{folder}\"\npid_file = \"{folder}/pid\"\n\
              command = [\"sh\", \"-c\", \"sleep 0.5; grep -q 13 member/height || exec sleep 600\"]\n\
              [adapter.data]\ndirectory = \"member\"\nstore = \"store\"\n\
              position = [\"cat\", \"member/height\"]\n{settings}"
         );
-        fs::write(root.path().join("agent.toml"), text).unwrap();
         fs::create_dir_all(root.path().join("member/deep")).unwrap();
-        let config = Config::load(&root.path().join("agent.toml")).unwrap();
-        let adapters = config.adapters(&Permits::default()).unwrap();
+        let source = ::config::File::from_str(&text, ::config::FileFormat::Toml);
+        let tables = ::config::Config::builder().add_source(source).build().unwrap();
+        let process: ProcessConfig = tables.get("member_process").unwrap();
+        let second = Duration::from_secs(1);
+        let site = Site {
+            cluster: &"demo".parse().unwrap(),
+            member: &"n1".parse().unwrap(),
+            file: &root.path().join("agent.toml"),
+            probe: &ProbeConfig {
+                interval: second,
+                timeout: second,
+                failures: 3,
+                freshness: DEADLINE,
+                own: None,
+                peers: Vec::new(),
+            },
+            process: Some(&process),
+            verify: 2 * DEADLINE,
+            gate: &GateConfig::default(),
+            permits: &Permits::default(),
+        };
+        let adapters = build(&site, &tables.get("adapter").unwrap()).unwrap();
         let (adapter, backups) =
             (adapters.of(Kind::RestoreBackup).unwrap(), adapters.backups().unwrap().clone());
-        Self { root, config, adapter, backups }
+        let process = ProcessAdapter::new("demo", "n1", process, None);
+        Self { root, adapters, process, adapter, backups }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -91,7 +111,7 @@ impl Host {
     }
 
     async fn stop(&self) -> bool {
-        let adapter = self.config.process_adapter().unwrap();
+        let adapter = &self.process;
         let Some(running) = adapter.supervisor().find() else { return false };
         adapter.supervisor().stop_within(running, Duration::ZERO).await.is_ok()
     }
@@ -180,7 +200,7 @@ async fn the_old_data_is_put_back_and_served_if_the_member_fails_on_the_new() {
     let host = Host::new("");
     let backup = host.backup_at("13").await;
     host.set_height("20");
-    host.config.process_adapter().unwrap().supervisor().start().await.unwrap();
+    host.process.supervisor().start().await.unwrap();
     let (execution, effect) = host.restore(&backup).await;
     assert!(host.stop().await, "{}", execution.detail);
     assert_eq!((execution.answer, effect), (Answer::Failed, Effect::Ineffective));
@@ -238,11 +258,10 @@ fn the_gate_stays_closed_until_an_interrupted_replacement_is_undone() {
     let swap = host.backups.directory.swap("1");
     fs::write(swap.begin("new").unwrap().join("height"), "7").unwrap();
     swap.install().unwrap();
-    let gate =
-        crate::host::GateConfig { directory: Some(host.path("member")), ..Default::default() };
+    let gate = GateConfig { directory: Some(host.path("member")), ..Default::default() };
     let place = crate::host::Place::look(&gate).unwrap();
     assert!(place.check_whole().is_err());
-    host.config.adapters(&Permits::default()).unwrap().recover_data();
+    host.adapters.recover_data();
     place.check_whole().unwrap();
     assert_eq!(host.height(), "9");
 }
