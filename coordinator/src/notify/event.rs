@@ -48,7 +48,7 @@ pub(super) fn short(digest: &Digest) -> String {
     hex(&digest.as_bytes()[..6])
 }
 
-/// What the events of one topic have in common.
+/// The fields that all events of one topic share.
 pub(super) struct Topic<'a> {
     pub(super) origin: &'a Origin,
     pub(super) name: String,

@@ -53,7 +53,7 @@ impl Evidence<'_> {
         })
     }
 
-    /// What this agent can measure must hold here, and for enough observers. For anything else, only
+    /// A signal that this agent can measure must hold here, and for enough observers. For anything else, only
     /// the target's own agent is believed.
     fn holds(&self, signal: &Signal, fact: &Fact, target: &Word) -> bool {
         let mut agreeing = self.others.iter().filter(|observe| observe.fact.contains(fact));

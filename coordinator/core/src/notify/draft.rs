@@ -26,7 +26,7 @@ const RESOLVED_MAX: usize = 4_096;
 /// A repeated alert changes the state at most this often.
 const REFRESH_EVERY: Span = Span::from_secs(1_800);
 
-/// What a draft is about.
+/// The cluster, target and playbook of a draft.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct DraftSubject {
     /// The guarded cluster.
@@ -55,7 +55,7 @@ pub struct Alert {
 pub struct Draft {
     /// Its id.
     pub id: Digest,
-    /// What it is about.
+    /// The subject.
     pub subject: DraftSubject,
     /// The start of its first alert, at most `opened`.
     pub since: LogTime,

@@ -31,7 +31,7 @@ pub struct Event {
     pub id: String,
     /// The type, such as `quorate.vote.needed`.
     pub kind: String,
-    /// What it is about, such as `proposal/sha256:…`. Events of one topic are delivered in order.
+    /// The topic, such as `proposal/sha256:…`. Events of one topic are delivered in order.
     pub topic: String,
     /// When it happened.
     pub time: LogTime,
