@@ -367,6 +367,12 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Returns the version of the program that each member runs, by member; `None` for one that does
+    /// not answer. It is empty if the adapter knows no versions. No effect.
+    async fn versions(&self, _deadline: Duration) -> BTreeMap<String, Option<String>> {
+        BTreeMap::new()
+    }
+
     /// Verifies that one of the digests in a proposal is evidence against its target, bound to its
     /// author. No effect. If the adapter cannot tell, observers abstain and only operators can ban.
     async fn evidence(

@@ -2,9 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::id::{AdapterName, MemberId, Word};
+use quorate_attest::mutant;
 use quorate_attest::remediation::{Class, Kind};
 
 use super::agent_state::AgentState;
@@ -86,6 +88,20 @@ impl Adapters {
     #[must_use]
     pub fn backups(&self) -> Option<&Backups> {
         self.data.as_ref()?.backups()
+    }
+
+    /// Returns the members' versions by `[adapter.data]`, or else by the first adapter that knows any.
+    pub(crate) async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
+        let data = self.data.iter().map(|data| Arc::clone(data) as Arc<dyn Adapter>);
+        let others = self.by_kind.values().map(|listed| Arc::clone(&listed.adapter));
+        let all: Vec<_> = data.chain(others).collect();
+        for adapter in all {
+            let versions = adapter.versions(deadline).await;
+            if !versions.is_empty() {
+                return versions;
+            }
+        }
+        BTreeMap::new()
     }
 
     /// Undoes a replacement of the member's data that a crash has interrupted. This call blocks.
@@ -188,7 +204,7 @@ impl Adapters {
             Class::Irreversible => is_named || (is_here && is_capability(table)),
             Class::Cluster | Class::Charter | Class::Abandon => is_named || is_here,
         };
-        if may {
+        if may || mutant::is("any-adapter-acts") {
             return Ok(Arc::clone(&listed.adapter));
         }
         let (charter, table) = (charter.clone(), table.clone());

@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::record::record_of;
 use super::report::{Outcome, phase_after, summary};
+use super::versions::Versions;
 use super::{Executor, Halt, Order, Settled};
 use crate::action::plan::undo_of;
 use crate::action::{self, Armed, Carried, Execution, PrepareRefused, Prepared, Verdict, plan_of};
@@ -58,17 +59,27 @@ impl Executor {
     pub(super) async fn prepare(&self, order: &Order) -> Result<Prepared, Unprepared> {
         let waits = |why: &str| Unprepared::Waits(why.to_owned());
         let view = self.view.borrow().clone();
-        let line = view.history().and_then(|history| history.charter().cluster(&self.cluster));
-        let Some(line) = line else { return Err(waits("the charter no longer has this cluster")) };
+        let charter = view.history().map(|history| history.charter());
+        let Some((charter, line)) = charter.and_then(|it| Some((it, it.cluster(&self.cluster)?)))
+        else {
+            return Err(waits("the charter no longer has this cluster"));
+        };
         let plan = plan_of(&line.adapter, &order.action);
         let adapter = self.adapters.named_by(&line.adapter, order.action.kind)?;
         let preparing = adapter.prepare(&order.action, &plan, self.deadlines.measure);
         // Adapters keep the deadline of each call themselves; this holds also for one that does not.
-        match quorate_proto::resolve::timeout(self.deadlines.measure * CALLS + REST, preparing)
-            .await
-        {
+        let preparing =
+            quorate_proto::resolve::timeout(self.deadlines.measure * CALLS + REST, preparing);
+        let versions = Versions::measure(&self.adapters, charter, &order.decision().proposal);
+        let (prepared, versions) = futures::future::join(preparing, versions).await;
+        match prepared {
             Ok(prepared) => {
-                let prepared = prepared?;
+                let mut prepared = prepared?;
+                prepared.witness = versions.add_to(prepared.witness);
+                // A rollback must not wait for an upgrade to end.
+                if order.orders == Orders::Action {
+                    versions.check(&order.action, &mut prepared.preconditions);
+                }
                 self.check_loss(order, &*adapter, &plan).await?;
                 Ok(prepared)
             }

@@ -22,6 +22,7 @@ pub mod record;
 pub mod report;
 mod resume;
 pub mod undo;
+mod versions;
 pub mod work;
 
 use std::sync::Arc;

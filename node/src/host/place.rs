@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::declaration::Readmission;
 use quorate_attest::history::Readmitted;
 use quorate_attest::id::{Digest, Word};
+use quorate_attest::mutant;
 use quorate_proto::file;
 use serde::Deserialize;
 
@@ -165,7 +166,8 @@ impl Place {
     /// Fails while the directory's contents are being replaced, and so may be a mix of old and new.
     pub(crate) fn check_whole(&self) -> io::Result<()> {
         let flag = self.directory.as_ref().map(|directory| directory.join(REPLACING));
-        let Some(flag) = flag.filter(|flag| flag.exists()) else { return Ok(()) };
+        let flag = flag.filter(|flag| flag.exists() && !mutant::is("gate-opens-mid-swap"));
+        let Some(flag) = flag else { return Ok(()) };
         Err(io::Error::other(format!(
             "{} shows that its contents are being replaced; wait for that decision, or restart the \
              agent, which puts the old data back",

@@ -8,7 +8,7 @@ use quorate_attest::id::{JournalInstance, Nonce};
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::Adapters;
+use quorate_node::adapters::{Adapter, Adapters};
 use quorate_node::clock::Clock;
 use quorate_node::execute::reapply::{Checks, check_next};
 use quorate_node::execute::{Deadlines, Executor, Settled};
@@ -41,7 +41,7 @@ pub struct Crew {
     pub folder: PathBuf,
     /// Its view while it is partitioned, or `None` for the whole log.
     pub known: Option<View>,
-    guarded: Guarded,
+    adapters: Adapters,
     owner: Owner,
 }
 
@@ -55,7 +55,15 @@ impl Crew {
         let owner = Owner::new(name, cluster());
         let instance = JournalInstance::from_bytes([1; 16]);
         drop(Journal::create(&journal(&folder), &owner, instance).expect("a journal"));
-        Self { api: FakeApi::new(council), folder, known: None, guarded, owner }
+        let adapters = Adapters::none().with(Arc::new(guarded));
+        Self { api: FakeApi::new(council), folder, known: None, adapters, owner }
+    }
+
+    /// Replaces its built-in adapter by `guarded`, as the table `[adapter.NAME]`.
+    #[must_use]
+    pub fn with_table(self, name: &str, guarded: Guarded) -> Self {
+        let adapter: Arc<dyn Adapter> = Arc::new(guarded);
+        Self { adapters: Adapters::none().with_table(name, &adapter), ..self }
     }
 
     /// Has all voters approve an action of this agent, and returns the decided proposal.
@@ -126,7 +134,7 @@ impl Crew {
             signer: Arc::new(council.founding.signer(LABEL)),
             nonce,
             journal: JournalHandle::task(journal),
-            adapters: Adapters::none().with(Arc::new(self.guarded.clone())),
+            adapters: self.adapters.clone(),
             quorum: Arc::new(self.api.clone()),
             view: watch::channel(view).1,
             clock: Clock::new(move || now),

@@ -39,9 +39,11 @@ mod no_show;
 mod offline;
 mod old_majority;
 mod open_checks;
+mod other_adapter;
 mod rehearsal;
 mod relapse;
 mod removed;
+mod replacement;
 mod returning;
 mod rush;
 mod second_thoughts;
@@ -95,6 +97,11 @@ pub const ALL: &[Scene] = &[
     ),
     scene("open-checks", "operators close incidents whatever their checks say", open_checks::play),
     scene("rehearsal", "the votes of a drill are submitted to the real log", rehearsal::play),
+    scene(
+        "other-adapter",
+        "an action is decided for an agent that lacks the charter's adapter",
+        other_adapter::play,
+    ),
     scene("relapse", "a restart is harmful, and the next one is approved at once", relapse::play),
     scene(
         "lone-signer",
@@ -144,6 +151,12 @@ pub const ALL: &[Scene] = &[
     ),
     scene("late-vote", "a voter equivocates while the audit runs", late_vote::play),
     scene("other-log", "a coordinator's log is replaced by another one", disks::other_log),
+    scene("mid-swap", "a member starts while its data is being exchanged", replacement::mid_swap),
+    scene(
+        "mid-upgrade",
+        "a resync is decided, and a rolling upgrade begins before it starts",
+        replacement::mid_upgrade,
+    ),
     scene("homecoming", "a readmitted member's first start command runs", homecoming::play),
     scene(
         "failover",

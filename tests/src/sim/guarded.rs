@@ -57,6 +57,8 @@ pub struct Guarded {
     state: Arc<Mutex<State>>,
     /// Kinds that always succeed, besides those that every run has.
     reliable: &'static [Kind],
+    /// Each member with the version that it runs.
+    versions: &'static [(&'static str, &'static str)],
 }
 
 #[derive(Debug)]
@@ -73,13 +75,20 @@ impl Guarded {
     #[must_use]
     pub fn new(agent: &str, deeds: Sender<Deed>, chance: Seed) -> Self {
         let state = State { chance, changes: BTreeMap::new(), last: None };
-        Self { agent: agent.to_owned(), deeds, state: Arc::new(Mutex::new(state)), reliable: &[] }
+        let state = Arc::new(Mutex::new(state));
+        Self { agent: agent.to_owned(), deeds, state, reliable: &[], versions: &[] }
     }
 
     /// Lets it execute declarations and rejoins too. They always succeed.
     #[must_use]
     pub fn recoverable(self) -> Self {
         Self { reliable: &[Kind::DeclareDead, Kind::Readmit], ..self }
+    }
+
+    /// Has its members run different versions, as during a rolling upgrade.
+    #[must_use]
+    pub fn upgrading(self) -> Self {
+        Self { versions: &[("n1", "1.0"), ("n2", "2.0")], ..self }
     }
 
     /// Draws how an action goes: the lowest numbers are the failures.
@@ -136,6 +145,10 @@ impl Adapter for Guarded {
             witness: self.measured(action).await,
             preconditions: vec![needed],
         })
+    }
+
+    async fn versions(&self, _: Duration) -> BTreeMap<String, Option<String>> {
+        self.versions.iter().map(|(member, it)| ((*member).into(), Some((*it).into()))).collect()
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

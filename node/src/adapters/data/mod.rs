@@ -28,6 +28,7 @@ mod system;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -131,6 +132,11 @@ impl Adapter for Data {
 
     async fn position(&self, deadline: Duration) -> Option<u64> {
         self.system.position(deadline).await
+    }
+
+    async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
+        let peers = self.probe.peers.iter().map(|(name, _)| name.to_string());
+        self.system.versions(peers.chain([self.member.clone()]).collect(), deadline).await
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

@@ -46,6 +46,20 @@ impl System {
     pub(super) async fn version(&self, deadline: Duration) -> Option<String> {
         run("version", self.commands.get("version")?, None, deadline).await.ok()
     }
+
+    /// Returns the version that each of `members` runs; nothing without the command.
+    pub(super) async fn versions(
+        &self,
+        members: Vec<String>,
+        deadline: Duration,
+    ) -> BTreeMap<String, Option<String>> {
+        let Some(command) = self.commands.get("source_version") else { return BTreeMap::new() };
+        let asked = members.into_iter().map(|member| async move {
+            let command = command.env("QUORATE_SOURCE", &member);
+            (member, run("source_version", &command, None, deadline).await.ok())
+        });
+        futures::future::join_all(asked).await.into_iter().collect()
+    }
 }
 
 /// Runs the command `key`, and returns the last line of its output. Only exit code 0 is a success.

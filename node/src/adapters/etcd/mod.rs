@@ -349,6 +349,16 @@ impl Adapter for EtcdAdapter {
         u64::try_from(revision).ok()
     }
 
+    async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
+        let mut members = self.peers();
+        members.insert(self.member.clone(), self.own.clone());
+        let asked = members.into_iter().map(|(name, client)| async move {
+            let version = client.status(deadline).await.ok().map(|status| status.version);
+            (name, version)
+        });
+        futures::future::join_all(asked).await.into_iter().collect()
+    }
+
     async fn voters_outside(
         &self,
         members: &BTreeSet<MemberId>,

@@ -16,6 +16,7 @@ use super::loss::{Positions, position_of};
 use crate::action::plan;
 use crate::action::{self, Action, Adapter, Held, Plan, PrepareRefused, plan_of};
 use crate::adapters::Adapters;
+use crate::execute::versions::Versions;
 use crate::host::clock::Clock;
 use crate::log::quorum::Quorum;
 use crate::offline::Statements;
@@ -96,7 +97,11 @@ impl Measurer {
         }
         let measured = match self.adapters.named_by(&line.adapter, action.kind) {
             Ok(adapter) => {
-                measure(&*adapter, &action, &plan, self.deadline).await.map(|mut measured| {
+                let measuring = measure(&*adapter, &action, &plan, self.deadline);
+                let versions = Versions::measure(&self.adapters, charter, proposal);
+                let (measured, versions) = futures::future::join(measuring, versions).await;
+                measured.map(|mut measured| {
+                    versions.check(&action, &mut measured.preconditions);
                     let gaps = adapter.describe().gaps.into_iter();
                     measured.warnings.extend(gaps.map(|gap| format!("the adapter's limit: {gap}")));
                     measured

@@ -40,6 +40,12 @@ fn an_etcd_member_with_corrupt_data_is_wiped_and_rebuilt() {
 }
 
 #[test]
+#[ignore = "a minute; needs etcdctl and two releases of etcd"]
+fn an_irreversible_action_waits_for_a_rolling_upgrade_unless_it_names_it() {
+    run("etcd_upgrade", String::new());
+}
+
+#[test]
 #[ignore = "a minute; needs redis-server"]
 fn corrupt_redis_data_is_repaired_or_restored_and_pinned_backups_stay() {
     run("redis_corruption", String::new());

@@ -1,0 +1,88 @@
+//! The members' versions: they are part of the witness of an irreversible action, which does not start
+//! during a rolling upgrade unless its proposal says so (*no-harm*).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::proposal::Proposal;
+use quorate_attest::{mutant, preflight};
+
+use crate::action::{Action, Measure, Precondition, Witness};
+use crate::adapters::Adapters;
+
+/// The name of the precondition.
+const CHECK: &str = "no-rolling-upgrade";
+/// The parameter whose value `yes` accepts different versions.
+const OVERRIDE: &str = "during-upgrade";
+/// The time that a member gets to tell its version.
+const ASK: Duration = Duration::from_secs(3);
+
+/// The version that each member runs; `None` for one that does not tell it.
+#[derive(Debug, Default)]
+pub(super) struct Versions(BTreeMap<String, Option<String>>);
+
+impl Versions {
+    /// Asks all members, if `proposal` is one that needs a preflight.
+    pub(super) async fn measure(
+        adapters: &Adapters,
+        charter: &Charter,
+        proposal: &Proposal,
+    ) -> Self {
+        if !preflight::is_required(charter, proposal) {
+            return Self::default();
+        }
+        let mut versions = adapters.versions(ASK).await;
+        versions.retain(|name, _| {
+            name.parse().is_ok_and(|member| charter.member(&proposal.cluster, &member).is_some())
+        });
+        for version in versions.values_mut() {
+            version.take_if(|version| version.is_empty());
+        }
+        Self(versions)
+    }
+
+    /// Adds `version:MEMBER` for each member, unless the adapter has measured that itself.
+    pub(super) fn add_to(&self, witness: Witness) -> Witness {
+        let versions = self.0.iter().map(|(member, version)| {
+            (
+                format!("version:{member}"),
+                version.clone().map_or(Measure::Unreachable, Measure::Value),
+            )
+        });
+        versions.chain(witness.iter().map(|(name, it)| (name.to_owned(), it.clone()))).collect()
+    }
+
+    /// Adds the condition that the members which answer run one version. A silent member does not
+    /// count, because most irreversible actions are about one.
+    pub(super) fn check(&self, action: &Action, conditions: &mut Vec<Precondition>) {
+        let mut members: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
+        for (member, version) in &self.0 {
+            if let Some(version) = version {
+                members.entry(version).or_default().insert(member);
+            }
+        }
+        // An action for which its adapter measures no precondition must stay refused.
+        if members.is_empty() || conditions.is_empty() {
+            return;
+        }
+        let group = |(version, names): (&&str, &BTreeSet<&str>)| match names.first() {
+            Some(first) if names.len() > 1 => {
+                format!("{version} on {first} and {} more", names.len() - 1)
+            }
+            first => format!("{version} on {}", first.copied().unwrap_or_default()),
+        };
+        let found = members.iter().map(group).collect::<Vec<_>>().join(", ");
+        let result = if members.len() == 1 || mutant::is("acts-during-upgrade") {
+            Ok(found)
+        } else if action.param(OVERRIDE) == Some("yes") {
+            Ok(format!("the proposal accepts different versions: {found}"))
+        } else {
+            Err(format!(
+                "the members run different versions: {found}; finish the upgrade, or propose it \
+                 with --param {OVERRIDE}=yes"
+            ))
+        };
+        conditions.push(Precondition::of(CHECK, result));
+    }
+}
