@@ -23,6 +23,12 @@ impl Guarded {
     /// Starts everything in `dir` with the program `quorate`, and waits until every agent runs.
     #[must_use]
     pub fn start(quorate: &Path, dir: &Path, options: Options) -> Self {
+        Self::start_with(quorate, dir, options, &[])
+    }
+
+    /// Like [`Self::start`], with `more` options for `quorate init`.
+    #[must_use]
+    pub fn start_with(quorate: &Path, dir: &Path, options: Options, more: &[&str]) -> Self {
         let network = Network::start(dir, options);
         let validators = || (0..VALIDATORS).map(|at| network.validator(at));
         let members: Vec<_> = validators().map(|one| format!("{}={}", one.name, one.rpc)).collect();
@@ -30,6 +36,7 @@ impl Guarded {
         let mut words = vec!["--network", "example.org/neo", "--cluster", "chain"];
         words.extend(["--adapter", "neo", "--members", &members]);
         words.extend(["--hosts", &hosts, "--neo-config", "{member}.yml"]);
+        words.extend(more);
         let deployment = Deployment::start(quorate, dir, &words);
         let mut agents = Vec::new();
         for (at, validator) in validators().enumerate() {
@@ -51,6 +58,13 @@ impl Guarded {
     #[must_use]
     pub fn agent_log(&self, at: usize) -> String {
         self.deployment.agent_log(&self.network.validator(at).name)
+    }
+
+    /// Kills a validator's agent if it runs, and starts it again.
+    pub fn restart_agent(&mut self, at: usize) {
+        self.agents[at] = None;
+        let name = &self.network.validator(at).name;
+        self.agents[at] = Some(self.deployment.run(&self.network.on(at), "agent", name));
     }
 
     /// Kills a validator and its agent.

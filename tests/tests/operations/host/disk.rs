@@ -116,7 +116,7 @@ fn a_full_disk_that_holds_the_agents_own_journal_is_cleaned_unattended() {
         });
         wait_until("the service cannot save", WITHIN, || redis(port, &["save"]) != "OK");
         site.restart_agent(0);
-        wait_until("the agents clean it", WITHIN, || site.operators().state("1") == "EFFECTIVE");
+        assert_eq!(site.operators().await_end("1"), "EFFECTIVE");
     });
 
     assert!(old.iter().all(|path| !path.exists()));

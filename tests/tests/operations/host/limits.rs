@@ -1,11 +1,13 @@
 //! Limits and restarts of real Redis servers and of etcd.
 
 use quorate_harness::deployment::Deployment;
-use quorate_harness::{ports, wait_until};
+use quorate_harness::{poll, ports, wait_until};
 use quorate_tests::binary;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{MEMBERS, Operators, Site, WITHIN, append, assert_effective, assert_fails, redis, run};
+use super::{
+    MEMBERS, Operators, PAUSE, Site, WITHIN, append, assert_effective, assert_fails, redis, run,
+};
 
 /// Stores 20 MB in a member.
 fn fill(site: &Site, at: usize) {
@@ -42,18 +44,30 @@ fn a_memory_limit_that_does_not_help_is_taken_back_and_one_that_does_stays() {
 #[test]
 #[ignore = "needs redis-server"]
 fn a_leaking_member_is_restarted_and_then_limited() {
-    let site = Site::new(&["s32"]);
+    // The share of 20 MB that the member uses.
+    const USED: &str =
+        "redis-cli -p $1 info memory | awk -F: '/^used_memory:/ { print int($2 / 200000) }'";
+    let (site, s32) = Site::measuring("s32", "memory-used-percent", USED);
     let used = || {
         let info = site.redis(1, &["info", "memory"]);
         let line = info.lines().find_map(|line| line.strip_prefix("used_memory:"));
         line.and_then(|bytes| bytes.trim().parse::<u64>().ok()).expect("its memory")
     };
     fill(&site, 1);
+    // Agents propose the restart, which needs an operator because the member still answers.
+    let deployment = &site.guarded.deployment;
+    let proposed = poll(WITHIN, || {
+        std::thread::sleep(PAUSE);
+        Some(deployment.json(&["proposal", "list"])["proposals"][0]["id"].as_str()?.to_owned())
+    });
+    let id = proposed.expect("a proposal");
     assert!(used() > 20_000_000);
-    assert_effective(site.operators().one("restart member:n2 --playbook s32"));
+    let approved = deployment.quorate(&["vote", "approve", &id, "--confirm", "--wait=3m"]);
+    assert_effective(site.operators().outcome(&approved));
     assert!(used() < 10_000_000);
     assert_effective(
-        site.operators().two("set-limits member:n2 --playbook s32 --param value=9000000"),
+        site.operators()
+            .two(&format!("set-limits member:n2 --playbook {s32} --param value=9000000")),
     );
     site.redis(1, &["setrange", "leak", "20000000", "x"]);
     assert!(site.redis(1, &["append", "leak", "x"]).starts_with("OOM"));
@@ -66,16 +80,21 @@ fn events_propagate_again_after_a_restart_and_a_larger_queue() {
     assert_eq!(site.redis(2, &["acl", "setuser", "default", "resetchannels"]), "OK");
     assert!(site.redis(2, &["publish", "news", "a"]).starts_with("NOPERM"));
     assert_effective(site.operators().one("restart member:n3 --playbook s30"));
-    assert_eq!(site.redis(2, &["publish", "news", "a"]), "0");
+    let _subscriber = site.client(2, &["subscribe", "news"], "news.log");
+    let received = || std::fs::read(site.dir.path().join("news.log")).expect("its output");
+    wait_until("an event is sent", WITHIN, || site.redis(2, &["publish", "news", "first"]) == "1");
+    wait_until("it arrives", WITHIN, || received().ends_with(b"first\n"));
 
     assert_eq!(site.redis(2, &["config", "set", "client-query-buffer-limit", "1mb"]), "OK");
     let port = site.guarded.port(2);
     let large = format!("head -c 3000000 /dev/zero | redis-cli -p {port} -x publish news || true");
-    assert_ne!(run(&["sh", "-c", &large]), "0");
+    assert_ne!(run(&["sh", "-c", &large]), "1");
     assert_effective(
         site.operators().two("set-limits member:n3 --playbook s30 --param value=8000000"),
     );
-    assert_eq!(run(&["sh", "-c", &large]), "0");
+    assert!(received().ends_with(b"first\n"));
+    assert_eq!(run(&["sh", "-c", &large]), "1");
+    wait_until("the large event arrives", WITHIN, || received().len() > 3_000_000);
 }
 
 /// A Redis server that daemonizes, shut down when dropped.

@@ -4,6 +4,7 @@ mod disk;
 mod limits;
 mod modes;
 mod network;
+mod peers;
 mod postgres;
 mod steps;
 
@@ -13,19 +14,25 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use quorate_harness::deployment::Deployment;
+use quorate_harness::process::Daemon;
 use quorate_harness::redis::{Guarded, MEMBERS};
 use quorate_harness::wait_until;
 use quorate_tests::{binary, manual};
 use tempfile::TempDir;
 
 const WITHIN: Duration = Duration::from_secs(180);
+/// The pause between two runs of the command line while waiting.
+const PAUSE: Duration = Duration::from_secs(1);
 
 fn deploy() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("deploy")
 }
 
-/// Returns the path of the shipped playbook `id`.
+/// Returns the path of the shipped playbook `id`, or `id` itself if it is a path.
 fn playbook(id: &str) -> String {
+    if id.starts_with('/') {
+        return id.to_owned();
+    }
     let files = std::fs::read_dir(deploy().join("playbooks")).expect("the playbooks");
     let mut paths = files.map(|entry| entry.expect("an entry").path().display().to_string());
     paths.find(|path| path.contains(&format!("/playbooks/{id}-"))).expect(id)
@@ -104,10 +111,22 @@ impl Operators<'_> {
         decision["state"].as_str().unwrap_or_default().replace("DECISION_STATE_", "")
     }
 
+    /// Waits until a decision has ended, and returns its state.
+    fn await_end(self, number: &str) -> String {
+        let ended = quorate_harness::poll(2 * WITHIN, || {
+            std::thread::sleep(PAUSE);
+            let state = self.state(number);
+            (!["", "DECIDED", "CERTIFIED", "EXECUTING"].contains(&state.as_str())).then_some(state)
+        });
+        ended.unwrap_or_else(|| panic!("{}", manual::transcript(&self.0.quorate(&["status"]))))
+    }
+
     fn await_members(self) {
         wait_until("all members are reported up", WITHIN, || {
-            let members = &self.0.json(&["status"])["clusters"][0]["members"];
-            (0..MEMBERS.len()).all(|at| members[at]["health"] == "MEMBER_STATE_UP")
+            std::thread::sleep(PAUSE);
+            let status = self.0.json(&["status"]);
+            let members = status["clusters"][0]["members"].as_array();
+            members.is_some_and(|all| all.iter().all(|it| it["health"] == "MEMBER_STATE_UP"))
         });
     }
 }
@@ -133,7 +152,10 @@ struct Site {
 impl Site {
     /// Starts it with `playbooks` pinned.
     fn bare(playbooks: &[&str]) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        Self::start(tempfile::tempdir().expect("a directory"), playbooks)
+    }
+
+    fn start(dir: TempDir, playbooks: &[&str]) -> Self {
         let files: Vec<String> = playbooks.iter().map(|id| playbook(id)).collect();
         let options: Vec<&str> = files.iter().flat_map(|file| ["--playbook", file]).collect();
         let guarded = Guarded::start_with(&binary::quorate(), dir.path(), &[], &options);
@@ -143,12 +165,30 @@ impl Site {
 
     /// Starts it with the Redis example in every agent's configuration.
     fn new(playbooks: &[&str]) -> Self {
-        let mut site = Self::bare(playbooks);
+        Self::bare(playbooks).with_example("")
+    }
+
+    /// Starts it with a copy of the playbook `id` whose signal must hold for seconds, not minutes, and
+    /// returns that copy's path too. Since the members share a host, `script` replaces the host's
+    /// measurement `name`; it gets its member's port as `$1`.
+    fn measuring(id: &str, name: &str, script: &str) -> (Self, String) {
+        let dir = tempfile::tempdir().expect("a directory");
+        let copy = dir.path().join(format!("{id}.toml")).display().to_string();
+        let shipped = std::fs::read_to_string(playbook(id)).expect(id);
+        assert!(shipped.contains("for = \"5m\""));
+        std::fs::write(&copy, shipped.replace("for = \"5m\"", "for = \"5s\"")).expect("a copy");
+        let measure = format!("[measure.{name}]\ncommand = ['sh', '-c', {script:?}, 'sh', 'PORT']");
+        (Self::start(dir, &[&copy]).with_example(&measure), copy)
+    }
+
+    /// Gives every agent the Redis example and `more`, in which `PORT` is its member's.
+    fn with_example(mut self, more: &str) -> Self {
         for at in 0..MEMBERS.len() {
-            site.configure(at, &site.redis_example(at));
+            let more = more.replace("PORT", &self.guarded.port(at).to_string());
+            self.configure(at, &format!("{}\n{more}\n", self.redis_example(at)));
         }
-        site.operators().await_members();
-        site
+        self.operators().await_members();
+        self
     }
 
     fn redis_example(&self, at: usize) -> String {
@@ -182,6 +222,13 @@ impl Site {
 
     fn redis(&self, at: usize, command: &[&str]) -> String {
         redis(self.guarded.port(at), command)
+    }
+
+    /// Starts a `redis-cli` that stays connected, with its output in the file `log`.
+    fn client(&self, at: usize, command: &[&str], log: &str) -> Daemon {
+        let mut client = Command::new("redis-cli");
+        client.args(["-p", &self.guarded.port(at).to_string()]).args(command);
+        Daemon::spawn(&mut client, &self.dir.path().join(log)).expect("redis-cli is installed")
     }
 
     fn accepts_writes(&self, at: usize) -> bool {

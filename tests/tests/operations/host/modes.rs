@@ -5,7 +5,7 @@ use std::path::Path;
 use quorate_harness::wait_until;
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Site, WITHIN, assert_effective, assert_fails};
+use super::{Site, WITHIN, assert_effective, assert_fails, run};
 
 /// Returns the timers that an agent of this test has started for `file`.
 fn timers(file: &Path) -> Vec<Pid> {
@@ -23,11 +23,15 @@ fn a_halt_refuses_writes_on_every_member_until_it_is_resumed() {
     let mut site = Site::new(&["s9"]);
     // n3 has a setting of its own, which must come back.
     assert_eq!(site.redis(2, &["config", "set", "min-replicas-to-write", "7"]), "OK");
+    // The same entry gives another state on n2.
+    assert_eq!(site.redis(1, &["set", "state", "5"]), "OK");
+    assert_eq!([0, 1].map(|at| site.redis(at, &["incr", "state"])), ["1", "6"]);
     assert_effective(site.operators().two("halt cluster:cache --playbook s9"));
     site.restart_agent(0);
     for at in 0..3 {
-        assert!(site.redis(at, &["set", "key", "value"]).starts_with("NOREPLICAS"));
+        assert!(site.redis(at, &["incr", "state"]).starts_with("NOREPLICAS"));
     }
+    assert_eq!([0, 1].map(|at| site.redis(at, &["get", "state"])), ["1", "6"]);
     assert_effective(site.operators().two("resume cluster:cache --playbook s9"));
     assert!(site.accepts_writes(0) && site.accepts_writes(1));
     assert!(site.redis(2, &["config", "get", "min-replicas-to-write"]).ends_with("\n7"));
@@ -38,27 +42,43 @@ fn a_halt_refuses_writes_on_every_member_until_it_is_resumed() {
 fn a_halted_redistribution_moves_no_key_while_writes_go_on() {
     let site = Site::new(&["s5"]);
     let port = site.guarded.port(1).to_string();
-    let migrate = || site.redis(0, &["migrate", "127.0.0.1", &port, "key", "0", "60000"]);
+    let migrate = |more: &[&str]| {
+        site.redis(0, &[&["migrate", "127.0.0.1", &port, "key", "0", "60000"], more].concat())
+    };
+    let copies = || [0, 1].map(|at| site.redis(at, &["get", "key"]));
+    assert!(site.accepts_writes(0));
+    assert_eq!(migrate(&["copy"]), "OK");
+    assert_eq!(site.redis(1, &["setrange", "key", "0", "damage"]), "6");
+
     assert_effective(site.operators().two("halt cluster:cache --playbook s5"));
     assert!(site.accepts_writes(0));
-    assert!(migrate().starts_with("NOPERM"));
-    assert_eq!(site.redis(1, &["exists", "key"]), "0");
+    assert!(migrate(&["replace"]).starts_with("NOPERM"));
+    assert_eq!(copies(), ["value", "damage"], "both copies stay");
     assert_effective(site.operators().two("resume cluster:cache --playbook s5"));
-    assert_eq!((migrate(), site.redis(1, &["get", "key"])), ("OK".into(), "value".into()));
+    assert_eq!(migrate(&["replace"]), "OK");
+    assert_eq!(copies(), ["", "value"]);
 }
 
 #[test]
 #[ignore = "needs redis-server"]
 fn a_throttle_refuses_the_load_and_admits_other_traffic() {
-    let site = Site::new(&["s31"]);
-    let load = || site.redis(1, &["eval", "for i = 1, 1000000 do end return 'done'", "0"]);
-    assert_eq!(load(), "done");
-    assert_effective(site.operators().two("throttle member:n2 --playbook s31"));
+    const SCRIPT: &str = "for i = 1, 3000000 do end return 'done'";
+    // The share of one second that the member spends in scripts.
+    const BUSY: &str = "usec() { redis-cli -p $1 info commandstats | sed -n 's/^cmdstat_eval:.*,usec=\\([0-9]*\\).*/\\1/p'; }
+        a=$(usec $1); sleep 1; b=$(usec $1); echo $(( (${b:-0} - ${a:-0}) / 10000 ))";
+    let (site, s31) = Site::measuring("s31", "cpu-percent", BUSY);
+    let load = || site.redis(1, &["eval", SCRIPT, "0"]);
+    let flood = ["-r", "-1", "-i", "0.01", "eval", SCRIPT, "0"];
+    let mut clients = [(); 4].map(|()| site.client(1, &flood, "flood.log"));
+    assert_eq!(site.operators().await_end("1"), "EFFECTIVE");
+    assert_eq!(run(&["sh", "-c", BUSY, "sh", &site.guarded.port(1).to_string()]), "0");
+    assert!(clients.iter_mut().all(|client| client.ended().is_none()), "the flood goes on");
     assert!(load().starts_with("NOPERM") && site.accepts_writes(1));
+    drop(clients);
     let file = site.data_dir(1).join("undo/mode-throttle.json");
     assert_eq!(timers(&file).len(), 1);
 
-    assert_effective(site.operators().two("resume member:n2 --playbook s31"));
+    assert_effective(site.operators().two(&format!("resume member:n2 --playbook {s31}")));
     assert_eq!(load(), "done");
     wait_until("the timer ends", WITHIN, || timers(&file).is_empty());
     site.operators().ack("2");
@@ -95,7 +115,7 @@ fn a_quiesce_ends_although_its_agent_never_returns() {
     assert!(["CERTIFIED", "EXECUTING"].contains(&state.as_str()), "{state}");
 
     site.restart_agent(0);
-    wait_until("the agent reports", WITHIN, || site.operators().state("1") == "INEFFECTIVE");
+    assert_eq!(site.operators().await_end("1"), "INEFFECTIVE");
     assert!(site.accepts_writes(0), "it is not repeated");
 }
 
