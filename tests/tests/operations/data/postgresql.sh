@@ -3,7 +3,7 @@
 # and the WAL archive, and the standby n2 is copied from it again.
 
 PATH=$(printf '%s\n' /usr/lib/postgresql/*/bin | tail -n 1):$PATH
-export PGUSER=postgres PGHOST=127.0.0.1
+export PGUSER=postgres PGHOST=127.0.0.1 PGSERVICEFILE=$PWD/services
 # shellcheck disable=SC2034 # stop_all reads it.
 STOP_SIGNAL=QUIT
 PLAYBOOK=$SHIPPED/s44-point-in-time-recovery.toml
@@ -23,6 +23,7 @@ for n in 1 2 3; do
     printf '%s\n' "port = $(port "$n")" "listen_addresses = '127.0.0.1'" "unix_socket_directories = ''" \
         'fsync = off' 'shared_buffers = 16MB' 'autovacuum = off' 'wal_keep_size = 64MB' 'archive_mode = on' \
         "archive_command = 'cp %p $PWD/pg/wal/%f'" > "pg/n$n.conf"
+    printf '[n%s]\nport=%s\n' "$n" "$(port "$n")" >> services
     cat >> "$(config "$n")" << END
 
 [adapter.data]
@@ -37,6 +38,7 @@ version = ["$COMMANDS", "version"]
 roll_forward = ["$COMMANDS", "roll_forward", "$PWD/pg/wal"]
 resync = ["$COMMANDS", "resync", "port=$(port 1)"]
 source_position = ["$COMMANDS", "source_position", "port=$(port 1)"]
+source_version = ["$COMMANDS", "source_version", "service={source}"]
 END
 done
 boot
@@ -69,4 +71,5 @@ sql 1 'insert into rows values (151)'
 propose resync member:n2 --param source=n1
 says effective decide
 [ "$(sql 2 'select count(*), pg_is_in_recovery() from rows')" = '151|t' ]
+grep "version:n3 value $(sql 3 'show server_version_num')" prod/agent-n2/data/evidence/kv/2-resync.json
 echo passed

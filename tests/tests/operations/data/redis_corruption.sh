@@ -2,10 +2,10 @@
 # The append-only files of Redis are damaged: first so that a repair works, then so that it fails.
 
 PLAYBOOK=$SHIPPED/s36-any-database-corruption.toml
-init_redis --playbook "$PLAYBOOK" << 'END'
+init_redis --playbook "$PLAYBOOK" << END
 every_ms = 0
 keep = 1
-repair = ["sh", "-c", 'echo y | redis-check-aof --fix "$QUORATE_DIR"/appendonlydir/*.manifest']
+repair = ["$ROOT/deploy/data/redis", "repair"]
 END
 sed -i 's/^every_ms = 0/every_ms = 3000/' "$(config 1)"
 many_actions
@@ -58,12 +58,20 @@ propose repair-data member:n1 --playbook "$PLAYBOOK"
 refused 'the data is unchanged' decide
 [ "$(cat redis1/appendonlydir/* | sha256sum)" = "$DAMAGED" ]
 
-propose restore-backup member:n1 --playbook "$PLAYBOOK" --param "backup=$PINNED"
+# A truncated archive changes nothing whatever the votes, and once mended it must be verified again.
+ARCHIVE=store/kv/$(jq -r .archive "store/kv/${PINNED#sha256:}.json")
+cp "$ARCHIVE" whole
+truncate -s -1 "$ARCHIVE"
+propose restore-backup member:n1 --playbook "$PLAYBOOK" --param "backup=$PINNED" --accept-loss 2
 has 'the backup is [0-9a-z ]+ old'
-RESTORE=$ID
 confirmed quorate proposal withdraw "$PIN" --reason test
-ID=$RESTORE
-says 'effective, accepted data loss: 2' decide
+for who in ben chen; do confirmed quorate vote approve "$ID" --context "$who"; done
+eventually says 'the backup is damaged' quorate proposal show "$ID"
+cp whole "$ARCHIVE"
+eventually says 'passed no test restore' quorate proposal show "$ID"
+[ "$(cat redis1/appendonlydir/* | sha256sum)" = "$DAMAGED" ]
+quorate data verify "$PINNED" --config "$(config 3)"
+says 'effective, accepted data loss: 2' outcome
 height_at 1 5
 says value redis_at 1 get key5
 [ "$(cat redis1.quorate-*/old/appendonlydir/* | sha256sum)" = "$DAMAGED" ]
