@@ -5,11 +5,12 @@ mod signatures;
 use std::io::Read;
 use std::path::Path;
 
-use quorate_attest::certificate::{self, Certificate, Trusted};
+use quorate_attest::certificate::{self, Certificate, CertificateRefused, Trusted};
 use quorate_attest::charter::Charter;
 use quorate_attest::export::{
     ExportRefused, ExportVerifier, HEADER, Root, VerifiedExport, export_leaf,
 };
+use quorate_attest::history::{History, LeafRefused};
 use quorate_attest::leaf::{CanonicalLeaf, Leaf};
 use quorate_attest::log_time::{CosignTime, Span};
 use quorate_attest::number::LeafIndex;
@@ -84,22 +85,33 @@ pub fn open(path: &Path) -> Result<Box<dyn Read>, Failure> {
 /// checked, so its results are valid only if this function succeeds. `begin` holds the bytes that
 /// were already read from `file`.
 pub fn verify_export(
-    mut file: impl Read,
+    file: impl Read,
     begin: &[u8],
     path: &Path,
     root: Root,
     mut on_leaf: impl FnMut(LeafIndex, &CanonicalLeaf),
 ) -> Result<VerifiedExport, Failure> {
+    follow_export(file, begin, path, root, |index, leaf, _| on_leaf(index, leaf))
+}
+
+/// Like [`verify_export`]; `on_leaf` also gets the history that ends with the leaf.
+fn follow_export(
+    mut file: impl Read,
+    begin: &[u8],
+    path: &Path,
+    root: Root,
+    mut on_leaf: impl FnMut(LeafIndex, &CanonicalLeaf, &History),
+) -> Result<VerifiedExport, Failure> {
     let mut verifier = ExportVerifier::deferring_signatures(root);
     let mut checkers = Checkers::start();
-    let mut judged = verifier.push(begin, &mut on_leaf);
+    let mut judged = verifier.push_with_history(begin, &mut on_leaf);
     let mut chunk = vec![0; CHUNK_BYTES];
     while judged.is_ok() {
         let read = file.read(&mut chunk).map_err(|error| Failure::file(path, error))?;
         if read == 0 {
             break;
         }
-        judged = verifier.push(chunk.get(..read).unwrap_or_default(), &mut on_leaf);
+        judged = verifier.push_with_history(chunk.get(..read).unwrap_or_default(), &mut on_leaf);
         if !checkers.give(verifier.take_signatures()) {
             break;
         }
@@ -125,14 +137,21 @@ pub fn verify_certificate(bytes: &[u8], charter: Charter) -> Result<Certificate,
 }
 
 /// Verifies a certificate against the charters in the export `log`, one of which must be `pinned`.
-/// This spans amendments and incarnations.
+/// This spans amendments and incarnations, and leaves out the voters that the log had excluded.
 pub fn verify_certificate_in(
     bytes: &[u8],
     pinned: &Charter,
     log: &Path,
 ) -> Result<Certificate, Failure> {
     let (mut trusted, mut is_pinned) = (None::<Trusted>, false);
-    verify_export(open(log)?, &[], log, Root::OwnCharter, |index, leaf| {
+    let proof = TlogProof::parse(bytes).ok();
+    let own = proof.as_ref().map(TlogProof::index);
+    follow_export(open(log)?, &[], log, Root::OwnCharter, |index, leaf, history| {
+        if let Leaf::Decision(decision) = &**leaf
+            && own == Some(index)
+        {
+            trusted = Some(Trusted::by_history(history, &decision.cluster));
+        }
         if let Leaf::Charter(signed) = &**leaf {
             let charter = signed.statement.clone();
             is_pinned |= charter == *pinned;
@@ -148,8 +167,15 @@ pub fn verify_certificate_in(
 
 fn verify_by(bytes: &[u8], trusted: &Trusted) -> Result<Certificate, Failure> {
     certificate::verify_certificate(bytes, trusted, clock::now()?).map_err(|error| {
-        Failure::unverified(format!("step {}: {}", error.step(), chain(&error)))
-            .with("step", error.step())
+        let failure = Failure::unverified(format!("step {}: {}", error.step(), chain(&error)))
+            .with("step", error.step());
+        if !matches!(error, CertificateRefused::Judged(LeafRefused::TooFewApprovals { .. })) {
+            return failure;
+        }
+        failure.help(
+            "a decision after a declaration needs fewer votes, which only --log FILE from \
+             `quorate log export` can show",
+        )
     })
 }
 

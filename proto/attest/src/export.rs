@@ -188,8 +188,20 @@ impl ExportVerifier {
     /// The first invalid line. Nothing after it may be trusted.
     pub fn push(
         &mut self,
-        mut bytes: &[u8],
+        bytes: &[u8],
         mut on_leaf: impl FnMut(LeafIndex, &CanonicalLeaf),
+    ) -> Result<(), ExportRefused> {
+        self.push_with_history(bytes, |index, leaf, _| on_leaf(index, leaf))
+    }
+
+    /// Like [`ExportVerifier::push`]; `on_leaf` also gets the history that ends with the leaf.
+    ///
+    /// # Errors
+    /// The first invalid line.
+    pub fn push_with_history(
+        &mut self,
+        mut bytes: &[u8],
+        mut on_leaf: impl FnMut(LeafIndex, &CanonicalLeaf, &History),
     ) -> Result<(), ExportRefused> {
         while !bytes.is_empty() {
             let (piece, rest) =
@@ -272,7 +284,7 @@ impl ExportVerifier {
     fn read_line(
         &mut self,
         line: &[u8],
-        on_leaf: &mut impl FnMut(LeafIndex, &CanonicalLeaf),
+        on_leaf: &mut impl FnMut(LeafIndex, &CanonicalLeaf, &History),
     ) -> Result<(), ExportRefused> {
         if !self.seen_header {
             if line.strip_suffix(b"\n") != Some(HEADER.as_bytes()) {
@@ -297,8 +309,10 @@ impl ExportVerifier {
         if computed != written {
             return Err(ExportRefused::Hash { index, computed, written });
         }
-        if let Some(leaf) = self.append(index, &bytes, computed)? {
-            on_leaf(index, &leaf);
+        if let Some(leaf) = self.append(index, &bytes, computed)?
+            && let Some(history) = &self.history
+        {
+            on_leaf(index, &leaf, history);
         }
         Ok(())
     }
