@@ -41,6 +41,7 @@ Examples:
 With --adapter etcd or inferadb-ledger, each agent also gets its gate, adapter and playbooks.
 With --adapter neo and --neo-config, it gets what view changes and bans need.
 With --adapter postgres, --password-file and --fence-agent, the cluster fails over by itself.
+With --adapter qfs and --qfs-bridge, it gets what node failures and replays need.
 The network name prefixes every identity; signatures are valid only within one network.
 init validates what it writes. It starts nothing and changes no existing file.")]
 pub(crate) struct InitArgs {
@@ -233,6 +234,8 @@ fn next_steps(dir: &Path, deployment: &Deployment) -> Vec<String> {
             Some(unit) => {
                 format!("{}  # on {}", shell::command(["systemctl", "start", unit]), member.name)
             }
+            // The agents of a QFS engine start no member.
+            None if deployment.adapter.as_str() == "qfs" => return None,
             None if include.first_start.is_empty() => start,
             None => format!("{start} -- {}", shell::command(&include.first_start)),
         })

@@ -145,6 +145,8 @@ fn input_that_no_agent_could_use_is_refused_with_its_cause() {
         ("etcd", &["--peer-urls", "n1=http://a:1,n2=http://b:1,n4=http://c:1"], "no URL for n3"),
         ("etcd", &["--member-ca", "/ca.pem"], "has no certificate"),
         ("etcd", &["--unit", "etcd", "--data-dir", "/{member}"], "etcd.service"),
+        ("etcd", &["--qfs-bridge", "bridge.py socket"], "--adapter qfs"),
+        ("qfs", &["--qfs-bridge", " "], "needs a command"),
         ("inferadb-ledger", &["--unit", "a.service", "--data-dir", "/{member}"], "etcd only"),
     ] {
         let error = init(directory.path(), adapter, more).refused(2, "BAD_ARGUMENT");

@@ -42,10 +42,19 @@ impl Roster<'_> {
             let lists = params.iter().filter(|param| by_one && param.key.as_str() == key);
             lists.flat_map(|it| it.value.as_str().split(',')).any(|it| it == line.member.as_str())
         };
-        let kind = if by_one { Kind::Failover } else { kind };
+        // An archive belongs to no member, so any running agent can replay and promote it.
+        let is_archive = matches!(kind, Kind::Replay | Kind::PromoteReplay)
+            && target.as_str().starts_with("archive:");
+        let kind = if by_one || is_archive { Kind::Failover } else { kind };
+        // Any agent reaches a QFS engine, so that of a failed node acts only if it is heard.
+        let is_shared =
+            self.charter.cluster(self.cluster).is_some_and(|it| it.adapter.as_str() == "qfs");
+        let is_lost = |line: &AgentLine| {
+            names(LOST_PARAM, line) || is_shared && self.is_suspected(line) && !self.is_heard(line)
+        };
         default_executors((self.charter, self.cluster), (kind, target, params), |line| {
             let rank = (!names(TO_PARAM, line), self.is_suspected(line), !self.is_heard(line));
-            (self.is_running(line) && !names(LOST_PARAM, line)).then_some(rank)
+            (self.is_running(line) && !is_lost(line)).then_some(rank)
         })
     }
 

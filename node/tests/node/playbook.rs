@@ -38,8 +38,8 @@ type Row = (&'static str, Severity, Option<(u64, u64)>, Source, &'static str);
 #[rustfmt::skip]
 const ROWS: &[Row] = &[
     ("e1", Severity::P1, Some((3 * MINUTE, 10 * MINUTE)), Source::Operator, "declare-dead*3"),
-    ("s1", Severity::P2, None, Source::Agents, "isolate-member*1 advance-epoch*1 redistribute*1 unisolate-member*1"),
-    ("s7", Severity::P3, None, Source::Operator, "replay*1 promote-replay*1"),
+    ("s1", Severity::P2, None, Source::Agents, "isolate-member*1 advance-epoch*2 redistribute*1 unisolate-member*1"),
+    ("s7", Severity::P3, None, Source::Operator, "replay*3 promote-replay*1"),
     ("s11", Severity::P3, None, Source::Operator, "replay*3 promote-replay*1"),
     ("s13", Severity::P3, Some((0, 5 * MINUTE)), Source::Agents, "remove-member*1 add-member*1"),
     ("s14", Severity::P1, Some((10 * MINUTE, 15 * MINUTE)), Source::Agents, "declare-dead*1 restore-backup*1"),

@@ -5,6 +5,7 @@ mod fence;
 mod ledger;
 mod neo;
 mod postgres;
+pub mod qfs;
 
 use std::fmt::Write as _;
 
@@ -21,6 +22,14 @@ macro_rules! shipped {
         &[$(($file, include_str!(concat!("../../../../deploy/playbooks/", $file)))),*]
     };
 }
+
+/// The playbooks that are pinned by default for a QFS engine, as file name and text.
+pub const QFS_PLAYBOOKS: &[(&str, &str)] = shipped!(
+    "s1-storage-node-failed.toml",
+    "s5-moved-data-fails-its-proof.toml",
+    "s7-replay-from-logs.toml",
+    "s9-replayed-state-differs.toml"
+);
 
 /// The script in an agent's folder that creates its member's data directory.
 pub const SETUP_FILE: &str = "setup-member.sh";
@@ -69,7 +78,7 @@ impl System {
     pub const fn playbooks(self) -> &'static [(&'static str, &'static str)] {
         match self {
             Self::Etcd => shipped!("s35-node-crash.toml", "e1-etcd-quorum-lost.toml"),
-            Self::Ledger => shipped!("s14-quorum-lost.toml"),
+            Self::Ledger => shipped!("s14-quorum-lost.toml", "s19-vault-diverged.toml"),
             Self::Neo => shipped!("s35-node-crash.toml", "view-change.toml"),
             Self::Postgres => shipped!(
                 "s35-node-crash.toml",

@@ -8,7 +8,7 @@ use clap::Args;
 use quorate_attest::id::{AdapterName, ClusterId, MemberId};
 use quorate_node::playbook::Playbook;
 use quorate_node::probe::Probe;
-use quorate_ops::deployment::system::System;
+use quorate_ops::deployment::system::{QFS_PLAYBOOKS, System, qfs};
 use quorate_ops::deployment::{Addresses, Member, PinnedPlaybook};
 use quorate_ops::failure::Failure;
 use quorate_ops::files::playbook;
@@ -109,12 +109,14 @@ pub(in crate::command) fn playbooks(
     members: &[Member],
 ) -> Result<Vec<PinnedPlaybook>, Failure> {
     let is_complete = members.iter().all(|member| member.include.is_some());
-    let system = System::of(args.adapter.as_str());
-    let Some(system) = system.filter(|_| is_complete && args.playbooks.is_empty()) else {
+    let is_qfs = args.adapter.as_str() == "qfs";
+    let own = System::of(args.adapter.as_str()).map(System::playbooks);
+    let own = own.or(is_qfs.then_some(QFS_PLAYBOOKS));
+    let Some(own) = own.filter(|_| is_complete && args.playbooks.is_empty()) else {
         return args.playbooks.iter().map(|path| pinned(path)).collect();
     };
     let mut shipped = Vec::new();
-    for (file, text) in system.playbooks() {
+    for (file, text) in own {
         let playbook =
             Playbook::parse(text).map_err(|why| playbook::refused(Path::new(file), &why))?;
         let mut observers = playbook.detect.signals.iter().map(|signal| signal.observers);
@@ -155,6 +157,10 @@ pub(in crate::command) fn members(
     let each = args.members.iter().zip(&addresses);
     let mut members: Vec<Member> =
         each.map(|(named, address)| member(args, &named.name, address)).collect();
+    let bridge = args.system.qfs_bridge(args.adapter.as_str())?;
+    for member in &mut members {
+        member.include = bridge.map(qfs::include);
+    }
     match (system, incomplete(args)) {
         (Some(_), _) if args.members.iter().any(|named| named.url.is_some()) => {
             let message = format!("--members: with --adapter {}, give HOST:PORT", args.adapter);
@@ -173,7 +179,7 @@ pub(in crate::command) fn members(
                 }
             }
         }
-        (_, why) if args.system.is_given() => {
+        (_, why) if args.system.is_given() && bridge.is_none() => {
             return Err(Failure::usage(why.unwrap_or_else(|| {
                 "--data-dir and the flags listed with it need --adapter etcd, inferadb-ledger, neo or postgres"
                     .to_owned()

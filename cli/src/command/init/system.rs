@@ -16,7 +16,7 @@ use super::fence::FenceArgs;
 use super::neo::NeoArgs;
 
 const HEADING: &str =
-    "Guarded etcd, InferaDB Ledger, neo-go or PostgreSQL (paths are on the members' hosts)";
+    "Guarded etcd, InferaDB Ledger, neo-go, PostgreSQL or QFS (paths are on the members' hosts)";
 /// The program that the shipped systemd units run.
 const PACKAGED_PROGRAM: &str = "/usr/bin/quorate";
 
@@ -88,6 +88,9 @@ pub(super) struct SystemArgs {
     /// Folder of PostgreSQL's programs [default: the newest /usr/lib/postgresql/*/bin here, else the PATH]
     #[arg(long, value_name = "DIR")]
     pg_bin: Option<String>,
+    /// Command by which an agent runs `bridge.py SOCKET` on the QFS engine's host, split at spaces
+    #[arg(long, value_name = "COMMAND", conflicts_with = "command")]
+    qfs_bridge: Option<String>,
     #[command(flatten)]
     #[serde(skip_serializing_if = "FenceArgs::is_empty")]
     fence: FenceArgs,
@@ -106,6 +109,17 @@ impl SystemArgs {
     /// Returns whether any of these flags is given.
     pub(super) fn is_given(&self) -> bool {
         *self != Self::default()
+    }
+
+    /// Returns `--qfs-bridge`, which goes with no other of these flags.
+    pub(super) fn qfs_bridge(&self, adapter: &str) -> Result<Option<&str>, Failure> {
+        let Some(bridge) = self.qfs_bridge.as_deref() else { return Ok(None) };
+        let others = Self { qfs_bridge: None, ..self.clone() };
+        if adapter != "qfs" || others.is_given() || bridge.trim().is_empty() {
+            let why = "--qfs-bridge needs a command, --adapter qfs and no other system's flags";
+            return Err(Failure::usage(why).help("see docs/how-to/guard-qfs.md"));
+        }
+        Ok(Some(bridge))
     }
 
     /// Returns whether `--data-dir` is given.

@@ -1,22 +1,30 @@
-//! `qfs`: a QFS storage engine, through an operator's program that is attached to the live engine.
+//! `qfs`: a QFS storage engine, through a program that is attached to the live engine, such as
+//! `deploy/qfs/bridge.py`.
 //!
 //! The program gets one JSON object (`op`, `action`, `target`, `params`, and for an effect
 //! `proposal_id`, `token`, `deadline_ms`) and answers one. For `probe` that is the engine's state:
 //!
 //! ```json
-//! {"engine": "live", "epoch": 4, "min_active": 3,
+//! {"engine": "live", "epoch": 4, "min_active": 3, "halted": ["writes"],
 //!  "nodes": {"n1": {"status": "active", "eligible": true}},
-//!  "shards": {"s1": ["n1", "n2", "n3"]}, "objects": {"o:1": "hash_commit"},
+//!  "counts": {"objects": 9, "held": {"n1": 5}, "copies": [0, 0, 0, 9],
+//!             "scan": {"damaged": 1, "newly_damaged": 1, "examples": ["o:1"]}},
 //!  "registry": {"age_ms": 10, "nodes": 5},
 //!  "telemetry": {"age_ms": 10, "nodes": 5, "schema_version": "v1.0", "telemetry_hash": "64 digits"},
-//!  "replay": {"replayed": 9, "total": 9, "hash": "state hash", "differs_at": "first event"}}
+//!  "replay": {"replayed": 9, "total": 9, "hash": "state hash", "differs_at": "first event",
+//!             "lacks": 0, "promoted": false}}
 //! ```
+//!
+//! `scan` is needed only if the request has `"scan": true`. Instead of `counts`, a program for a
+//! small engine may list `"shards": {"s1": ["n1", "n2"]}` and `"objects": {"o:1": "digest"}`.
 //!
 //! For `execute` and `rollback` it is `{"answer": .., "detail": ..}`. The program measures and
 //! acts; the adapter decides the verdict. The engine's own isolation moves no shard and its proofs
-//! are constants, so the verdict rests on the shard map, the eligible set and the content digests,
-//! compared here.
+//! are constants, so the verdict rests on the shard map, the eligible set and digests of the bytes.
 
+mod conditions;
+mod contents;
+mod judge;
 mod state;
 
 use std::path::PathBuf;
@@ -30,30 +38,35 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio_util::sync::CancellationToken;
 
-use self::state::{Snapshot, State, Status, harm};
-use super::child::Program;
+use self::conditions::conditions;
+use self::judge::judge;
+use self::state::{State, Status};
+use super::child::{CallFailed, Program};
 use super::registry::{AdapterConfigError, Site, Table};
 use crate::action::{
     Action, Adapter, Description, Execution, Held, Observation, Order, Parameter, Parameters, Plan,
-    Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    PrepareRefused, Prepared, Verdict, Witness,
 };
 
 pub(super) const PARAMETERS: Parameters = Parameters {
     kinds: &KINDS,
     known: &[
         Parameter::required(Kind::AdvanceEpoch, "epoch", "the epoch to advance to, the next one"),
+        Parameter::optional(Kind::AdvanceEpoch, "forced", "yes: use the last good snapshots"),
         Parameter::required(Kind::Replay, "expected", "the state hash the replay must end with"),
+        Parameter::required(Kind::PromoteReplay, "state-hash", "the hash of the finished replay"),
     ],
     // The engine's own program gets every parameter.
     hands_on: true,
 };
 
-const KINDS: [Kind; 5] = [
+const KINDS: [Kind; 6] = [
     Kind::IsolateMember,
     Kind::UnisolateMember,
     Kind::AdvanceEpoch,
     Kind::Redistribute,
     Kind::Replay,
+    Kind::PromoteReplay,
 ];
 
 /// The engine: the table `[adapter.qfs]`.
@@ -67,6 +80,9 @@ struct QfsConfig {
     /// Milliseconds after which a registry or telemetry snapshot is stale.
     #[serde(default = "snapshot_ms")]
     snapshot_ms: u64,
+    /// Whether the program executes `promote-replay`.
+    #[serde(default)]
+    promotes: bool,
 }
 
 fn snapshot_ms() -> u64 {
@@ -81,12 +97,14 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
     }
     let directory = config.directory.as_deref().map(|directory| site.path(directory));
     let program = Program { command: config.command, directory };
-    Ok(Arc::new(QfsAdapter { program, snapshot_ms: config.snapshot_ms }))
+    let kinds = KINDS.into_iter().filter(|kind| config.promotes || *kind != Kind::PromoteReplay);
+    Ok(Arc::new(QfsAdapter { program, kinds: kinds.collect(), snapshot_ms: config.snapshot_ms }))
 }
 
 #[derive(Debug)]
 struct QfsAdapter {
     program: Program,
+    kinds: Vec<Kind>,
     snapshot_ms: u64,
 }
 
@@ -95,10 +113,6 @@ struct Answered {
     answer: String,
     #[serde(default)]
     detail: String,
-}
-
-fn condition(name: &str, held: bool, fact: String) -> Precondition {
-    Precondition { name: name.into(), held: if held { Held::Yes } else { Held::No }, fact }
 }
 
 fn member(action: &Action) -> &str {
@@ -112,7 +126,7 @@ fn epoch(action: &Action) -> Result<u64, PrepareRefused> {
 }
 
 impl QfsAdapter {
-    fn input(&self, op: &str, action: &Action, order: Option<&Order>) -> Vec<u8> {
+    fn input(&self, op: &str, action: &Action, order: Option<&Order>) -> Value {
         let params: Vec<String> = action.params.iter().map(ToString::to_string).collect();
         let mut input = json!({
             "op": op, "action": action.kind.as_str(), "target": action.target.as_str(),
@@ -124,74 +138,34 @@ impl QfsAdapter {
             input["deadline_ms"] =
                 json!(u64::try_from(order.deadline.as_millis()).unwrap_or(u64::MAX));
         }
-        input.to_string().into_bytes()
+        input
     }
 
     async fn state(&self, action: &Action, deadline: Duration) -> Result<State, String> {
-        let input = self.input("probe", action, None);
+        self.ask(&self.input("probe", action, None), deadline).await
+    }
+
+    /// Returns the state after a scan of all content, which takes time in proportion to the data.
+    async fn scanned(&self, action: &Action, deadline: Duration) -> Result<State, String> {
+        let mut input = self.input("probe", action, None);
+        input["scan"] = Value::Bool(true);
+        self.ask(&input, deadline).await
+    }
+
+    async fn ask(&self, input: &Value, deadline: Duration) -> Result<State, String> {
+        let input = input.to_string().into_bytes();
         let answer = self.program.call(input, None, deadline, &CancellationToken::new()).await;
-        let answer = answer.map_err(|failure| failure.to_string())?;
+        let answer = answer.map_err(|failure| {
+            if matches!(failure, CallFailed::TooLong) {
+                return format!("{failure}; report `counts`, as the shipped bridge.py does");
+            }
+            failure.to_string()
+        })?;
         serde_json::from_slice(&answer).map_err(|e| format!("the engine's state: {e}"))
     }
 
-    fn conditions(
-        &self,
-        action: &Action,
-        now: &State,
-    ) -> Result<Vec<Precondition>, PrepareRefused> {
-        let mut conditions =
-            vec![condition("engine-live", now.engine == "live", format!("engine {}", now.engine))];
-        let node = now.nodes.get(member(action));
-        let status = node.map(|node| node.status);
-        if action.kind == Kind::IsolateMember {
-            let (active, least) = (now.active(), now.min_active);
-            let fact = format!("{status:?}");
-            conditions.push(condition("node-active", status == Some(Status::Active), fact));
-            let fact = format!("{active} active, {least} needed");
-            conditions.push(condition("min-healthy", active > least, fact));
-        }
-        if action.kind == Kind::UnisolateMember {
-            let fact = format!("{status:?}");
-            conditions.push(condition("node-inactive", status == Some(Status::Inactive), fact));
-        }
-        if action.kind == Kind::AdvanceEpoch {
-            let wanted = epoch(action)?;
-            let fact = format!("epoch {} now, {wanted} wanted", now.epoch);
-            conditions.push(condition(
-                "epoch-next",
-                Some(wanted) == now.epoch.checked_add(1),
-                fact,
-            ));
-            conditions.push(self.snapshot("registry", &now.registry, true, now.active()));
-            let telemetry = &now.telemetry;
-            let shaped = telemetry.schema_version.as_deref() == Some("v1.0")
-                && telemetry.telemetry_hash.as_ref().is_some_and(|hash| hash.len() == 64);
-            conditions.push(self.snapshot("telemetry", telemetry, shaped, now.active()));
-        }
-        if action.kind == Kind::Redistribute {
-            let misplaced = now.misplaced(None);
-            let fact = format!("shards of nodes that are not active: {misplaced:?}");
-            conditions.push(condition("misplaced-shards", !misplaced.is_empty(), fact));
-        }
-        Ok(conditions)
-    }
-
-    /// A node that a snapshot leaves out becomes ineligible; a stale one speaks of another network.
-    fn snapshot(
-        &self,
-        name: &str,
-        snapshot: &Snapshot,
-        shaped: bool,
-        active: usize,
-    ) -> Precondition {
-        let whole = snapshot.nodes >= active.max(1);
-        let fresh = snapshot.age_ms <= self.snapshot_ms;
-        let fact = format!("{active} active; {snapshot:?}");
-        condition(&format!("{name}-snapshot"), whole && fresh && shaped, fact)
-    }
-
     async fn act(&self, op: &str, prepared: &Prepared, order: &Order) -> Execution {
-        let input = self.input(op, &prepared.action, Some(order));
+        let input = self.input(op, &prepared.action, Some(order)).to_string().into_bytes();
         let called =
             self.program.call(input, Some(&order.proposal), order.deadline, &order.stop).await;
         let answered = match called {
@@ -209,43 +183,6 @@ impl QfsAdapter {
     }
 }
 
-fn judge(action: &Action, before: &State, now: &State) -> (Effect, String) {
-    let isolated = (action.kind == Kind::IsolateMember).then(|| member(action));
-    if let Some(harm) = harm(before, now, isolated) {
-        return (Effect::Harmful, harm);
-    }
-    let status = now.nodes.get(member(action)).map(|node| node.status);
-    let (done, says) = if action.kind == Kind::IsolateMember {
-        // Its shards are the next step's: the engine moves none by itself.
-        let held = now.misplaced(Some(member(action)));
-        let out = status == Some(Status::Inactive) && !now.eligible().contains(member(action));
-        (out, format!("{status:?}; left to redistribute: {held:?}"))
-    } else if action.kind == Kind::UnisolateMember {
-        (status == Some(Status::Active), format!("{status:?}"))
-    } else if action.kind == Kind::AdvanceEpoch {
-        (Some(now.epoch) == epoch(action).ok(), format!("epoch {}", now.epoch))
-    } else if action.kind == Kind::Redistribute {
-        let held = now.misplaced(None);
-        (held.is_empty(), format!("nodes that are not active hold {held:?}"))
-    } else {
-        return replayed(action, now);
-    };
-    (if done { Effect::Effective } else { Effect::Ineffective }, says)
-}
-
-/// Compared with the hash that was voted on; what a replay says of itself counts for nothing.
-fn replayed(action: &Action, now: &State) -> (Effect, String) {
-    let Some(replay) = &now.replay else {
-        return (Effect::Ineffective, "nothing was replayed".into());
-    };
-    let says = format!("{} of {}, {}", replay.replayed, replay.total, replay.hash);
-    let same = action.param("expected") == Some(replay.hash.as_str());
-    if same && replay.replayed == replay.total && replay.total > 0 {
-        return (Effect::Effective, says);
-    }
-    (Effect::Ineffective, format!("{says}; first difference {:?}", replay.differs_at))
-}
-
 #[async_trait]
 impl Adapter for QfsAdapter {
     fn describe(&self) -> Description {
@@ -253,10 +190,11 @@ impl Adapter for QfsAdapter {
             "the engine moves no shard: an isolated node holds its copies until they are redistributed"
                 .to_owned(),
             "storage proofs are constants and are not requested".to_owned(),
-            "status changes and unregistrations are in no log, so no replay shows them".to_owned(),
+            "the engine's own log omits content and status changes; a replay needs the bridge's journal"
+                .to_owned(),
             "without a live engine behind the program every action is refused".to_owned(),
         ];
-        let kinds = KINDS.to_vec();
+        let kinds = self.kinds.clone();
         Description { system: "qfs storage engine".into(), judges: kinds.clone(), kinds, gaps }
     }
 
@@ -275,7 +213,7 @@ impl Adapter for QfsAdapter {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
-        if !KINDS.contains(&action.kind) {
+        if !self.kinds.contains(&action.kind) {
             return Err(PrepareRefused::KindUnknown { kind: action.kind });
         }
         if action.kind == Kind::Replay && action.param("expected").is_none() {
@@ -285,7 +223,7 @@ impl Adapter for QfsAdapter {
         }
         let state = self.state(action, deadline).await;
         let state = state.map_err(|why| PrepareRefused::NoWitness { why })?;
-        let preconditions = self.conditions(action, &state)?;
+        let preconditions = conditions(action, &state, self.snapshot_ms)?;
         let witness = state.witness();
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
     }
@@ -296,7 +234,7 @@ impl Adapter for QfsAdapter {
             Ok(now) => now,
             Err(why) => return refused(why),
         };
-        match self.conditions(&prepared.action, &now) {
+        match conditions(&prepared.action, &now, self.snapshot_ms) {
             Err(why) => return refused(why.to_string()),
             Ok(conditions) => {
                 if let Some(unmet) = conditions.iter().find(|one| one.held != Held::Yes) {
@@ -309,7 +247,7 @@ impl Adapter for QfsAdapter {
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
         let before = State::of(&prepared.witness);
-        let now = self.state(&prepared.action, deadline).await;
+        let now = self.scanned(&prepared.action, deadline).await;
         let (before, now) = match (before, now) {
             (Some(before), Ok(now)) => (before, now),
             (None, _) => {
@@ -336,7 +274,7 @@ impl Adapter for QfsAdapter {
             Ok(now) => now,
             Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
         };
-        match now.nodes.get(member(&prepared.action)).map(|node| node.status) {
+        match now.status(member(&prepared.action)) {
             Some(Status::Inactive) => self.act("rollback", prepared, order).await,
             Some(Status::Active) => Execution::new(Answer::AlreadyApplied, "it is active"),
             status @ (Some(Status::Revoked) | None) => {

@@ -1,9 +1,10 @@
-//! The engine's state as the operator's program reports it, and checks for data loss.
+//! The engine's state as the operator's program reports it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
+use super::contents::Contents;
 use crate::action::{Measure, Witness};
 
 const STATE: &str = "state";
@@ -39,6 +40,19 @@ pub(super) struct Replay {
     pub(super) hash: String,
     #[serde(default)]
     pub(super) differs_at: Option<String>,
+    /// The live objects that it lacks. It is reported only while the replay can be promoted.
+    #[serde(default)]
+    pub(super) lacks: Option<u64>,
+    /// Whether it has become the live engine.
+    #[serde(default)]
+    pub(super) promoted: bool,
+}
+
+impl Replay {
+    /// Returns whether the whole archive was replayed and gave `hash`.
+    pub(super) fn reached(&self, hash: Option<&str>) -> bool {
+        hash == Some(self.hash.as_str()) && self.replayed == self.total && self.total > 0
+    }
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,8 +61,10 @@ pub(super) struct State {
     pub(super) epoch: u64,
     pub(super) min_active: usize,
     pub(super) nodes: BTreeMap<String, Node>,
-    pub(super) shards: BTreeMap<String, Vec<String>>,
-    pub(super) objects: BTreeMap<String, String>,
+    #[serde(flatten)]
+    pub(super) contents: Contents,
+    #[serde(default)]
+    pub(super) halted: Vec<String>,
     #[serde(default)]
     pub(super) registry: Snapshot,
     #[serde(default)]
@@ -66,14 +82,30 @@ impl State {
         self.nodes.iter().filter(|(_, node)| node.eligible).map(|(id, _)| id.as_str()).collect()
     }
 
-    /// The shards that a node which is not active still holds; `only` narrows it to one node.
-    pub(super) fn misplaced(&self, only: Option<&str>) -> Vec<&str> {
-        let out = |id: &String| {
-            only.is_none_or(|only| only == id)
-                && self.nodes.get(id).is_none_or(|node| node.status != Status::Active)
+    pub(super) fn is_live(&self) -> bool {
+        self.engine == "live"
+    }
+
+    pub(super) fn status(&self, node: &str) -> Option<Status> {
+        self.nodes.get(node).map(|node| node.status)
+    }
+
+    /// Describes the status of `node`.
+    pub(super) fn standing(&self, node: &str) -> String {
+        let word = match self.status(node) {
+            Some(Status::Active) => "active",
+            Some(Status::Inactive) => "inactive",
+            Some(Status::Revoked) => "revoked",
+            None => "not registered with the engine",
         };
-        let held = self.shards.iter().filter(|(_, nodes)| nodes.iter().any(out));
-        held.map(|(shard, _)| shard.as_str()).collect()
+        format!("{node} is {word}")
+    }
+
+    /// Counts the shards that are assigned to nodes which are not active.
+    pub(super) fn misplaced(&self) -> u64 {
+        let held = self.contents.held().into_iter();
+        let out = held.filter(|(node, _)| self.status(node) != Some(Status::Active));
+        out.map(|(_, shards)| shards).fold(0, u64::saturating_add)
     }
 
     pub(super) fn witness(&self) -> Witness {
@@ -90,36 +122,4 @@ impl State {
     pub(super) fn of(witness: &Witness) -> Option<Self> {
         serde_json::from_str(witness.get(STATE).value()?).ok()
     }
-}
-
-/// Returns what was lost, if anything: content, storage nodes or copies. `isolated` is the node that the action was
-/// meant to remove.
-pub(super) fn harm(before: &State, now: &State, isolated: Option<&str>) -> Option<String> {
-    let eligible = now.eligible();
-    if eligible.is_empty() && !before.eligible().is_empty() {
-        return Some("no node is eligible any more".into());
-    }
-    let active = |id: &&str| now.nodes.get(*id).is_some_and(|node| node.status == Status::Active);
-    let lost = before.eligible().into_iter().filter(active).filter(|id| Some(*id) != isolated);
-    let lost: Vec<&str> = lost.filter(|id| !eligible.contains(id)).collect();
-    if !lost.is_empty() {
-        return Some(format!("active, and not eligible any more: {lost:?}"));
-    }
-    if now.epoch < before.epoch {
-        return Some(format!("the epoch went back from {} to {}", before.epoch, now.epoch));
-    }
-    for (object, digest) in &before.objects {
-        if now.objects.get(object) != Some(digest) {
-            return Some(format!("object {object} is gone or differs"));
-        }
-    }
-    // One node named three times is one copy.
-    let copies = |nodes: &Vec<String>| nodes.iter().collect::<BTreeSet<_>>().len();
-    for (shard, nodes) in &before.shards {
-        let left = now.shards.get(shard).map_or(0, copies);
-        if left < copies(nodes).min(now.active()) {
-            return Some(format!("shard {shard} has {left} copies, had {}", copies(nodes)));
-        }
-    }
-    None
 }

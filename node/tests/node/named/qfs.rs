@@ -241,3 +241,50 @@ async fn a_replay_is_compared_and_never_asserted() {
     let blind = try_prepare(&*site.adapter, &action_with(Kind::Replay, "place:a", &[])).await;
     assert!(matches!(blind, Err(PrepareRefused::ParamRefused { .. })), "{blind:?}");
 }
+
+/// The same state in the bounded form, after a scan that found no new damage.
+fn counted(mut state: Value) -> Value {
+    let fields = state.as_object_mut().expect("an object");
+    fields.retain(|name, _| name != "shards" && name != "objects");
+    state["counts"] = json!({
+        "objects": 100_000, "held": { "n1": 70_000, "n3": 60_000 }, "copies": [0, 0, 5, 99_995],
+        "scan": { "damaged": 1, "newly_damaged": 0, "examples": [] },
+    });
+    state
+}
+
+#[tokio::test]
+async fn counts_show_lost_content_and_copies_but_not_writes_or_older_damage() {
+    let before = counted(isolated(state()));
+    for (field, value, wanted) in [
+        ("/counts/objects", json!(100_009), Effect::Effective),
+        ("/counts/copies", json!([0, 0, 0, 100_000]), Effect::Effective),
+        ("/counts/held", json!({ "n3": 1 }), Effect::Ineffective),
+        ("/counts/objects", json!(99_999), Effect::Harmful),
+        ("/counts/copies", json!([0, 0, 6, 200_000]), Effect::Harmful),
+        ("/counts/copies", json!([0, 1, 4, 99_995]), Effect::Harmful),
+        ("/counts/scan/newly_damaged", json!(1), Effect::Harmful),
+        ("/counts/scan", Value::Null, Effect::Inconclusive),
+        ("/engine", json!("not reachable"), Effect::Inconclusive),
+    ] {
+        let mut after = before.clone();
+        after["counts"]["held"] = json!({ "n1": 90_000 });
+        *after.pointer_mut(field).expect(field) = value;
+        let (_, effect) = verdict(Kind::Redistribute, &[], &before, &after).await;
+        assert_eq!(effect, wanted, "{after}");
+    }
+}
+
+#[tokio::test]
+async fn an_epoch_is_forced_only_if_the_snapshots_are_of_no_use() {
+    let params = ["epoch 5", "forced yes"];
+    let good = site(&state(), &state());
+    let action = action_with(Kind::AdvanceEpoch, "member:n3", &params);
+    let prepared = try_prepare(&*good.adapter, &action).await.expect("prepared");
+    assert_eq!(prepared.unmet().map(|unmet| unmet.name.as_str()), Some("force-needed"));
+    let mut stale = state();
+    stale["telemetry"]["age_ms"] = json!(300_001);
+    let mut next = stale.clone();
+    next["epoch"] = json!(5);
+    assert_eq!(verdict(Kind::AdvanceEpoch, &params, &stale, &next).await.1, Effect::Effective);
+}
