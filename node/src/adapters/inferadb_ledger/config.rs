@@ -14,6 +14,7 @@ use super::LedgerAdapter;
 use super::client::Client;
 use super::cluster::{Node, Vault};
 use super::declare::{Declare, Sample};
+use super::recover::Copier;
 use crate::action::Adapter;
 use crate::host::Supervisor;
 use crate::transport::Server;
@@ -74,6 +75,9 @@ struct DeclareConfig {
     full_check: bool,
     /// The operator's own procedure, for method `exec`.
     procedure: Option<Vec<String>>,
+    /// Whether `recover-vault` is executed without `forensic_copy`, after a copy to `forensic_dir`.
+    #[serde(default)]
+    recovers_vaults: bool,
 }
 
 #[derive(Debug, Deserialize)]
@@ -154,18 +158,21 @@ pub(in super::super) fn build(
         let address = node.address.unwrap_or_else(|| server.authority().to_owned());
         Ok(Node { member: node.member, address, client: Client(server) })
     };
+    let copies_itself = config.declare.as_ref().is_some_and(|declare| declare.recovers_vaults);
     let declare = config.declare.map(|config| declare(site, &table, config)).transpose()?;
     let nodes = config.nodes.into_iter().map(node).collect::<Result<Vec<_>, _>>()?;
     let uses_tls = nodes.iter().any(|node| node.client.0.is_secure());
     access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
     let directory = declare.as_ref().map(|declare| declare.copies.data_dir.clone());
+    let program = config.forensic_copy.map(|command| Program { command, directory: None });
+    let own = declare.as_ref().filter(|_| copies_itself).map(|declare| declare.copies.clone());
     Ok(Arc::new(LedgerAdapter {
         directory: directory.or_else(|| site.gate.directory.clone()),
         member: site.member.to_string(),
         nodes,
         caller: config.caller,
         declare: declare.map(Arc::new),
-        forensic: config.forensic_copy.map(|command| Program { command, directory: None }),
+        forensic: program.map(Copier::Program).or(own.map(Copier::Agent)),
         verify: Duration::from_millis(config.verify_ms),
     }))
 }

@@ -38,9 +38,8 @@ pub(super) use self::config::build;
 use self::declare::Declare;
 use self::judge::{diverged, done, floor, lost};
 pub(super) use self::parameters::PARAMETERS;
-use self::recover::differs;
+use self::recover::{Copier, differs};
 use self::replica::{COMPARED_MAX, Comparison};
-use super::child::Program;
 use crate::action::{
     Action, Adapter, Description, Execution, Held, Observation, Order, Parameters, Plan,
     Precondition, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
@@ -54,7 +53,7 @@ struct LedgerAdapter {
     member: String,
     nodes: Vec<Node>,
     caller: u64,
-    forensic: Option<Program>,
+    forensic: Option<Copier>,
     declare: Option<Arc<Declare>>,
     /// The own member's data directory, if the configuration names it.
     directory: Option<PathBuf>,
@@ -154,7 +153,7 @@ impl LedgerAdapter {
                     condition(
                         "forensic-copy",
                         self.forensic.is_some(),
-                        "the program that copies the data directory aside".into(),
+                        "the data directory is copied aside first".into(),
                     ),
                 ]
             }

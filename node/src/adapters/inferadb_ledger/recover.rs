@@ -7,8 +7,36 @@ use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::Digest;
 use serde::Deserialize;
 
+use super::super::child::Program;
+use super::super::copies::Copies;
 use super::cluster::{Cluster, Tip, Vault};
 use super::{Action, Execution, Held, LedgerAdapter, Order, Wanted, answer};
+
+/// The way in which a node's data is copied before its vault is cleared.
+#[derive(Debug, Clone)]
+pub(super) enum Copier {
+    /// By the operator's program.
+    Program(Program),
+    /// By the agent, which fails if the running node writes meanwhile.
+    Agent(Copies),
+}
+
+impl Copier {
+    async fn copy(&self, member: &str, vault: Vault, order: &Order) -> Result<(), String> {
+        match self {
+            Self::Program(program) => {
+                let input = format!("{{\"member\":\"{member}\",\"vault\":\"{vault}\"}}");
+                let (proposal, stop) = (Some(&order.proposal), &order.stop);
+                let answer = program.call(input.into_bytes(), proposal, order.deadline, stop).await;
+                Copied::read(&answer.map_err(|failure| failure.to_string())?).map(drop)
+            }
+            Self::Agent(copies) => {
+                let kept = copies.keep(&order.proposal, order.deadline / 2).await;
+                kept.map(drop).map_err(|failure| failure.to_string())
+            }
+        }
+    }
+}
 
 impl LedgerAdapter {
     pub(super) async fn recover(
@@ -22,11 +50,7 @@ impl LedgerAdapter {
         let (Some((own, _)), Some(copy)) = (now.of(&self.member), &self.forensic) else {
             return refused("this node does not answer, or nothing copies its data".into());
         };
-        let input = format!("{{\"member\":\"{}\",\"vault\":\"{vault}\"}}", self.member);
-        let copied =
-            copy.call(input.into_bytes(), Some(&order.proposal), order.deadline, &order.stop);
-        let copied = copied.await.map_err(|failure| failure.to_string());
-        if let Err(why) = copied.and_then(|answer| Copied::read(&answer)) {
+        if let Err(why) = copy.copy(&self.member, vault, order).await {
             return refused(format!("no forensic copy: {why}"));
         }
         // The copy took time, in which the replica may have caught up.

@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_node::adapters::{Action, Adapter, Verdict};
+use quorate_node::adapters::{Action, Adapter, Adapters, Verdict};
 use quorate_node::gate::{GateConfig, Permits};
 use quorate_node::plan::plan_of;
 use quorate_node::witness::Measure;
 
-use super::ledger_ruin::{RESTS, Ruin, kept, long, prepared, unmet};
+use super::ledger_ruin::{RESTS, Ruin, all_built, kept, long, prepared, unmet};
 use super::tls::Pki;
 use crate::common::adapter::{SOON, action_with, order};
 use crate::common::eventually;
@@ -71,6 +71,54 @@ async fn one_survivor_grows_to_three_nodes_and_a_lost_one_is_replaced() {
     }
     assert_ne!(ids[0], ids[1]);
     assert_eq!(ruin.survivor.starts(), 1);
+}
+
+/// Executes a step on n3, whose preconditions must hold, and returns its effect.
+async fn step(adapters: &Adapters, kind: Kind, params: &[&str]) -> Effect {
+    let adapter = adapters.of(kind).expect("an executor");
+    let before = prepared(&*adapter, &action_with(kind, "member:n3", params)).await;
+    assert_eq!(before.unmet(), None, "{before:?}");
+    let done = adapter.execute(&before, &long()).await;
+    assert_eq!(done.answer, Answer::Applied, "{kind}: {done:?}");
+    adapter.verify(&before, SOON).await.effect
+}
+
+/// The steps of the playbook s19, with the tables that `init` writes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replica_that_recovery_does_not_mend_is_removed_wiped_and_added() {
+    let ruin = two_nodes().await;
+    let (joiner, action) = rejoin(&ruin);
+    let joined = joiner.execute(&prepared(&*joiner, &action).await, &long()).await;
+    assert_eq!(joined.answer, Answer::Applied, "{joined:?}");
+    let data = &ruin.third.data;
+    let read = |file: &str| std::fs::read_to_string(data.join(file)).unwrap_or_default();
+    let old: u64 = read("node_id").parse().expect("an id");
+    ruin.world.lock().await.empty(old);
+    eventually("its disk is emptied", || read("state.db").contains("1 10 5 0")).await;
+    let more = "recovers_vaults = true\n[adapter.data]\nkinds = [\"wipe-member\"]\n";
+    let (table, permits) = (ruin.table(data, more), Permits::default());
+    let all = all_built(&table, "n3", &ruin.third, &permits, &ruin.ports[..2]).expect("adapters");
+
+    ruin.world.lock().await.only_says = true;
+    let recovered = step(&all, Kind::RecoverVault, &["organization 1", "vault 10"]).await;
+    assert_eq!(recovered, Effect::Ineffective);
+    ruin.world.lock().await.only_says = false;
+    let removed = step(&all, Kind::RemoveMember, &["alive yes", &format!("node-id {old}")]).await;
+    assert_eq!(removed, Effect::Effective);
+    assert_eq!(step(&all, Kind::WipeMember, &["host host-7"]).await, Effect::Effective);
+    assert!(ruin.third.supervisor.find().is_none() && read("node_id").is_empty());
+
+    let address = format!("127.0.0.1:{}", ruin.ports[2]);
+    eventually("it is gone", || std::net::TcpStream::connect(&address).is_err()).await;
+    ruin.third.supervisor.start().await.expect("started");
+    ruin.answers(3).await;
+    let new: u64 = read("node_id").parse().expect("an id");
+    let params = [format!("address {address}"), format!("node-id {new}")];
+    assert_eq!(step(&all, Kind::AddMember, &[&params[0], &params[1]]).await, Effect::Effective);
+    let world = ruin.world.lock().await;
+    assert_eq!(world.members[&1].keys().copied().collect::<Vec<_>>(), [1, 2, new]);
+    assert_ne!(new, old);
+    assert_eq!(world.entities[&new][&((1, 10), "order/7".to_owned())], b"paid");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -162,6 +162,22 @@ pub(crate) fn built(
     machine: &Machine,
     permits: &Permits,
 ) -> Result<Arc<dyn Adapter>, String> {
+    let built = all_built(table, member, machine, permits, &[])?;
+    Ok(built.of(Kind::DeclareDead).expect("it declares"))
+}
+
+/// Builds all adapters of `table`, for an agent that probes n1, n2 and so on at `ports`.
+pub(crate) fn all_built(
+    table: &str,
+    member: &str,
+    machine: &Machine,
+    permits: &Permits,
+    ports: &[u16],
+) -> Result<adapters::Adapters, String> {
+    let peer = |(at, port): (usize, &u16)| {
+        let probe = format!("tcp://127.0.0.1:{port}").parse().expect("a probe");
+        (format!("n{}", at + 1).parse().expect("id"), probe)
+    };
     let file = config::File::from_str(table, config::FileFormat::Toml);
     let tables = config::Config::builder().add_source(file).build().expect("TOML");
     let tables: BTreeMap<String, config::Value> = tables.get("adapter").expect("tables");
@@ -172,7 +188,7 @@ pub(crate) fn built(
         failures: 3,
         freshness: Duration::from_secs(15),
         own: None,
-        peers: Vec::new(),
+        peers: ports.iter().enumerate().map(peer).collect(),
     };
     let gate = GateConfig {
         directory: Some(machine.data.clone()),
@@ -190,8 +206,7 @@ pub(crate) fn built(
         gate: &gate,
         permits,
     };
-    let built = adapters::build(&site, &tables).map_err(|refused| refused.to_string())?;
-    Ok(built.of(Kind::DeclareDead).expect("it declares"))
+    adapters::build(&site, &tables).map_err(|refused| refused.to_string())
 }
 
 /// The executor's behaviour while the survivor's part is executed.

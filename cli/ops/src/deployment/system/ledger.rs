@@ -36,10 +36,13 @@ pub(super) fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
         let _ = write!(
             file,
             "\n[adapter.inferadb-ledger.declare]\ndata_dir = {}\nforensic_dir = {}\n\
-             scratch = {{ organization = {organization}, vault = {vault} }}\n",
+             scratch = {{ organization = {organization}, vault = {vault} }}\n\
+             recovers_vaults = true\n",
             quoted(&own.data_dir),
             quoted(&own.forensic_dir),
         );
     }
+    file.push_str("\n# Empties a diverged replica, and keeps its files.\n");
+    file.push_str("[adapter.data]\nkinds = [\"wipe-member\"]\n");
     file
 }
