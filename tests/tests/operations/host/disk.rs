@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime};
 use quorate_harness::process::Daemon;
 use quorate_harness::{ports, wait_until};
 
-use super::{Site, WITHIN, assert_fails, redis, run};
+use super::{Site, WITHIN, assert_effective, assert_fails, redis, run};
 
 /// A mount of this test, removed when dropped.
 struct Mount(String);
@@ -60,16 +60,72 @@ impl Drop for Ends<'_> {
     }
 }
 
+/// A site whose agent n1 has its data and its log on a small ext4, with a service that saves there.
+struct Volume {
+    _service: Daemon,
+    /// Dropped before the site, whose folder holds it.
+    _mount: Mount,
+    site: Site,
+    path: PathBuf,
+    /// The service's port.
+    port: u16,
+}
+
+impl Volume {
+    fn new() -> Self {
+        let mut site = Site::bare(&["s38"]);
+        let (root, port) = (site.dir.path().to_owned(), ports::block(1));
+        let (image, path) = (root.join("image").display().to_string(), root.join("volume"));
+        run(&["mkfs.ext4", "-q", "-m", "0", "-b", "4096", "-N", "512", &image, "128M"]);
+        let mount = Mount::new(&["-o", "loop", &image], &path);
+        let logs = path.join("logs");
+        std::fs::create_dir(&logs).expect("a folder");
+
+        let mut server = Command::new("redis-server");
+        server.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--dir"]).arg(&path);
+        let service = Daemon::spawn(&mut server, &root.join("service.log")).expect("redis-server");
+        wait_until("the service saves", WITHIN, || redis(port, &["save"]) == "OK");
+
+        site.guarded.kill_agent(0);
+        for (old, new) in [(site.data_dir(0), "agent"), (root.join("agent-n1.log"), "agent.log")] {
+            run(&["mv", &old.display().to_string(), &path.join(new).display().to_string()]);
+            symlink(path.join(new), old).expect("a link");
+        }
+        let tables = format!(
+            "[adapter.host.clean.logs]\nfolder = {logs:?}\npattern = \"*.log.*\"\n\
+             older_than = \"7d\"\nmin_free_mib = 10\n\
+             check = [\"redis-cli\", \"-e\", \"-p\", \"{port}\", \"save\"]\n"
+        );
+        site.configure(0, &tables);
+        site.operators().await_members();
+        Self { _service: service, _mount: mount, site, path, port }
+    }
+
+    fn service_saves(&self) -> bool {
+        redis(self.port, &["save"]) == "OK"
+    }
+
+    fn record(&self) -> String {
+        let record = self.path.join("agent/evidence/cache/1-clean-disk.json");
+        std::fs::read_to_string(record).expect("the record")
+    }
+}
+
 #[test]
 #[ignore = "needs root, a loop device and redis-server"]
 fn a_full_disk_that_holds_the_agents_own_journal_is_cleaned_unattended() {
-    let mut site = Site::bare(&["s38"]);
-    let (root, port) = (site.dir.path().to_owned(), ports::block(1));
-    let (image, volume) = (root.join("image").display().to_string(), root.join("volume"));
-    run(&["mkfs.ext4", "-q", "-m", "0", "-b", "4096", &image, "128M"]);
-    let _volume = Mount::new(&["-o", "loop", &image], &volume);
+    clean_a_full_disk(false);
+}
 
-    let logs = volume.join("logs");
+#[test]
+#[ignore = "needs root, a loop device and redis-server"]
+fn an_agent_starts_on_a_full_disk_and_cleans_it() {
+    clean_a_full_disk(true);
+}
+
+fn clean_a_full_disk(restarts_agent: bool) {
+    let mut disk = Volume::new();
+    let (volume, logs) = (disk.path.clone(), disk.path.join("logs"));
     let old = [write(&logs.join("a.log.2"), 20, 8), write(&logs.join("b/b.log.9"), 20, 30)];
     let kept = [
         write(&logs.join("a.log"), 1, 30),
@@ -83,24 +139,14 @@ fn a_full_disk_that_holds_the_agents_own_journal_is_cleaned_unattended() {
     let bound = volume.join("bound").display().to_string();
     let _bound = Mount::new(&["--bind", &bound], &logs.join("mount"));
 
-    let mut server = Command::new("redis-server");
-    server.args(["--bind", "127.0.0.1", "--port", &port.to_string(), "--dir"]).arg(&volume);
-    let _server = Daemon::spawn(&mut server, &root.join("service.log")).expect("redis-server");
-    wait_until("the service saves", WITHIN, || redis(port, &["save"]) == "OK");
-
-    site.guarded.kill_agent(0);
-    let (data, moved) = (site.data_dir(0), volume.join("agent"));
-    run(&["mv", &data.display().to_string(), &moved.display().to_string()]);
-    symlink(&moved, &data).expect("a link");
-    let tables = format!(
-        "[adapter.host.clean.logs]\nfolder = {logs:?}\npattern = \"*.log.*\"\nolder_than = \"7d\"\n\
-         min_free_mib = 10\ncheck = [\"redis-cli\", \"-e\", \"-p\", \"{port}\", \"save\"]\n"
-    );
-    site.configure(0, &tables);
-    site.operators().await_members();
-
-    // The agent must even start on the full disk.
-    site.guarded.kill_agent(0);
+    if restarts_agent {
+        disk.site.guarded.kill_agent(0);
+    }
+    // The log ends with a block, so that not even one more line fits.
+    let log = File::options().append(true).open(volume.join("agent.log")).expect("the log");
+    let length = log.metadata().expect("its length").len();
+    let rest = usize::try_from(length.next_multiple_of(4_096) - length).expect("a length");
+    (&log).write_all(&vec![b'\n'; rest]).expect("space");
     let mut filler = File::create(volume.join("filler")).expect("a file");
     assert!(take_space(&mut filler, 128 << 20) < 128 << 20);
     let is_over = AtomicBool::new(false);
@@ -114,16 +160,30 @@ fn a_full_disk_that_holds_the_agents_own_journal_is_cleaned_unattended() {
                 std::thread::sleep(Duration::from_millis(50));
             }
         });
-        wait_until("the service cannot save", WITHIN, || redis(port, &["save"]) != "OK");
-        site.restart_agent(0);
-        assert_eq!(site.operators().await_end("1"), "EFFECTIVE");
+        wait_until("the service cannot save", WITHIN, || !disk.service_saves());
+        if restarts_agent {
+            disk.site.guarded.restart_agent(0, &disk.site.prefix);
+        }
+        assert_eq!(disk.site.operators().await_end("1"), "EFFECTIVE");
     });
 
     assert!(old.iter().all(|path| !path.exists()));
     assert!(kept.iter().all(|path| path.exists()));
-    assert_eq!(redis(port, &["save"]), "OK");
-    let record = std::fs::read_to_string(moved.join("evidence/cache/1-clean-disk.json"));
-    assert!(record.expect("the record").contains("b/b.log.9"));
+    assert!(disk.service_saves());
+    assert!(disk.record().contains("b/b.log.9"));
+}
+
+#[test]
+#[ignore = "needs root, a loop device and redis-server"]
+fn a_disk_without_a_free_inode_is_cleaned() {
+    let disk = Volume::new();
+    let old = SystemTime::now() - Duration::from_secs(30 * 86_400);
+    let create = |n| File::create(disk.path.join(format!("logs/a.log.{n}"))).ok();
+    (0..).map_while(create).for_each(|file| file.set_modified(old).expect("a time"));
+    assert!(!disk.service_saves());
+    assert_effective(disk.site.operators().one("clean-disk member:n1 --playbook s38"));
+    assert!(disk.service_saves());
+    assert!(disk.record().contains("0 inodes are free"));
 }
 
 #[test]

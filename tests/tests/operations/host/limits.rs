@@ -43,6 +43,23 @@ fn a_memory_limit_that_does_not_help_is_taken_back_and_one_that_does_stays() {
 
 #[test]
 #[ignore = "needs redis-server"]
+fn an_agent_that_crashes_during_a_trial_takes_the_limit_back() {
+    let mut site = Site::bare(&["s39"]);
+    site.prefix.push("QUORATE__ACTION__EXECUTE_MS=600000".into());
+    site.prefix.push("QUORATE__ADAPTER__HOST__STABLE_MS=100000".into());
+    site.configure(0, &site.redis_example(0));
+    site.operators().await_members();
+    assert_eq!(site.redis(0, &["config", "set", "maxmemory", "1"]), "OK");
+    site.operators().create("set-limits member:n1 --playbook s39 --param value=200000000", &[]);
+    wait_until("it is on trial", WITHIN, || limit(&site, 0, "maxmemory") == "200000000");
+    site.restart_agent(0);
+    assert_eq!(site.operators().await_end("1"), "INEFFECTIVE");
+    assert_eq!(limit(&site, 0, "maxmemory"), "1");
+    assert!(!site.data_dir(0).join("undo/limit-memory.json").exists());
+}
+
+#[test]
+#[ignore = "needs redis-server"]
 fn a_leaking_member_is_restarted_and_then_limited() {
     // The share of 20 MB that the member uses.
     const USED: &str =
@@ -112,8 +129,9 @@ fn a_cache_that_is_down_is_restarted_and_one_that_works_is_not() {
     let mut site = Site::bare(&["s28"]);
     let (cache, dir) = (Cache(ports::block(1)), site.dir.path().display().to_string());
     let (port, config) = (cache.0, format!("{dir}/cache.conf"));
-    let settings =
-        format!("bind 127.0.0.1\nport {port}\ndaemonize yes\ndir {dir}\npidfile cache.pid\n");
+    let settings = format!(
+        "bind 127.0.0.1\nport {port}\ndaemonize yes\nsave ''\ndir {dir}\npidfile cache.pid\n"
+    );
     std::fs::write(&config, settings).expect("a configuration");
     let tables = super::example("redis").replace("6379", &port.to_string());
     site.configure(
@@ -135,6 +153,13 @@ fn a_cache_that_is_down_is_restarted_and_one_that_works_is_not() {
     site.operators().ack("1");
     assert_effective(site.operators().one(&format!("{restart} --playbook s28")));
     assert_eq!(redis(port, &["get", "key"]), "kept");
+
+    // It refuses writes, and its restart loses the key that was not saved.
+    assert_eq!(redis(port, &["set", "unsaved", "lost"]), "OK");
+    assert_eq!(redis(port, &["config", "set", "min-replicas-to-write", "1"]), "OK");
+    site.operators().ack("2");
+    assert_fails(site.operators().one(restart), "its count fell");
+    assert_eq!(site.operators().state("3"), "HARMFUL");
 }
 
 /// Kills the members that the agents of a deployment have started.

@@ -208,10 +208,12 @@ impl Site {
 
     fn restart_agent(&mut self, at: usize) {
         self.guarded.kill_agent(at);
-        let log = self.dir.path().join(format!("agent-{}.log", MEMBERS[at]));
-        std::fs::rename(&log, log.with_extension("old")).expect("its log");
+        let before = self.guarded.deployment.agent_log(MEMBERS[at]).len();
         self.guarded.restart_agent(at, &self.prefix);
-        let has_probed = || self.guarded.deployment.agent_log(MEMBERS[at]).contains("seen");
+        let has_probed = || {
+            let log = self.guarded.deployment.agent_log(MEMBERS[at]);
+            log.get(before..).is_some_and(|new| new.contains("seen"))
+        };
         let found = quorate_harness::poll(WITHIN, || has_probed().then_some(()));
         assert!(found.is_some(), "{}", self.guarded.deployment.agent_log(MEMBERS[at]));
     }

@@ -89,6 +89,37 @@ fn a_throttle_refuses_the_load_and_admits_other_traffic() {
 
 #[test]
 #[ignore = "needs redis-server"]
+fn a_throttle_that_also_refuses_other_traffic_is_undone() {
+    let mut site = Site::bare(&[]);
+    let tables = site.redis_example(0).replace(r#""-@scripting""#, r#""-@scripting", "-get""#);
+    let tables = tables.replace(r#""+@scripting""#, r#""+@scripting", "+get""#);
+    site.prefix.push("QUORATE__ACTION__EXECUTE_MS=30000".into());
+    site.configure(0, &tables);
+    site.operators().await_members();
+    assert!(site.accepts_writes(0));
+    let throttled = site.operators().two("throttle member:n1 --param for-ms=600000");
+    assert_fails(throttled, "the change was undone");
+    assert_eq!(site.redis(0, &["get", "key"]), "value");
+    assert_eq!(site.redis(0, &["eval", "return 1", "0"]), "1");
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn a_second_quiesce_replaces_the_time_and_keeps_the_value_from_before_the_first() {
+    let site = Site::new(&[]);
+    let setting = || site.redis(0, &["config", "get", "min-replicas-to-write"]);
+    assert_eq!(site.redis(0, &["config", "set", "min-replicas-to-write", "7"]), "OK");
+    assert_effective(site.operators().two("quiesce member:n1 --param for-ms=3600000"));
+    assert!(setting().ends_with("\n1000"));
+    site.operators().ack("1");
+    assert_effective(site.operators().two("quiesce member:n1 --param for-ms=15000"));
+    wait_until("it ends", WITHIN, || setting().ends_with("\n7"));
+    let file = site.data_dir(0).join("undo/mode-writes.json");
+    wait_until("both timers end", WITHIN, || timers(&file).is_empty());
+}
+
+#[test]
+#[ignore = "needs redis-server"]
 fn a_quiesce_ends_although_its_agent_never_returns() {
     let mut site = Site::bare(&["s42"]);
     // The agent is killed while its command, which has had its effect, still runs.
