@@ -177,6 +177,26 @@ impl Wait {
     }
 }
 
+/// Options of the commands that open a proposal or vote on one.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Submission {
+    #[command(flatten)]
+    pub mutation: Mutation,
+    #[command(flatten)]
+    pub expect: Expect,
+    #[command(flatten)]
+    pub confirmation: Confirmation,
+    #[command(flatten)]
+    pub wait: Wait,
+}
+
+impl Submission {
+    /// Builds the API message of its preconditions.
+    pub(crate) fn expectations(&self) -> Expectations {
+        self.expect.message(Some(&self.confirmation))
+    }
+}
+
 /// Parses a number of coordinators.
 pub(crate) fn parse_count(text: &str) -> Result<u16, String> {
     match text.parse() {

@@ -15,7 +15,7 @@ use quorate_proto::pb::v1::{
 };
 
 use super::{decision, proposal};
-use crate::args::{Confirmation, Expect, Mutation, Wait};
+use crate::args::Submission;
 use crate::confirm::{Danger, Question};
 use crate::env::Env;
 use crate::exit::{Done, Exit};
@@ -66,13 +66,7 @@ pub(crate) struct ReissueArgs {
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
     #[command(flatten)]
-    mutation: Mutation,
-    #[command(flatten)]
-    expect: Expect,
-    #[command(flatten)]
-    confirmation: Confirmation,
-    #[command(flatten)]
-    wait: Wait,
+    submit: Submission,
 }
 
 /// Arguments of `action abandon`.
@@ -90,13 +84,7 @@ pub(crate) struct AbandonArgs {
     #[arg(long, value_name = "SENTENCE")]
     reason: String,
     #[command(flatten)]
-    mutation: Mutation,
-    #[command(flatten)]
-    expect: Expect,
-    #[command(flatten)]
-    confirmation: Confirmation,
-    #[command(flatten)]
-    wait: Wait,
+    submit: Submission,
 }
 
 /// Runs the subcommand.
@@ -122,7 +110,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> Done {
 async fn reissue(args: ReissueArgs, env: &Env) -> Done {
     let session = env.session()?;
     let of = decision::named(&session, &args.decision, args.cluster.as_ref()).await?;
-    if !args.mutation.dry_run {
+    if !args.submit.mutation.dry_run {
         let question = Question {
             danger: Danger::Cluster,
             cluster: of.cluster.clone(),
@@ -130,20 +118,24 @@ async fn reissue(args: ReissueArgs, env: &Env) -> Done {
             impact: vec!["executors   unchanged; each resumes from its own journal".to_owned()],
             answering: None,
         };
-        question.settle(&args.confirmation, args.expect.expect_answering, &env.printer)?;
+        question.settle(
+            &args.submit.confirmation,
+            args.submit.expect.expect_answering,
+            &env.printer,
+        )?;
     }
     let cluster = of.cluster.clone();
     let response = session
         .client
         .reissue_action(ReissueActionRequest {
             decision: Some(of),
-            validate_only: args.mutation.dry_run,
-            request_id: args.mutation.request_id(),
-            expect: Some(args.expect.message(Some(&args.confirmation))),
+            validate_only: args.submit.mutation.dry_run,
+            request_id: args.submit.mutation.request_id(),
+            expect: Some(args.submit.expectations()),
         })
         .await?;
     env.printer.print(&response)?;
-    match args.wait.span().filter(|_| !args.mutation.dry_run) {
+    match args.submit.wait.span().filter(|_| !args.submit.mutation.dry_run) {
         Some(limit) => {
             let of = DecisionRef { cluster, number: response.number };
             proposal::wait_for_outcome(&session, of, limit, env).await
@@ -175,7 +167,7 @@ async fn abandon(args: AbandonArgs, env: &Env) -> Done {
     draft.params = vec![Param::new(stopped, word("--stopped", &args.stopped)?)];
     draft.expires = Some(Duration::from_secs(3_600));
     let statement = open_draft(draft, &charter, proposer)?;
-    if !args.mutation.dry_run {
+    if !args.submit.mutation.dry_run {
         let question = Question {
             danger: Danger::Irreversible,
             cluster: cluster.to_string(),
@@ -186,25 +178,29 @@ async fn abandon(args: AbandonArgs, env: &Env) -> Done {
             ],
             answering: None,
         };
-        question.settle(&args.confirmation, args.expect.expect_answering, &env.printer)?;
+        question.settle(
+            &args.submit.confirmation,
+            args.submit.expect.expect_answering,
+            &env.printer,
+        )?;
     }
     let response = session
         .client
         .open_proposal(OpenProposalRequest {
             text: statement.text().into_bytes(),
-            validate_only: args.mutation.dry_run,
-            request_id: args.mutation.request_id(),
-            expect: Some(args.expect.message(Some(&args.confirmation))),
+            validate_only: args.submit.mutation.dry_run,
+            request_id: args.submit.mutation.request_id(),
+            expect: Some(args.submit.expectations()),
         })
         .await?;
     env.printer.print(&response)?;
-    let Some(opened) = response.proposal.filter(|_| !args.mutation.dry_run) else {
+    let Some(opened) = response.proposal.filter(|_| !args.submit.mutation.dry_run) else {
         return Ok(Exit::Ok);
     };
     for line in next_votes(&opened, &session.context.contexts) {
         env.printer.say(line);
     }
-    match args.wait.span() {
+    match args.submit.wait.span() {
         Some(limit) => proposal::wait_for(&session, &opened.id, limit, env).await,
         None => Ok(Exit::Ok),
     }

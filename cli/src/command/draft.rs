@@ -15,7 +15,7 @@ use quorate_proto::pb::v1::{DismissDraftRequest, Draft, DraftState, ListDraftsRe
 
 use super::proposal::{self, CreateArgs};
 use super::vote;
-use crate::args::{Confirmation, Expect, Mutation, Wait};
+use crate::args::Submission;
 use crate::env::Env;
 use crate::exit::{Done, Exit};
 use crate::view::short;
@@ -78,13 +78,7 @@ pub(crate) struct ApproveArgs {
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     #[command(flatten)]
-    mutation: Mutation,
-    #[command(flatten)]
-    expect: Expect,
-    #[command(flatten)]
-    confirmation: Confirmation,
-    #[command(flatten)]
-    wait: Wait,
+    submit: Submission,
 }
 
 /// The command line of the `proposal create` that a draft stands for.
@@ -119,7 +113,7 @@ async fn approve(args: ApproveArgs, session: &Session, env: &Env) -> Done {
         let show = shell::quorate("proposal show").argument(short(&found.proposal_id));
         env.printer
             .explain(format!("nothing to approve: its step is already decided; see `{show}`"));
-        return match args.wait.span() {
+        return match args.submit.wait.span() {
             Some(limit) => proposal::wait_for(session, &found.proposal_id, limit, env).await,
             None => env.printer.print(&found).map(|()| Exit::Ok),
         };
@@ -131,9 +125,9 @@ async fn approve(args: ApproveArgs, session: &Session, env: &Env) -> Done {
         draft::check_answers(&found, &playbook, &open)?;
         env.printer.explain(format!("{} {} is already proposed; voting", open.kind, open.target));
         // A retry's request id may be that of the opening. A vote needs none: it counts once.
-        let mutation = Mutation { request_id: None, ..args.mutation };
-        let options = (mutation, args.expect, args.confirmation, args.wait);
-        let cast = vote::CastArgs::on(found.proposal_id, args.key, options);
+        let mut submit = args.submit;
+        submit.mutation.request_id = None;
+        let cast = vote::CastArgs::on(found.proposal_id, args.key, submit);
         return Box::pin(vote::run(vote::Verb::Approve(cast), env)).await;
     }
     let create = creation(args, &found, playbook, session).await?;
@@ -163,12 +157,11 @@ async fn creation(
         .map_err(|error| Failure::unverified(format!("the draft is invalid: {error}")))?
         .args;
     (create.params, create.approve, create.key) = (args.params, true, args.key);
-    (create.mutation, create.expect, create.wait) = (args.mutation, args.expect, args.wait);
-    create.confirmation = args.confirmation;
+    create.submit = args.submit;
     // As with `vote approve`, a script need not confirm what can be undone.
     let can_ask = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
     if !can_ask && step.kind.class() != Class::Irreversible {
-        create.confirmation.confirm.get_or_insert(None);
+        create.submit.confirmation.confirm.get_or_insert(None);
     }
     create.rung.step = Some(step.name.to_string());
     create.rung.pinned = Some(playbook);

@@ -25,7 +25,7 @@ use quorate_proto::pb::v1::{
     GetProposalRequest, Proposal, ProposalState, VetoProposalRequest, VetoProposalResponse, View,
 };
 
-use crate::args::{Confirmation, Expect, Mutation, Wait};
+use crate::args::{Mutation, Submission};
 use crate::env::Env;
 use crate::exit::{Done, Exit};
 use crate::output::time::parse_span;
@@ -119,13 +119,7 @@ pub(crate) struct CreateArgs {
     #[arg(long, value_name = "FILE", requires = "approve")]
     pub(super) key: Option<PathBuf>,
     #[command(flatten)]
-    pub(super) mutation: Mutation,
-    #[command(flatten)]
-    pub(super) expect: Expect,
-    #[command(flatten)]
-    pub(super) confirmation: Confirmation,
-    #[command(flatten)]
-    pub(super) wait: Wait,
+    pub(super) submit: Submission,
 }
 
 /// The survivor, the dead members and the fenced ones. Together they must cover the whole cluster.

@@ -16,7 +16,7 @@ use quorate_ops::signing::Signer;
 use quorate_proto::pb::v1::SubmitVoteRequest;
 
 use super::proposal;
-use crate::args::{Confirmation, Expect, Mutation, Wait};
+use crate::args::Submission;
 use crate::confirm::{Danger, Question};
 use crate::env::Env;
 use crate::exit::{Done, Exit};
@@ -62,23 +62,13 @@ pub(crate) struct CastArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "notes")]
     key: Option<PathBuf>,
     #[command(flatten)]
-    mutation: Mutation,
-    #[command(flatten)]
-    expect: Expect,
-    #[command(flatten)]
-    confirmation: Confirmation,
-    #[command(flatten)]
-    wait: Wait,
+    submit: Submission,
 }
 
 impl CastArgs {
     /// Returns the arguments of a vote on the proposal `id`.
-    pub(super) fn on(
-        id: String,
-        key: Option<PathBuf>,
-        (mutation, expect, confirmation, wait): (Mutation, Expect, Confirmation, Wait),
-    ) -> Self {
-        Self { id: Some(id), notes: Vec::new(), key, mutation, expect, confirmation, wait }
+    pub(super) fn on(id: String, key: Option<PathBuf>, submit: Submission) -> Self {
+        Self { id: Some(id), notes: Vec::new(), key, submit }
     }
 }
 
@@ -179,14 +169,14 @@ async fn cast(args: CastArgs, verdict: Verdict, env: &Env) -> Done {
     };
     let request = SubmitVoteRequest {
         note: note.to_bytes(),
-        validate_only: args.mutation.dry_run,
-        request_id: args.mutation.request_id(),
-        expect: Some(args.expect.message(Some(&args.confirmation))),
+        validate_only: args.submit.mutation.dry_run,
+        request_id: args.submit.mutation.request_id(),
+        expect: Some(args.submit.expectations()),
         ..SubmitVoteRequest::default()
     };
     let response = session.client.submit_vote(request).await?;
     env.printer.print(&response)?;
-    match args.wait.span() {
+    match args.submit.wait.span() {
         Some(limit) => proposal::wait_for(&session, &response.proposal_id, limit, env).await,
         None => Ok(Exit::Ok),
     }
@@ -200,7 +190,7 @@ fn confirm(
     env: &Env,
 ) -> Result<(), Failure> {
     let danger = proposal::danger_of(statement.kind.class());
-    if verdict == Verdict::Reject || danger < Danger::Irreversible || args.mutation.dry_run {
+    if verdict == Verdict::Reject || danger < Danger::Irreversible || args.submit.mutation.dry_run {
         return Ok(());
     }
     proposal::warn_of_attestations(statement, env);
@@ -211,7 +201,9 @@ fn confirm(
         impact: vec![format!("reason      {}", statement.reason.to_text())],
         answering: None,
     };
-    question.settle(&args.confirmation, args.expect.expect_answering, &env.printer).map(drop)
+    question
+        .settle(&args.submit.confirmation, args.submit.expect.expect_answering, &env.printer)
+        .map(drop)
 }
 
 /// Combines the signatures of several notes with the same text.

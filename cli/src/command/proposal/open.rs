@@ -109,14 +109,14 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> Done {
         response.assessment.iter_mut().for_each(|it| it.blocks.extend(blocks.iter().cloned()));
     };
     dry_run.missing.iter().for_each(|missing| env.printer.explain(missing));
-    if args.mutation.dry_run {
+    if args.submit.mutation.dry_run {
         add_dry_run(&mut assessed);
         env.printer.print(&assessed)?;
         return Ok(exit_of(assessed.assessment.as_ref()));
     }
     // With a confirmation by flag the preflight follows on standard output, unless it ends here.
     let checked = if is_binding { dry_run.check(&proposal) } else { Ok(()) };
-    if args.confirmation.confirm.is_none() || checked.is_err() {
+    if args.submit.confirmation.confirm.is_none() || checked.is_err() {
         super::preflight::show(&preflights, env);
     }
     checked?;
@@ -126,8 +126,12 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> Done {
     let accepted = proposal.single(ACCEPT_LOSS_PARAM);
     asked.impact.extend(accepted.map(|param| format!("accept loss {}", param.value)));
     super::warn_of_attestations(&proposal, env);
-    let answering = asked.settle(&args.confirmation, args.expect.expect_answering, &env.printer)?;
-    let sent = request(&proposal, &args, answering, Some(args.mutation.request_id()));
+    let answering = asked.settle(
+        &args.submit.confirmation,
+        args.submit.expect.expect_answering,
+        &env.printer,
+    )?;
+    let sent = request(&proposal, &args, answering, Some(args.submit.mutation.request_id()));
     let mut response = session.client.open_proposal(sent).await?;
     let voted = match &signer {
         Some(signer) => approve(&proposal, signer, &session, &mut response, env).await,
@@ -136,7 +140,7 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> Done {
     add_dry_run(&mut response);
     report(&response, &session.context.contexts, env)?;
     voted?;
-    match (args.wait.span(), &response.proposal) {
+    match (args.submit.wait.span(), &response.proposal) {
         (Some(limit), Some(proposal)) => wait_for(&session, &proposal.id, limit, env).await,
         _ => Ok(Exit::Ok),
     }
@@ -153,7 +157,7 @@ fn request(
         text: proposal.text().into_bytes(),
         validate_only: request_id.is_none(),
         request_id: request_id.unwrap_or_default(),
-        expect: Some(Expectations { answering, ..args.expect.message(Some(&args.confirmation)) }),
+        expect: Some(Expectations { answering, ..args.submit.expectations() }),
     }
 }
 
@@ -178,10 +182,15 @@ async fn assess(
         env.printer.say(missing);
     }
     let validate = |proposal: &_| {
-        session.client.open_proposal(request(proposal, args, args.expect.expect_answering, None))
+        session.client.open_proposal(request(
+            proposal,
+            args,
+            args.submit.expect.expect_answering,
+            None,
+        ))
     };
     let assessed = validate(&proposal).await?;
-    if !args.mutation.dry_run && proposal.kind.class() != Class::Irreversible {
+    if !args.submit.mutation.dry_run && proposal.kind.class() != Class::Irreversible {
         return Ok((proposal, DryRun::default(), assessed));
     }
     let dry_run =

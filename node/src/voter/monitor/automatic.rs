@@ -18,7 +18,7 @@ use super::{Monitor, MonitorState, News, Question, beside};
 use crate::action::plan::{ROLLBACK_PARAM, plan};
 use crate::config::Automation;
 use crate::log::trust::View;
-use crate::playbook::{Due, Lookup, Playbook};
+use crate::playbook::{Due, Lookup, Playbook, Step};
 use crate::probe::Reading;
 use crate::probe::detect::{Surroundings, Suspicion, surroundings};
 use crate::voter::executors::Roster;
@@ -45,6 +45,30 @@ pub(super) struct Wish {
     pub(super) failing_since: Option<LogTime>,
     pub(super) reason: String,
     pub(super) evidence: Vec<Digest>,
+}
+
+impl Wish {
+    /// Returns an attempt at a playbook's step, which no other observer need have seen.
+    pub(super) fn attempt(
+        playbook: &Playbook,
+        (step, rung): (&Step, Rung),
+        incident: IncidentId,
+        reason: String,
+    ) -> Self {
+        let mut params = step.params.clone();
+        params.extend(playbook.place_of(&rung));
+        Self {
+            kind: step.kind,
+            params,
+            rung: Some(rung),
+            incident,
+            open_for: step.deadline,
+            observers: 1,
+            failing_since: None,
+            reason,
+            evidence: Vec::new(),
+        }
+    }
 }
 
 impl Monitor {
@@ -204,19 +228,8 @@ impl Monitor {
             Some(incident) => incident.clone(),
             None => self.new_incident(history, playbook, member)?,
         };
-        let mut params = step.params.clone();
-        params.extend(playbook.place_of(&rung));
-        Some(Wish {
-            kind: step.kind,
-            params,
-            rung: Some(rung),
-            incident,
-            open_for: step.deadline,
-            observers: answer.observers,
-            failing_since,
-            reason,
-            evidence: Vec::new(),
-        })
+        let wish = Wish::attempt(playbook, (step, rung), incident, reason);
+        Some(Wish { observers: answer.observers, failing_since, ..wish })
     }
 
     /// Whether a wish is agreed on and not under way in any form.

@@ -164,20 +164,10 @@ impl Monitor {
             Some(incident) => incident.clone(),
             None => self.new_incident(history, playbook, finding.target.as_str())?,
         };
-        let mut params = step.params.clone();
-        params.extend(playbook.place_of(&rung));
-        params.extend(finding.params.iter().cloned());
-        Some(Wish {
-            kind,
-            params,
-            rung: Some(rung),
-            incident,
-            open_for: step.deadline,
-            observers: answer.observers,
-            failing_since: None,
-            reason: format!("{}, detected {} ago", finding.signal, now.since(*since).words()),
-            evidence: finding.evidence.clone(),
-        })
+        let reason = format!("{}, detected {} ago", finding.signal, now.since(*since).words());
+        let mut wish = Wish::attempt(playbook, (step, rung), incident, reason);
+        wish.params.extend(finding.params.iter().cloned());
+        Some(Wish { kind, observers: answer.observers, evidence: finding.evidence.clone(), ..wish })
     }
 
     /// How long this agent waits for those before it.

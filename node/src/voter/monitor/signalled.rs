@@ -40,19 +40,8 @@ impl Monitor {
         let target = firing.target.as_str();
         let whose = target.strip_prefix("member:").unwrap_or(target);
         let incident = incident.cloned().or_else(|| self.new_incident(history, playbook, whose))?;
-        let mut params = step.params.clone();
-        params.extend(playbook.place_of(&rung));
-        Some(Wish {
-            kind: step.kind,
-            params,
-            rung: Some(rung),
-            incident,
-            open_for: step.deadline,
-            // The trigger has counted its observers.
-            observers: 1,
-            failing_since: None,
-            reason: format!("signal {:.200} for {}", firing.names, firing.lasting.words()),
-            evidence: Vec::new(),
-        })
+        let reason = format!("signal {:.200} for {}", firing.names, firing.lasting.words());
+        // The trigger has counted its observers.
+        Some(Wish::attempt(playbook, (step, rung), incident, reason))
     }
 }
