@@ -355,6 +355,50 @@ tests:
       - alertname: QuorateUnacknowledgedDecision
         eval_time: 35m
         exp_alerts: []
+  - name: 'QuorateIncidentOverdue fires'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_incidents_overdue{job="quorate-coordinator", instance="a", cluster="kv", timer="rto-max"}', values: '0 1x3'}
+      - {series: 'quorate_incidents_overdue{job="quorate-coordinator", instance="b", cluster="kv", timer="rto-max"}', values: '0 1x3'}
+    alert_rule_test:
+      - alertname: QuorateIncidentOverdue
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv, timer: rto-max}
+            exp_annotations:
+              summary: 'An incident on kv has missed its rto-max deadline'
+              runbook_url: docs/how-to/respond-to-alerts.md#quorateincidentoverdue
+  - name: 'QuorateIncidentOverdue is quiet: it was closed'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_incidents_overdue{job="quorate-coordinator", instance="a", cluster="kv", timer="rto-max"}', values: '1 0x3'}
+      - {series: 'quorate_incidents_overdue{job="quorate-coordinator", instance="b", cluster="kv", timer="rto-max"}', values: '1 0x3'}
+    alert_rule_test:
+      - alertname: QuorateIncidentOverdue
+        eval_time: 2m
+        exp_alerts: []
+  - name: 'QuorateIncidentUnverified fires'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_incidents_unverified{job="quorate-coordinator", instance="a", cluster="kv"}', values: '0 1x3'}
+      - {series: 'quorate_incidents_unverified{job="quorate-coordinator", instance="b", cluster="kv"}', values: '0 1x3'}
+    alert_rule_test:
+      - alertname: QuorateIncidentUnverified
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv}
+            exp_annotations:
+              summary: 'A recovery on kv has no record'
+              runbook_url: docs/how-to/respond-to-alerts.md#quorateincidentunverified
+  - name: 'QuorateIncidentUnverified is quiet: it was closed'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_incidents_unverified{job="quorate-coordinator", instance="a", cluster="kv"}', values: '1 0x3'}
+      - {series: 'quorate_incidents_unverified{job="quorate-coordinator", instance="b", cluster="kv"}', values: '1 0x3'}
+    alert_rule_test:
+      - alertname: QuorateIncidentUnverified
+        eval_time: 2m
+        exp_alerts: []
   - name: 'QuoratePauseForgotten fires'
     interval: 1m
     input_series:

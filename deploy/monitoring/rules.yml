@@ -129,6 +129,20 @@ groups:
         annotations:
           summary: 'Decisions on {{ $labels.cluster }} are not acknowledged'
           runbook_url: docs/how-to/respond-to-alerts.md#quorateunacknowledgeddecision
+      - alert: QuorateIncidentOverdue
+        expr: max without (instance, pod) (quorate_incidents_overdue) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: 'An incident on {{ $labels.cluster }} has missed its {{ $labels.timer }} deadline'
+          runbook_url: docs/how-to/respond-to-alerts.md#quorateincidentoverdue
+      - alert: QuorateIncidentUnverified
+        expr: max without (instance, pod) (quorate_incidents_unverified) > 0
+        labels:
+          severity: warning
+        annotations:
+          summary: 'A recovery on {{ $labels.cluster }} has no record'
+          runbook_url: docs/how-to/respond-to-alerts.md#quorateincidentunverified
       - alert: QuoratePauseForgotten
         expr: |
           time() - min without (instance, pod) (
