@@ -141,17 +141,19 @@ reported() { [ "$(quorate status -o json | grep -c "\"position\": \"$1\"")" -ge 
 # Leaves the members to the operators, so that no restart competes with a test.
 no_automation() { sed -i '1i automation = "off"' prod/agent-n?/agent.toml; }
 
-# Signs the first charter again with budgets for many irreversible actions in a row.
-many_actions() {
+# Edits the first charter with the sed script $1, and signs it again.
+amend_first_charter() {
     local who leaf
-    quorate charter show --file prod/charter.leaf --text |
-        sed -E '/^budget /s/ [0-9]+ [0-9]+ [0-9]+$/ 20 1000 0/' > charter.note
+    quorate charter show --file prod/charter.leaf --text | sed -E "$1" > charter.note
     for who in ana ben chen; do
         quorate charter sign --key "prod/operators/$who/key.pem" charter.note > signed.note
         mv signed.note charter.note
     done
     for leaf in prod/charter.leaf prod/*/charter.leaf; do cp charter.note "$leaf"; done
 }
+
+# Allows many irreversible actions in a row.
+many_actions() { amend_first_charter '/^budget /s/ [0-9]+ [0-9]+ [0-9]+$/ 20 1000 0/'; }
 
 etcd_at() { etcdctl --endpoints "127.0.0.1:$(port "$1")" --command-timeout 30s "${@:2}"; }
 redis_at() { redis-cli -p "$(port "$1")" "${@:2}"; }
@@ -174,7 +176,7 @@ init_redis() {
 directory = "$PWD/redis$n"
 store = "$PWD/store"
 position = ["redis-cli", "-p", "$(port "$n")", "get", "height"]
-check = ["sh", "-c", 'redis-check-aof "\$QUORATE_DIR"/appendonlydir/*.manifest']
+check = ["$ROOT/deploy/data/redis", "check"]
 $more
 END
     done

@@ -1,0 +1,45 @@
+//! What holds for every incident, on real etcd and Redis: floors, attempts, timers, records and access.
+//!
+//! Each test is a script in this folder, which types the commands of an operator.
+
+use quorate_tests::{manual, ports};
+
+/// Runs the script `name` after both preludes, with free ports from `$PORT` on.
+fn run(name: &str) {
+    let tests = env!("CARGO_MANIFEST_DIR");
+    let scripts = ["data/prelude", "incidents/prelude", &format!("incidents/{name}")]
+        .map(|script| format!("source '{tests}/tests/operations/{script}.sh'"));
+    let place = format!("PORT={} ROOT='{tests}/..'", ports::block(24));
+    let output = manual::run(&[&[place][..], &scripts, &["stop_everything".into()]].concat());
+    assert!(manual::transcript(&output).contains("\npassed\n"), "{name} ended early");
+}
+
+#[test]
+#[ignore = "a minute; needs redis-server and jq"]
+fn no_member_is_isolated_below_the_minimum_until_capacity_is_back() {
+    run("floor");
+}
+
+#[test]
+#[ignore = "a minute; needs etcd, curl and jq"]
+fn a_recovery_without_its_record_stays_unverified_until_it_is_closed() {
+    run("unrecorded");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and jq"]
+fn a_crash_loop_gets_three_restarts_and_each_missed_deadline_another_contact() {
+    run("escalation");
+}
+
+#[test]
+#[ignore = "two minutes; needs redis-server and jq"]
+fn a_crashed_relay_is_restarted_with_its_events_and_delivers_again() {
+    run("relay");
+}
+
+#[test]
+#[ignore = "a minute; needs redis-server, curl and jq"]
+fn a_restore_takes_only_an_intact_backup_and_operators_and_leaks_no_key() {
+    run("security");
+}
