@@ -201,8 +201,9 @@ class Bridge:
                     raise ValueError(f"{where}; stopped after {moved} of {len(shards)} shards")
                 nodes.append(name)
                 held[name] += 1
-            if nodes:
-                with self.lock:
+            with self.lock:
+                # A shard that was written again meanwhile has its own nodes.
+                if nodes and engine.shards[shard.shard_id] is shard:
                     self.live.change(ASSIGN, [shard.shard_id, nodes], {})
         return f"moved {len(shards)} shards"
 
