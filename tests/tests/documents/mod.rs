@@ -118,14 +118,33 @@ fn every_relative_link_and_anchor_resolves() {
 }
 
 #[test]
-fn the_index_links_every_page() {
+fn the_index_links_every_page_once() {
     let index = manual::page("README.md");
     let linked = links(&index);
     for page in pages() {
         if let Ok(name) = page.strip_prefix(root().join("docs")) {
             let name = name.to_str().expect("UTF-8");
-            assert!(name == "README.md" || linked.contains(&name), "docs/README.md lacks {name}");
+            let count = linked.iter().filter(|link| **link == name).count();
+            assert!(name == "README.md" || count == 1, "docs/README.md links {name} {count} times");
         }
+    }
+}
+
+/// The tests above check that the files and tests that it names exist.
+#[test]
+fn the_procedures_page_lists_every_shipped_playbook_and_a_test_for_each_procedure() {
+    let page = manual::page("reference/procedures.md");
+    for entry in std::fs::read_dir(root().join("deploy/playbooks")).expect("the playbooks") {
+        let path = entry.expect("an entry").path();
+        let (text, file) = (read(&path), path.file_name().expect("a name").display());
+        let id = text.lines().find_map(|line| line.strip_prefix("id = ")).expect("an id");
+        let link = format!("[`{}`](../../deploy/playbooks/{file})", id.trim_matches('"'));
+        assert!(page.contains(&link), "procedures.md lacks {link}");
+    }
+    let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| [")).collect();
+    assert!(rows.len() >= 58, "only {} procedures were found", rows.len());
+    for row in rows {
+        assert!(paths_named(row).iter().any(|path| path.contains("::")), "no test in {row}");
     }
 }
 
