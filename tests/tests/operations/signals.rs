@@ -13,8 +13,10 @@ use quorate_harness::wait_until;
 use quorate_proto::pb::v1::{DecisionState, SubmitActRequest};
 use quorate_tests::deployment::Options;
 use quorate_tests::{binary, client, manual, ports};
+use rustix::process::{Pid, Signal, kill_process};
 
 const TIMEOUT: Duration = Duration::from_secs(240);
+const EFFECTIVE: &str = "DECISION_STATE_EFFECTIVE";
 
 fn deploy() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("deploy")
@@ -89,11 +91,37 @@ fn a_restarted_validator_closes_by_its_process_height_and_peers() {
     let open = || {
         std::thread::sleep(Duration::from_secs(1));
         let shown = guarded.deployment.json(&["incident", "show", "s35-n4-1"]);
+        println!("{}", shown["checks"]);
         let checks = shown["checks"].as_array()?.iter().filter(|it| it["standing"] != "passed");
         Some(Vec::from_iter(checks.map(|it| it["check"].to_string())))
     };
     wait_until("the incident is open", TIMEOUT, || open().is_some());
     assert!(open().is_some_and(|open| open.contains(&"\"process-stable\"".to_owned())));
+    wait_until("the node is restarted", TIMEOUT, || {
+        open().is_some()
+            && guarded.deployment.json(&["decision", "show", "1"])["state"] == EFFECTIVE
+    });
+
+    // Without two of the four validators, the restarted one answers but its height stands still.
+    let pause = ["automation", "pause", "--for", "1h", "--reason", "the chain is to stall"];
+    assert!(guarded.deployment.quorate(&pause).status.success());
+    let signal = |signal| {
+        for at in [0, 1] {
+            let pid = i32::try_from(guarded.network.pid(at)).ok().and_then(Pid::from_raw);
+            kill_process(pid.expect("a process id"), signal).expect("a validator");
+        }
+    };
+    signal(Signal::STOP);
+    wait_until("only the chain's checks are open", TIMEOUT, || {
+        open().is_some_and(|open| {
+            let has = |check: &str| open.contains(&format!("{check:?}"));
+            has("height-grows") && !has("process-stable") && !has("rpc-answers")
+        })
+    });
+    let refused = manual::transcript(&guarded.deployment.quorate(&close));
+    assert!(refused.contains("CHECKLIST_OPEN") && refused.contains("height-grows"), "{refused}");
+    signal(Signal::CONT);
+
     wait_until("every check passes", TIMEOUT, || open().is_some_and(|open| open.is_empty()));
     wait_until("it closes without a sign-off", TIMEOUT, || {
         std::thread::sleep(Duration::from_secs(1));

@@ -373,6 +373,13 @@ impl Adapter for NeoAdapter {
         Observation::of(&self.witness(&self.chain(deadline).await))
     }
 
+    async fn signals(&self, action: &Action, deadline: Duration) -> Observation {
+        let (mut chain, process) =
+            tokio::join!(self.probe(action, deadline), self.process.probe(action, deadline));
+        chain.signals.extend(process.signals);
+        chain
+    }
+
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
         if kind == Kind::ResetPeers {
             Vec::from_iter(self.isolation(&self.chain(deadline).await))

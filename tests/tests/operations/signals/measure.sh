@@ -24,7 +24,8 @@ before=$(member_pid 3)
 echo 0 > prod/agent-n3/flag
 await holds '[.proposals[].target] == ["member:n3"]' proposal list
 id=$(jq -r '.proposals[0].id' answer.json)
-await holds '.proposals[0].tally.have == 3' proposal list
+# The others believe n3's agent, but a member that answers is restarted only with an operator's vote.
+await holds '.proposals[0] | .tally.have >= 2 and any(.waitingFor[]; .rule == "planned")' proposal list
 await holds '.decisions // [] | length == 0' decision list
 await quorate vote approve "$id"
 await holds '.state == "DECISION_STATE_EFFECTIVE"' decision show 1
