@@ -10,6 +10,7 @@ mod child;
 mod command;
 mod copies;
 pub mod data;
+mod drill;
 mod etcd;
 mod evidence;
 mod exec;

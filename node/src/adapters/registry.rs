@@ -368,7 +368,11 @@ pub(crate) fn build_for(
             guarded.adapters.push(adapter);
         }
     }
-    Ok(adapters)
+    // It comes last, so that a table which lists the kind `drill` keeps it.
+    Ok(match adapters.backups().cloned() {
+        Some(backups) => adapters.with(Arc::new(super::drill::TestRestore::new(backups))),
+        None => adapters,
+    })
 }
 
 #[cfg(test)]

@@ -10,13 +10,21 @@ use crate::adapters::{Adapters, carriers_of};
 use crate::playbook::Registry;
 
 const FIX: &str = "configure that in agent.toml and restart the agent, or unpin the playbook";
+/// The kinds that need no table of their own, and the setting that enables each.
+const BUILT_IN: [(Kind, &str); 2] =
+    [(Kind::Restart, "[member_process]"), (Kind::Drill, "data with a store")];
 
-/// Describes each such step, with the cause.
+/// The most steps that `doctor` shows with their causes. More would displace its other checks.
+const EXPLAINED_MAX: usize = 6;
+/// The most of the other steps in one check, so that its text is not cut.
+const NAMED_TOGETHER: usize = 12;
+
+/// Returns the name of each such step, and the cause.
 fn unexecutable(
     registry: &Registry,
     (charter, cluster): (&Charter, &ClusterId),
     adapters: &Adapters,
-) -> Vec<String> {
+) -> Vec<(String, String)> {
     let Some(system) = charter.cluster(cluster).map(|line| &line.adapter) else {
         return Vec::new();
     };
@@ -28,12 +36,13 @@ fn unexecutable(
             let Err(why) = adapter.and_then(|it| it.check_params(step.kind, &step.params)) else {
                 continue;
             };
-            let mut line = format!("{} {}: {why}", playbook.id, step.name);
+            let mut cause = why.to_string();
             if matches!(why, PrepareRefused::KindUnknown { .. }) {
-                let able: Vec<_> = carriers_of(step.kind).collect();
-                line = format!("{line} (adapters that can: {})", able.join(", "));
+                let built_in = BUILT_IN.iter().filter(|it| it.0 == step.kind).map(|it| it.1);
+                let able: Vec<_> = built_in.chain(carriers_of(step.kind)).collect();
+                cause = format!("{cause} (adapters that can: {})", able.join(", "));
             }
-            found.push(line);
+            found.push((format!("{} {}", playbook.id, step.name), cause));
         }
     }
     found
@@ -41,12 +50,13 @@ fn unexecutable(
 
 /// Logs a warning for each step.
 pub(super) fn warn(registry: &Registry, place: (&Charter, &ClusterId), adapters: &Adapters) {
-    for step in unexecutable(registry, place, adapters) {
+    for (name, cause) in unexecutable(registry, place, adapters) {
+        let step = format!("{name}: {cause}");
         tracing::warn!(step, fix = FIX, "this agent cannot execute a pinned playbook step");
     }
 }
 
-/// Returns `doctor`'s check `steps`: one warning for each step, or one that passes.
+/// Returns `doctor`'s check `steps`: warnings that name every step, or one that passes.
 pub(super) fn checks(
     registry: &Registry,
     place: (&Charter, &ClusterId),
@@ -56,6 +66,12 @@ pub(super) fn checks(
     if found.is_empty() {
         return vec![HostCheck::passed("steps", "every pinned step has an executor")];
     }
-    let warning = |step| HostCheck::warning("steps", format!("cannot execute {step}"), FIX);
-    found.into_iter().map(warning).collect()
+    let (explained, others) = found.split_at(found.len().min(EXPLAINED_MAX));
+    let explained = explained.iter().map(|(name, cause)| format!("{name}: {cause}"));
+    let others = others.chunks(NAMED_TOGETHER).map(|steps| {
+        let names: Vec<&str> = steps.iter().map(|(name, _)| name.as_str()).collect();
+        format!("{}: the agent logs the causes at its start", names.join(", "))
+    });
+    let warning = |steps| HostCheck::warning("steps", format!("cannot execute {steps}"), FIX);
+    explained.chain(others).map(warning).collect()
 }

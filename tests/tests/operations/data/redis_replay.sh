@@ -1,30 +1,19 @@
 # shellcheck shell=bash
 # A log of Redis commands is replayed into a separate folder by a second Redis, and then promoted.
 
-# Serves QUORATE_DIR on a private socket, and loads the log or prints the data's hash.
-cat > offline-redis << 'END'
-#!/bin/bash
-set -e
-socket=$(mktemp -d)/socket
-redis-server --port 0 --unixsocket "$socket" --dir "$QUORATE_DIR" --save '' --appendonly yes \
-    --enable-debug-command yes >&2 &
-until [ "$(redis-cli -s "$socket" ping 2>&1)" = PONG ]; do sleep 0.1; done
-if [ "$1" = replay ]; then
-    redis-cli -s "$socket" < "$QUORATE_PARAM_ARCHIVE"
-    while [ -e "$QUORATE_PARAM_ARCHIVE.stall" ]; do touch "$QUORATE_DIR/stalled"; sleep 0.1; done
-else
-    redis-cli -s "$socket" debug digest
-fi
-redis-cli -s "$socket" shutdown >&2
-wait
-rm -r "${socket%/*}"
+COMMANDS=$ROOT/deploy/data/redis
+# The shipped replay, which then stalls while a file says so.
+cat > stalling-replay << 'END'
+#!/bin/bash -e
+"$1" replay
+while [ -e "$QUORATE_PARAM_ARCHIVE.stall" ]; do touch "$QUORATE_DIR/stalled"; sleep 0.1; done
 END
-chmod +x offline-redis
+chmod +x stalling-replay
 PLAYBOOK=$SHIPPED/s11-replay-and-promote.toml
 init_redis --playbook "$PLAYBOOK" << END
 every_ms = 0
-replay = ["$PWD/offline-redis", "replay"]
-state_hash = ["$PWD/offline-redis", "hash"]
+replay = ["$PWD/stalling-replay", "$COMMANDS"]
+state_hash = ["$COMMANDS", "state_hash"]
 END
 many_actions
 boot
@@ -34,8 +23,8 @@ redis_at 1 mset height 3 balance wrong
 for n in $(seq 100); do printf 'incr height\nincrby balance %s\n' "$n"; done > events
 mkdir reference
 export QUORATE_DIR=$PWD/reference QUORATE_PARAM_ARCHIVE=$PWD/events
-./offline-redis replay > /dev/null
-HASH=$(./offline-redis hash)
+"$COMMANDS" replay
+HASH=$("$COMMANDS" state_hash)
 unset QUORATE_DIR QUORATE_PARAM_ARCHIVE
 DIGEST=sha256:$(sha256sum events | cut -c 1-64)
 replay() {
