@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use quorate_attest::charter::Charter;
 use quorate_attest::drill::{DrillReport, Standing};
+use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_node::action::Permits;
@@ -15,12 +16,15 @@ use quorate_node::drill::Reports;
 use quorate_node::gate::{AskFailed, ask_standing};
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::{self, AGENT_CONFIG};
+use quorate_ops::session::Session;
 use quorate_ops::{checklist, clock};
+use quorate_proto::pb::v1::{Decision, DecisionState, ListDecisionsRequest};
 
 use crate::env::{Env, block_on};
 use crate::exit::{Done, Exit};
+use crate::output::time::parse_span;
 use crate::service;
-use crate::view::drill::{AgentDrills, Drills, Verified};
+use crate::view::drill::{AgentDrills, Drills, Exercise, Exercises, Verified};
 
 /// The interval at which a request is polled.
 const LOOK: Duration = Duration::from_millis(500);
@@ -42,6 +46,7 @@ for its report, and exits with 3 if it failed or missed a target.")]
 Examples:
   quorate drill report
   quorate drill report --config agent.toml
+  quorate drill report --kinds declare-dead,readmit --within 92d
   quorate drill report 1790000000000.passed --charter charter.leaf -o json
 
 It exits with 3 if a drill failed or is overdue, or if the report does not verify.")]
@@ -68,6 +73,14 @@ pub(crate) struct ReportArgs {
     /// Show the newest report of this host's agent, by its configuration file
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
+    /// Show when each of these kinds was last effective, as on a copy of the deployment
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',')]
+    #[arg(conflicts_with_all = ["file", "config"])]
+    kinds: Vec<Kind>,
+    /// The time after which such a kind is overdue
+    #[arg(long, value_name = "DURATION", default_value = "92d", value_parser = parse_span)]
+    #[arg(requires = "kinds")]
+    within: Duration,
 }
 
 /// Runs the subcommand.
@@ -85,7 +98,8 @@ pub(crate) fn run(verb: Verb, env: &Env) -> Done {
             };
             show_own(&config, &file, env)
         }
-        Verb::Report(_) => block_on(list(env)),
+        Verb::Report(args) if args.kinds.is_empty() => block_on(list(env)),
+        Verb::Report(args) => block_on(exercises(&args.kinds, args.within, env)),
     }
 }
 
@@ -171,4 +185,42 @@ async fn list(env: &Env) -> Done {
     let is_well = drills.iter().all(|one| !one.overdue && one.passed != Some(false));
     env.printer.print(&Drills { drills })?;
     Ok(if is_well { Exit::Ok } else { Exit::Negative })
+}
+
+async fn exercises(wanted: &[Kind], within: Duration, env: &Env) -> Done {
+    let session = env.session()?;
+    let (charter, mut kinds) = (session.charter().await?, Vec::new());
+    for cluster in charter.cluster.iter().map(|line| line.name.as_str()) {
+        for kind in wanted {
+            let last = last_effective(&session, cluster, *kind).await?;
+            let times = (clock::ms_of(within), clock::now_ms());
+            kinds.push(Exercise::of(cluster, *kind, last.as_ref(), times));
+        }
+    }
+    let is_well = kinds.iter().all(|one| !one.overdue);
+    env.printer.print(&Exercises { kinds })?;
+    Ok(if is_well { Exit::Ok } else { Exit::Negative })
+}
+
+async fn last_effective(
+    session: &Session,
+    cluster: &str,
+    kind: Kind,
+) -> Result<Option<Decision>, Failure> {
+    let mut request = ListDecisionsRequest {
+        page_size: 1,
+        cluster: cluster.to_owned(),
+        kind: kind.to_string(),
+        states: vec![DecisionState::Effective.into()],
+        consistency: session.consistency,
+        ..ListDecisionsRequest::default()
+    };
+    // One page searches a bounded part of the log.
+    loop {
+        let mut page = session.client.list_decisions(request.clone()).await?;
+        if !page.decisions.is_empty() || page.next_page_token.is_empty() {
+            return Ok(page.decisions.pop());
+        }
+        request.page_token = page.next_page_token;
+    }
 }

@@ -2,7 +2,7 @@
 
 mod close;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Args, Subcommand};
 use quorate_attest::id::{ClusterId, IncidentId, MemberId};
@@ -122,7 +122,10 @@ async fn show(args: &ShowArgs, env: &Env) -> Done {
         target: &found.target,
     };
     let checks = checklist::of(&session, &of, &found.closing).await?;
-    env.printer.print(&Shown { incident: found, checks })?;
+    let contacts = charter.rules(&cluster).into_iter().filter_map(|(name, address)| {
+        Some((name.as_str().strip_prefix("contact-")?.to_owned(), address.to_string()))
+    });
+    env.printer.print(&Shown { incident: found, checks, contacts: contacts.collect() })?;
     Ok(Exit::Ok)
 }
 
@@ -143,11 +146,19 @@ struct Shown {
     #[serde(flatten)]
     incident: Incident,
     checks: Vec<Checked>,
+    /// The charter's contacts, by role.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    contacts: BTreeMap<String, String>,
 }
 
 impl View for Shown {
     fn draw(&self, paper: &mut Paper) {
         self.incident.draw(paper);
         crate::view::draw_checklist(paper, &self.checks);
+        if !self.contacts.is_empty() {
+            paper.heading("Contacts");
+            let facts = self.contacts.iter().map(|(role, it)| (role.as_str(), it.clone()));
+            paper.facts(&Vec::from_iter(facts));
+        }
     }
 }

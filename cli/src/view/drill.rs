@@ -1,4 +1,4 @@
-//! Drills: one verified report, and the list of each agent's newest.
+//! Drills: one verified report, each agent's newest, and each kind's newest execution.
 
 use std::path::{Path, PathBuf};
 
@@ -7,10 +7,12 @@ use quorate_attest::charter::Charter;
 use quorate_attest::drill::{DrillReport, Standing};
 use quorate_attest::id::Sentence;
 use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::remediation::Kind;
+use quorate_proto::pb::v1::Decision;
 use serde::Serialize;
 
-use super::lasts;
-use crate::output::time::span;
+use super::{lasts, ms};
+use crate::output::time::{rfc3339, span};
 use crate::output::{Paper, Tone, View, items};
 
 /// A report whose signatures were verified.
@@ -159,5 +161,67 @@ impl View for Drills {
 
     fn items(&self) -> Option<Vec<serde_json::Value>> {
         items(&self.drills)
+    }
+}
+
+/// The newest effective decision of one kind.
+#[derive(Serialize)]
+pub(crate) struct Exercise {
+    cluster: String,
+    kind: String,
+    decision: Option<u64>,
+    decided: Option<String>,
+    due: Option<String>,
+    pub(crate) overdue: bool,
+}
+
+impl Exercise {
+    /// The kind is overdue unless `last` is at most `within` old. Times are in milliseconds.
+    pub(crate) fn of(
+        cluster: &str,
+        kind: Kind,
+        last: Option<&Decision>,
+        (within, now): (u64, u64),
+    ) -> Self {
+        let decided = last.and_then(|it| ms(it.time.as_ref()));
+        let due = decided.map(|time| time.saturating_add(within));
+        Self {
+            cluster: cluster.to_owned(),
+            kind: kind.to_string(),
+            decision: last.map(|it| it.number),
+            decided: decided.map(rfc3339),
+            due: due.map(rfc3339),
+            overdue: due.is_none_or(|due| now > due),
+        }
+    }
+}
+
+/// The kinds that operators have asked about.
+#[derive(Serialize)]
+pub(crate) struct Exercises {
+    pub(crate) kinds: Vec<Exercise>,
+}
+
+impl View for Exercises {
+    fn draw(&self, paper: &mut Paper) {
+        let rows = self.kinds.iter().map(|one| {
+            vec![
+                one.cluster.clone(),
+                one.kind.clone(),
+                one.decision.map(|number| number.to_string()).unwrap_or_default(),
+                one.decided.clone().unwrap_or_else(|| "never".to_owned()),
+                match (&one.due, one.overdue) {
+                    (Some(due), false) => due.clone(),
+                    (Some(due), true) => paper.tone(Tone::Bad, format!("OVERDUE since {due}")),
+                    (None, _) => paper.tone(Tone::Bad, "OVERDUE"),
+                },
+            ]
+        });
+        let rows = rows.collect();
+        paper.table(&["cluster", "kind", "decision", "last effective", "due"], rows);
+    }
+
+    fn items(&self) -> Option<Vec<serde_json::Value>> {
+        items(&self.kinds)
     }
 }

@@ -24,10 +24,13 @@ pub(super) const ACTION_STUCK: &str = "quorate.action.stuck";
 pub(super) const ACTION_CLOSED: &str = "quorate.action.closed";
 pub(super) const RECOVERY_OVERDUE: &str = "quorate.recovery.overdue";
 pub(super) const RECOVERY_CLOSED: &str = "quorate.recovery.closed";
+pub(super) const DRILL_OVERDUE: &str = "quorate.drill.overdue";
+pub(super) const DRILL_FAILED: &str = "quorate.drill.failed";
+pub(super) const DRILL_CLOSED: &str = "quorate.drill.closed";
 pub(super) const TEST: &str = "quorate.test";
 
 /// The first words of topics.
-pub(super) const TOPICS: [&str; 4] = ["draft", "proposal", "action", "recovery"];
+pub(super) const TOPICS: [&str; 5] = ["draft", "proposal", "action", "recovery", "drill"];
 
 /// The most bytes of a summary or a detail. PagerDuty allows a summary 1,024 characters.
 const TEXT_BYTES_MAX: usize = 1_000;

@@ -14,6 +14,12 @@ fn the_how_to_passes_and_overdue_stale_and_damaged_backups_fail() {
 }
 
 #[test]
+#[ignore = "needs etcd and jq; about a minute"]
+fn an_irreversible_kind_is_overdue_until_a_copy_has_executed_it() {
+    run(&[source("drill-copy")]);
+}
+
+#[test]
 fn the_frozen_report_verifies_under_its_charter_only() {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures");
     let path = |name: &str| fixtures.join(name).display().to_string();

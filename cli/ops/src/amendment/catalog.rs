@@ -1,7 +1,7 @@
 //! The names of a charter's tunable values, and the position of each in the charter's text.
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::id::{ClusterId, MemberId, Word};
 use quorate_attest::log_time::Span;
 
 use crate::names::last;
@@ -16,6 +16,8 @@ pub(super) enum Syntax {
     Fraction,
     Label,
     Member,
+    /// One word, such as a URL.
+    Address,
     /// A label, or `none`.
     Domain,
     OneOf(&'static [&'static str]),
@@ -49,6 +51,7 @@ impl Syntax {
             Self::Domain if value == "none" => Some("-".to_owned()),
             Self::Label | Self::Domain => label(),
             Self::Member => value.parse::<MemberId>().ok().map(|member| member.to_string()),
+            Self::Address => value.parse::<Word>().ok().map(|word| word.to_string()),
             Self::OneOf(words) => words.contains(&value).then(|| value.to_owned()),
         }
     }
@@ -65,6 +68,7 @@ impl Syntax {
             | Self::Fraction
             | Self::Label
             | Self::Member
+            | Self::Address
             | Self::Domain
             | Self::OneOf(_) => Some(word.to_owned()),
         };
@@ -82,6 +86,9 @@ impl Syntax {
             Self::Label => "a name of lower-case letters, digits and hyphens".to_owned(),
             Self::Domain => "a name of lower-case letters, digits and hyphens, or none".to_owned(),
             Self::Member => "a member's name".to_owned(),
+            Self::Address => {
+                "a short address in ASCII without spaces, such as mailto:ops@example.org".to_owned()
+            }
             Self::OneOf(words) => words.join(" or "),
         }
     }
@@ -147,6 +154,14 @@ const RULES: &[(&str, &[Field])] = &[
     ),
 ];
 
+/// The contacts, which `incident show` and notifications name.
+const CONTACTS: &[(&str, &[Field])] = &[
+    ("primary", &[("", Syntax::Address, "first on-call contact")]),
+    ("secondary", &[("", Syntax::Address, "second on-call contact")]),
+    ("escalation", &[("", Syntax::Address, "contact when the on-call contacts need help")]),
+    ("status-page", &[("", Syntax::Address, "where users are told of an incident")]),
+];
+
 /// A line with tunable values: `prefix`, the values joined by `separator`, and `suffix`.
 #[derive(Debug, Clone)]
 pub(super) struct Line {
@@ -205,6 +220,9 @@ pub(super) fn lines(charter: &Charter) -> Vec<Line> {
     }
     scoped.extend(classes.map(|class| Line::new(class, format!("class * {class} "), CLASS)));
     scoped.extend(classes.into_iter().chain(["target"]).map(budget));
+    scoped.extend(CONTACTS.iter().map(|(role, fields)| {
+        Line::new(format!("contact.{role}"), format!("rule * contact-{role} "), fields).optional()
+    }));
 
     let mut all = vec![
         Line::new("version", "rule * version ", VERSION).optional(),

@@ -4,6 +4,7 @@
 //! of the outbox. A failure is read from its leaf, because the state forgets it.
 
 mod actions;
+mod drills;
 mod recovery;
 mod votes;
 
@@ -22,6 +23,9 @@ use quorate_core::{
 use quorate_store::LeavesView;
 
 use super::event::{self, Topic};
+
+/// The most contacts in one event. `charter set` knows as many roles.
+const CONTACTS_MAX: usize = 4;
 
 /// Whether each member is up. Members of unknown health are missing.
 pub(crate) type Health = BTreeMap<(ClusterId, MemberId), bool>;
@@ -57,6 +61,7 @@ pub(super) fn events(
     conditions.extend(votes::drafts(scene, ledger));
     conditions.extend(actions::stuck(scene, ledger));
     conditions.extend(recovery::overdue(scene, ledger));
+    conditions.extend(drills::missed(scene, ledger));
     let current: BTreeSet<&String> = conditions.iter().map(|event| &event.topic).collect();
     let over = scene.outbox.open().values().filter(|last| !current.contains(&last.topic));
     let closing: Vec<Event> = over.map(|last| closing(scene, ledger, last)).collect();
@@ -64,7 +69,19 @@ pub(super) fn events(
     // Closing events go before new topics, which may be waiting for room.
     let ends = failures.into_iter().chain(closing).map(|event| (event, false));
     let events = ends.chain(conditions.into_iter().map(|event| (event, true)));
-    Some((events.take(max).collect(), cursor))
+    let events = events.take(max).map(|(event, is_open)| (with_contacts(event, ledger), is_open));
+    Some((events.collect(), cursor))
+}
+
+/// Adds the charter's settings `contact-ROLE` of the event's cluster to its details.
+fn with_contacts(mut event: Event, ledger: &Ledger) -> Event {
+    if let Ok(cluster) = event.cluster.parse() {
+        let rules = ledger.charter().rules(&cluster).into_iter();
+        let contacts = rules.filter(|(name, _)| name.as_str().starts_with("contact-"));
+        let contacts = contacts.map(|(name, address)| (name.to_string(), address.to_string()));
+        event.details.extend(contacts.take(CONTACTS_MAX));
+    }
+    event
 }
 
 /// Builds the event that closes the topic of `last`.
@@ -83,6 +100,10 @@ fn closing(scene: &Scene, ledger: &Ledger, last: &Event) -> Event {
         Some("action") => {
             let command = shell::quorate("decision show").argument(detail("decision"));
             (event::ACTION_CLOSED, format!("{kind} {target} is no longer stuck"), command)
+        }
+        Some("drill") => {
+            let summary = format!("the drills of {target} need no more attention");
+            (event::DRILL_CLOSED, summary, shell::quorate("drill report"))
         }
         _ => {
             let summary = format!("the recovery of {target} is no longer overdue");

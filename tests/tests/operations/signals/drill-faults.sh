@@ -3,16 +3,21 @@
 
 holds '.passed and (.observers | length) >= 2 and .dataAgeMs > 0 and (.checked | length) > 0' \
   drill report --config "$(config 1)"
-await holds '.decisions // [] | length == 0' decision list
+# Only the proposed drill is in the log.
+holds '[.decisions[] | [.kind, .state]] == [["drill", "DECISION_STATE_EFFECTIVE"]]' decision list
 # shellcheck disable=SC2154
 sed 's/^restore-time .*/restore-time 0/' "$report" > edited
 exits 3 quorate drill report edited --charter prod/charter.leaf
 grep VERIFICATION_FAILED said.log
 
-# A missed target.
+# A missed target. Its notification names the contacts, which an amendment has added.
+quorate charter set contact.primary=tel:+1-555-0100 kv/contact.status-page=https://status.example.org/kv \
+  --key prod/operators/ana/key.pem --key prod/operators/ben/key.pem --confirm=example.org/prod
+await holds '.drills | length == 2' drill report
 exits 3 quorate drill run --config "$(config 2)"
 grep 'data age .* exceeds the target' said.log
 await metric quorate_drill_failed 1
+await notified failed n2 '.data.details | [."contact-primary", ."contact-status-page"] == ["tel:+1-555-0100", "https://status.example.org/kv"]'
 
 # A drill waits while a decision holds the slot, and a schedule needs no operator.
 kill "$(cat agent3.pid)"
@@ -21,14 +26,17 @@ printf '\n[drill]\nevery_ms = 5000\noverdue_ms = 3600000\n' >> "$(config 3)"
 start_agent 3
 await holds '.passed' drill report --config "$(config 3)"
 kill -9 "$(member_pid 2)"
-await holds '.state == "DECISION_STATE_EXECUTING"' decision show 1
+await holds '.state == "DECISION_STATE_EXECUTING"' decision show 2
 quorate drill run --config "$(config 1)"
-await holds '.state == "DECISION_STATE_EFFECTIVE"' decision show 1
+holds '.state == "DECISION_STATE_EFFECTIVE"' decision show 2
+holds '.contacts.primary == "tel:+1-555-0100"' incident show s35-n2-2
 
 # A damaged backup.
 quorate data backup --config "$(config 1)"
 find backups -name '*.zst' -exec truncate -s -100 {} +
 exits 3 quorate drill run --config "$(config 1)"
 grep 'the drill failed' said.log
+exits 3 quorate proposal create drill member:n3 --reason damaged --confirm --wait
+grep -i ineffective said.log
 etcdctl --endpoints "$(client 1)" get first | grep value
 echo passed

@@ -9,7 +9,7 @@ member_pid() { cut -d ' ' -f 1 "prod/agent-n$1/data/member.pid"; }
 
 # found [INIT OPTION…]
 found() {
-  quorate init prod --network example.org/prod --cluster kv --adapter etcd --port "$PORT" \
+  quorate init prod --network "${NETWORK:-example.org/prod}" --cluster kv --adapter etcd --port "$PORT" \
     --members "n1=$(client 1),n2=$(client 2),n3=$(client 3)" "$@"
 }
 
