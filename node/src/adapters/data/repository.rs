@@ -26,7 +26,7 @@ const VERIFIED: &str = ".verified";
 /// The largest archive that a preflight reads in full.
 const PREFLIGHT_BYTES_MAX: u64 = 256 << 20;
 /// The number of chunks between the network and the disk.
-const QUEUE: usize = 16;
+const QUEUE: usize = 8;
 /// The number of manifests that are fetched at once.
 const FETCHES: usize = 8;
 

@@ -24,8 +24,8 @@ use crate::transport::{Access, Server, secret};
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The longest silence within a request.
 const READ_TIMEOUT: Duration = Duration::from_secs(60);
-/// The smallest part of an upload. At most three parts are in memory.
-const PART_BYTES_MIN: usize = 8 << 20;
+/// The smallest part of an upload that S3 accepts. At most three parts are in memory.
+const PART_BYTES_MIN: usize = 5 << 20;
 /// Less than S3's limit of 10,000 parts, because an archive may be a little larger than its data.
 const PARTS_MAX: u64 = 9_000;
 
