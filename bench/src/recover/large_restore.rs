@@ -27,6 +27,7 @@ struct Run {
     mib: u64,
     /// From the last vote until the member serves again.
     restore_seconds: f64,
+    /// The faster of one before and one after the restore, so that a slow moment cannot flatter it.
     plain_seconds: f64,
     /// Over a backup, its test restore and the restore.
     agent_peak_mib: f64,
@@ -60,8 +61,8 @@ impl LargeRestore {
 /// Makes one run for each size, one at a time.
 pub(super) async fn run(sizes: &[u64], binary: &Path, directory: &Path) -> LargeRestore {
     let mut all = LargeRestore::default();
-    for &mib in sizes {
-        let (binary, directory) = (binary.to_owned(), directory.join(format!("{NAME}-{mib}")));
+    for (nth, &mib) in sizes.iter().enumerate() {
+        let (binary, directory) = (binary.to_owned(), directory.join(format!("{NAME}-{nth}")));
         let run = tokio::task::spawn_blocking(move || measure(mib, &binary, &directory)).await;
         match run.map_err(anyhow::Error::from).flatten() {
             Ok(run) => all.large_restore_runs.push(run),
@@ -102,27 +103,33 @@ fn measure(mib: u64, quorate: &Path, root: &Path) -> Result<Run> {
     poll(TIMEOUT, scheduled).context("the agent took no backup")?;
     let listed = deployment.json(&["data", "list", "--config", &config.to_string_lossy()]);
     let text = |key: &str| listed["backups"][0][key].as_str().context("no backup is listed");
-    succeed(Command::new("sync").arg("--file-system").arg(&data))?;
 
-    let began = Instant::now();
-    let mut curl = s3.curl(&format!("/cache/{}", text("archive")?.replace('@', "%40")));
-    let mut download = curl.stdout(Stdio::piped()).spawn()?;
-    let mut tar = Command::new("tar");
-    tar.args(["--zstd", "-x", "-C"]).arg(&plain);
-    let unpacked = succeed(tar.stdin(download.stdout.take().context("no pipe")?));
-    drop(tar);
-    ensure!(download.wait()?.success(), "the plain download failed");
-    unpacked?;
-    succeed(Command::new("sync").args(fs::read_dir(&plain)?.flatten().map(|it| it.path())))?;
-    let plain_seconds = began.elapsed().as_secs_f64();
-
+    let before = unpack_plainly(&s3, text("archive")?, &plain)?;
     fs::write(data.join("0"), "damaged")?;
     let restore_seconds = restore(&guarded, text("digest")?)?;
     succeed(Command::new("diff").arg("--recursive").arg("--brief").args([&data, &plain]))?;
+    let plain_seconds = before.min(unpack_plainly(&s3, text("archive")?, &plain)?);
     let agent_peak_mib = (Memory::of(agent)?.peak_bytes as f64 / f64::from(1 << 20)).ceil();
     drop((guarded, s3));
     [root.join("disk"), plain, store].iter().try_for_each(fs::remove_dir_all)?;
     Ok(Run { mib, restore_seconds, plain_seconds, agent_peak_mib })
+}
+
+/// Empties the folder `into`, and returns the seconds that `curl | tar` and a sync take to fill it.
+fn unpack_plainly(s3: &S3, archive: &str, into: &Path) -> Result<f64> {
+    fs::remove_dir_all(into).and_then(|()| fs::create_dir(into))?;
+    succeed(Command::new("sync").arg("--file-system").arg(into))?;
+    let began = Instant::now();
+    let mut curl = s3.curl(&format!("/cache/{}", archive.replace('@', "%40")));
+    let mut download = curl.stdout(Stdio::piped()).spawn()?;
+    let mut tar = Command::new("tar");
+    tar.args(["--zstd", "-x", "-C"]).arg(into);
+    let unpacked = succeed(tar.stdin(download.stdout.take().context("no pipe")?));
+    drop(tar);
+    ensure!(download.wait()?.success(), "the plain download failed");
+    unpacked?;
+    succeed(Command::new("sync").args(fs::read_dir(into)?.flatten().map(|it| it.path())))?;
+    Ok(began.elapsed().as_secs_f64())
 }
 
 /// Has all operators approve the restore of n2; returns the seconds from the last vote until it serves.
