@@ -30,10 +30,10 @@ grep -r garbage redis2.quorate-*/old
 # A backup that an open proposal names outlives the retention; the others do not.
 stop agent-n1
 back_up 1
-start agent n1
 PINNED=$BACKUP
 propose restore-backup member:n3 --param "backup=$PINNED" --accept-loss any
 PIN=$ID
+start agent n1
 grow 6
 eventually listed 'position 6 .* verified'
 grow 7
