@@ -99,6 +99,8 @@ fn where_a_reset_does_not_help_the_firewall_is_repaired() {
     let (own, rules) =
         (chain.guarded.network.validator(LONE).clone(), chain.dir.path().join("nftables.conf"));
     std::fs::write(&rules, GOOD).expect("the rules");
+    // Its `restore` is that of the nftables example, which the tests of `network` run.
+    assert!(example("nftables").split_once("\n\n").is_some_and(|it| example("neo").contains(it.1)));
     let tables = example("neo")
         .replace("/etc/nftables.conf", &rules.display().to_string())
         .replace("127.0.0.1:10332", &own.rpc);
