@@ -11,8 +11,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use quorate_harness::process::{Daemon, Memory};
 use quorate_harness::{ports, wait};
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
-use quorate_proto::tls::{TlsMaterial, coordinator_server_name};
+use quorate_proto::tls::{AGENT_DNS_NAME, TlsMaterial, coordinator_server_name};
 use rustix::process::Signal;
+use rustls::pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
@@ -196,7 +197,9 @@ impl Deployment {
         let address = self.endpoint(id)?.address;
         let running = self.running.get_mut(&id).with_context(|| format!("{id} does not run"))?;
         loop {
-            let asked = timeout(ASK_WITHIN, is_ready(&connector, &address, id)).await;
+            let asked =
+                timeout(ASK_WITHIN, is_ready(&connector, &address, coordinator_server_name(id)))
+                    .await;
             if matches!(asked, Ok(Ok(true))) {
                 return Ok(running.age());
             }
@@ -207,7 +210,25 @@ impl Deployment {
                 );
             }
             ensure!(running.age() < within, "coordinator {id} is not ready in {within:?}");
-            tokio::time::sleep(LOOK_EVERY).await;
+            // Each request costs a handshake, which must not slow a long start down.
+            tokio::time::sleep(LOOK_EVERY.max(running.age() / 100)).await;
+        }
+    }
+
+    /// Waits until the first member's agent responds 200 on `/readyz`, and returns the time since
+    /// its start.
+    pub(crate) async fn agent_ready(&self, agent: &mut Daemon) -> Result<Duration> {
+        let address = format!("{}:{}", self.shape.topology.host(0), self.port + 2 * COORDINATORS);
+        let (connector, name) = (self.http()?, ServerName::try_from(AGENT_DNS_NAME)?);
+        loop {
+            let asked = timeout(ASK_WITHIN, is_ready(&connector, &address, name.clone())).await;
+            if matches!(asked, Ok(Ok(true))) {
+                return Ok(agent.age());
+            }
+            let is_starting = agent.ended().is_none() && agent.age() < WITHIN;
+            ensure!(is_starting, "the agent is not ready; see its log in {}", self.root.display());
+            // Its first start takes long, and each request costs it a handshake.
+            tokio::time::sleep(LOOK_EVERY.max(agent.age() / 100)).await;
         }
     }
 
@@ -299,9 +320,13 @@ pub fn material(folder: &Path) -> Result<TlsMaterial> {
 }
 
 /// One GET of `/readyz`.
-async fn is_ready(connector: &TlsConnector, address: &str, id: u64) -> std::io::Result<bool> {
+async fn is_ready(
+    connector: &TlsConnector,
+    address: &str,
+    name: ServerName<'static>,
+) -> std::io::Result<bool> {
     let stream = TcpStream::connect(address).await?;
-    let mut stream = connector.connect(coordinator_server_name(id), stream).await?;
+    let mut stream = connector.connect(name, stream).await?;
     stream
         .write_all(b"GET /readyz HTTP/1.1\r\nHost: coordinator\r\nConnection: close\r\n\r\n")
         .await?;

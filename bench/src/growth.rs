@@ -3,6 +3,7 @@
 //! Each length gets its own filled deployment of three real coordinators. They run one at a time, so that only the log
 //! differs between the table's columns.
 
+mod agent;
 mod operator;
 mod reads;
 mod report;
@@ -14,14 +15,18 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, Result};
 use quorate_attest::log_time::{LogTime, Span};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
 
 use crate::deployment::Deployment;
 use crate::fill::{Bytes, fill};
 use crate::history::Pace;
 use crate::report::Machine;
-use crate::world::{World, now};
+use crate::shape::Shape;
+use crate::world::{MEMBERS, World, now};
 use operator::Operator;
 
+pub use agent::AgentStart;
 pub use reads::{Beside, Reads};
 pub use report::{Point, Report};
 pub use restart::Restart;
@@ -62,7 +67,14 @@ async fn measure(
     decisions: u64,
     shortest: Option<&mut Kept>,
 ) -> Result<(Point, Kept)> {
-    let mut deployment = Deployment::init(binary, root)?;
+    // An agent's probe needs only something that takes connections.
+    let (mut guarded, mut members) = (JoinSet::new(), Vec::new());
+    for member in MEMBERS {
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        members.push(format!("{member}={}", listener.local_addr()?));
+        guarded.spawn(async move { while listener.accept().await.is_ok() {} });
+    }
+    let mut deployment = Deployment::of(Shape { members, ..Shape::default() }, binary, root)?;
     let world = Arc::new(World::of_directory(root)?);
     let replicas = deployment.replicas()?;
     eprintln!("filling two stores with {decisions} decisions");
@@ -70,13 +82,17 @@ async fn measure(
     let filled = fill(Arc::clone(&world), present, pace(decisions)?, decisions).await?;
     let disk = Bytes::of(&replicas[0])?;
     eprintln!("measuring with {decisions} decisions");
-    let operator = Operator::open(&deployment, &world)?;
+    let operator = Operator::open(&deployment, &world, decisions)?;
+    let ids: Vec<u64> = present.iter().map(|replica| replica.id).collect();
+    let unsaved = restart::all(&mut deployment, &operator, &ids).await?;
     let joined = restart::join(&mut deployment, &operator, absent.id).await?;
     deployment.stop_all().await?;
-    let all = restart::all(&mut deployment, &operator).await?;
+    let ids: Vec<u64> = deployment.ids().collect();
+    let all = restart::all(&mut deployment, &operator, &ids).await?;
     let served = serve::measure(&deployment, &operator, decisions).await?;
     let reads = read(&deployment, &operator, filled.leaves, shortest).await?;
     let one = restart::one(&mut deployment, &operator).await?;
+    let agent = agent::measure(&deployment, binary, decisions).await?;
     deployment.stop_all().await?;
     let point = Point {
         decisions,
@@ -86,6 +102,8 @@ async fn measure(
         joined,
         restart_of_all: all,
         restart_of_one: one,
+        start_without_state: Some(unsaved),
+        agent,
         served,
         reads,
     };

@@ -79,7 +79,7 @@ pub async fn run(binary: &Path, directory: &Path, lasts: Duration) -> Result<Idl
     Ok(Idle { seconds, coordinators: costs, agents, etcd: etcd.map(|_| theirs) })
 }
 
-fn agent(binary: &Path, root: &Path, member: &str) -> Result<Daemon> {
+pub(crate) fn agent(binary: &Path, root: &Path, member: &str) -> Result<Daemon> {
     let name = format!("agent-{member}");
     let mut command = std::process::Command::new(binary);
     command.args(["agent", "run", "--config"]).arg(root.join(&name).join("agent.toml"));

@@ -40,7 +40,8 @@ pub async fn certified(client: &Client, id: u64, size: u64) -> Result<u64> {
             return Ok(held);
         }
         ensure!(begun.elapsed() < WITHIN, "{id} holds no certified head of {size}");
-        tokio::time::sleep(LOOK_EVERY).await;
+        // A long wait must not take the CPU from what it waits for.
+        tokio::time::sleep(LOOK_EVERY.max(begun.elapsed() / 200)).await;
     }
 }
 

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use comfy_table::{Table, presets};
 use serde::{Deserialize, Serialize};
 
-use super::{Reads, Restart, Served};
+use super::{AgentStart, Reads, Restart, Served};
 use crate::fill::{Bytes, Filled};
 use crate::report::{Machine, mib, short};
 
@@ -27,6 +27,12 @@ pub struct Point {
     pub restart_of_all: Restart,
     /// One follower after kill -9, while the leader goes on.
     pub restart_of_one: Restart,
+    /// Two coordinators without saved state, which replay the whole log.
+    #[serde(default)]
+    pub start_without_state: Option<Restart>,
+    /// An agent and its gate.
+    #[serde(default)]
+    pub agent: Option<AgentStart>,
     /// Memory, proofs and export.
     pub served: Served,
     /// New leaves, and reading from the middle.
@@ -60,6 +66,12 @@ const ROWS: &[Row] = &[
     ("restart of all, certified ms", |p| short(p.restart_of_all.certified_ms)),
     ("restart of one, ready ms", |p| short(p.restart_of_one.ready_ms)),
     ("restart of one, certified ms", |p| short(p.restart_of_one.certified_ms)),
+    ("start without saved state, certified ms", |p| {
+        cell(p.start_without_state.map(|it| it.certified_ms))
+    }),
+    ("first start of an agent, ms", |p| cell(p.agent.map(|it| it.first_ms))),
+    ("restart of an agent, ms", |p| cell(p.agent.map(|it| it.restart_ms))),
+    ("gate, ms", |p| cell(p.agent.map(|it| it.gate_ms))),
     ("RSS MiB, leader, idle", |p| mib(p.served.leader.idle.rss_bytes)),
     ("RSS MiB, follower, idle", |p| mib(p.served.follower.idle.rss_bytes)),
     ("  after the proofs", |p| mib(p.served.follower.proofs.rss_bytes)),
@@ -84,12 +96,38 @@ const ROWS: &[Row] = &[
     ("  bare, on all cores, /s", |p| short(p.served.bare_per_second)),
 ];
 
+fn cell(figure: Option<f64>) -> String {
+    figure.map_or_else(|| "-".to_owned(), short)
+}
+
 #[expect(clippy::cast_precision_loss, reason = "a rate for people")]
 fn per_second(count: u64, seconds: f64) -> f64 {
     if seconds > 0.0 { count as f64 / seconds } else { 0.0 }
 }
 
 impl Report {
+    /// Returns the time from a restart of all to the first certificate, at the longest log divided
+    /// by the shortest, with its raw numbers.
+    #[must_use]
+    pub fn restart_ratio(&self) -> Option<(f64, String)> {
+        let [first, .., last] = self.points.as_slice() else { return None };
+        let [long, brief] = [last, first].map(|point| point.restart_of_all.certified_ms);
+        let [at_long, at_brief] = [last.decisions, first.decisions];
+        let (long_ms, brief_ms) = (short(long), short(brief));
+        let raw = format!("{long_ms} ms at {at_long} decisions ÷ {brief_ms} ms at {at_brief}");
+        Some((long / brief, raw))
+    }
+
+    /// Returns the time of a join divided by that of `log verify`, at the longest log, with its raw
+    /// numbers.
+    #[must_use]
+    pub fn join_ratio(&self) -> Option<(f64, String)> {
+        let last = self.points.last()?;
+        let (join, verify) = (last.joined.certified_ms / 1_000.0, last.served.verify_s);
+        let (join_s, verify_s) = (short(join), short(verify));
+        Some((join / verify, format!("{join_s} s ÷ {verify_s} s, at {} decisions", last.decisions)))
+    }
+
     /// The rows: a name, and a cell for each length.
     #[must_use]
     pub fn rows(&self) -> Vec<Vec<String>> {
@@ -111,6 +149,15 @@ impl Report {
             table.add_row(row);
         }
         writeln!(out, "{table}")?;
+        let ratios = [
+            ("restart of all to first certificate", self.restart_ratio()),
+            ("join ÷ offline verification", self.join_ratio()),
+        ];
+        for (name, ratio) in ratios {
+            if let Some((ratio, raw)) = ratio {
+                writeln!(out, "{name}: {} ({raw})", short(ratio))?;
+            }
+        }
         writeln!(out, "{}", self.machine)
     }
 }

@@ -4,17 +4,22 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
 use super::operator::Operator;
 use crate::deployment::{Deployment, WITHIN};
 use crate::report::as_ms;
+
+/// The longest time that the others may take for a leaf during a join.
+const CERTIFIED_WITHIN: Duration = Duration::from_secs(30);
 
 /// Milliseconds from `exec`.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub struct Restart {
     /// Until `/readyz` answers 200.
     pub ready_ms: f64,
-    /// Until a leaf is certified that was added after the restart and needs its cosignature.
+    /// Until a leaf is certified that was added after the restart and needs its cosignature, and
+    /// the newest decision's certificate is served.
     pub certified_ms: f64,
 }
 
@@ -24,39 +29,58 @@ impl Restart {
     }
 }
 
-/// Starts all coordinators, of which `new` has a pristine store: until it is ready, and until it
-/// holds the certified log.
+/// Starts `new`, which has a pristine store, while the others certify a leaf every second: until it
+/// is ready, and until it has verified the log that it found.
 pub(super) async fn join(
     deployment: &mut Deployment,
     operator: &Operator,
     new: u64,
 ) -> Result<Restart> {
-    for id in deployment.ids() {
-        deployment.start(id)?;
-    }
-    for id in deployment.ids().filter(|id| *id != new) {
-        deployment.ready(id, WITHIN).await?;
-    }
-    let ready = deployment.ready(new, WITHIN).await?;
     let size = operator.add_leaf().await?;
-    operator.certified(new, size).await?;
-    Ok(Restart::of(ready, deployment.process(new)?.age()))
+    deployment.start(new)?;
+    let joining = async {
+        let ready = deployment.ready(new, WITHIN).await?;
+        operator.served(deployment, new, size).await?;
+        Ok(Restart::of(ready, deployment.process(new)?.age()))
+    };
+    tokio::select! {
+        joined = joining => joined,
+        error = keep_certifying(operator) => error.context("during the join"),
+    }
 }
 
-/// Starts all coordinators: until the last one is ready, and until they certify a new leaf.
-pub(super) async fn all(deployment: &mut Deployment, operator: &Operator) -> Result<Restart> {
-    for id in deployment.ids() {
-        deployment.start(id)?;
+/// Has a leaf certified every second. It ends only if that fails.
+async fn keep_certifying(operator: &Operator) -> Result<Restart> {
+    loop {
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let one = async {
+            let size = operator.add_leaf().await?;
+            operator.certified(operator.leader().await?, size).await
+        };
+        timeout(CERTIFIED_WITHIN, one).await.context("the others stopped certifying")??;
+    }
+}
+
+/// Starts these coordinators: until the last one is ready, and until they certify a new leaf.
+pub(super) async fn all(
+    deployment: &mut Deployment,
+    operator: &Operator,
+    ids: &[u64],
+) -> Result<Restart> {
+    for id in ids {
+        deployment.start(*id)?;
     }
     let mut ready = Duration::ZERO;
-    for id in deployment.ids() {
-        ready = ready.max(deployment.ready(id, WITHIN).await?);
+    for id in ids {
+        ready = ready.max(deployment.ready(*id, WITHIN).await?);
     }
     let size = operator.add_leaf().await?;
     let leader = operator.leader().await?;
-    operator.certified(leader, size).await?;
+    operator.served(deployment, leader, size).await?;
     let certified = deployment.process(leader)?.age();
-    operator.everywhere(size).await?;
+    for id in ids {
+        operator.served(deployment, *id, size).await?;
+    }
     Ok(Restart::of(ready, certified))
 }
 
@@ -71,6 +95,6 @@ pub(super) async fn one(deployment: &mut Deployment, operator: &Operator) -> Res
     let ready = deployment.ready(restarted, WITHIN).await?;
     deployment.kill(other)?;
     let size = operator.add_leaf().await?;
-    operator.certified(restarted, size).await?;
+    operator.served(deployment, restarted, size).await?;
     Ok(Restart::of(ready, deployment.process(restarted)?.age()))
 }

@@ -135,6 +135,7 @@ pub(super) struct Files {
     pub(super) charter: Signed<Charter>,
     pub(super) tls: TlsMaterial,
     pub(super) identity: Identity,
+    pub(super) state_key: signer::verify::StateKey,
 }
 
 /// Returns the charter of the store's incarnation, which `recover apply` keeps in the data directory.
@@ -166,7 +167,9 @@ impl Files {
             return Err(StartError::Identity { have, want });
         }
         let name = identity.key_name();
-        let signer = CosignSigner::new(name.clone(), key_file::load(&config.cosign_key)?);
+        let secret = key_file::load(&config.cosign_key)?;
+        let state_key = signer::verify::StateKey::of(&secret);
+        let signer = CosignSigner::new(name.clone(), secret);
         if !charter.statement.coordinator.contains(signer.vkey()) {
             let (name, path) = (name.to_string(), config.cosign_key.clone());
             return Err(StartError::NotInCharter { name, path });
@@ -175,6 +178,6 @@ impl Files {
         if config.reader_listen.is_some() && !is_demo {
             return Err(StartError::PlainTextOutsideDemo);
         }
-        Ok(Self { charter, tls, identity })
+        Ok(Self { charter, tls, identity, state_key })
     }
 }

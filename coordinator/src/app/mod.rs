@@ -168,7 +168,8 @@ async fn assemble(
         permitted: raft_gate.subscribe(),
         calm: skew_check.calm(),
     };
-    let signer = signer::start(signer_parts, stop.clone()).await?;
+    let state_key = Some(files.state_key.clone());
+    let signer = signer::start_resuming(signer_parts, state_key, stop.clone()).await?;
     signer.hosts().follow(&charter);
     let verifiers = Verifiers::new();
     let server = RaftServer::new(
@@ -216,7 +217,7 @@ impl Serving<'_> {
             handle: replica.handle.clone(),
             feed: Feed::start(replica.handle.clone(), &signer, place, stop.clone()),
             signer,
-            catalog: Catalog::start(replica.handle.clone(), stop.clone()),
+            catalog: Catalog::resume(replica.handle.clone(), &config.data_dir, stop.clone()),
             verifiers,
             watches: Watches::new(config.limits.caller_watches),
             store: StoreWatch::start(replica.quota.clone(), stop.clone())

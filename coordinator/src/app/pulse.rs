@@ -29,6 +29,10 @@ impl Pulse {
             }
         };
         let status = format!("{role}, term {}, applied index {}", view.term, view.applied_index);
+        let status = match self.signer.progress().verifying {
+            Some(percent) => format!("{status}; verifying the log, {percent}%"),
+            None => status,
+        };
         let hosts = self.signer.hosts().status();
         if hosts.is_open() { status } else { format!("{status}; {}", hosts.cause()) }
     }

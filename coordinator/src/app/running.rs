@@ -2,6 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
+use futures::future::join;
 use quorate_store::{Fault, FaultCell, StoreGuard};
 use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -83,7 +84,7 @@ impl Running {
         self.clients.end(DRAIN).await;
         self.stop.cancel();
         self.tasks.close();
-        if timeout(DRAIN, self.tasks.wait()).await.is_err() {
+        if timeout(DRAIN, join(self.tasks.wait(), self.signer.ended())).await.is_err() {
             tracing::warn!("some tasks did not end in time");
         }
         self.end_raft().await;

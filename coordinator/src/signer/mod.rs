@@ -5,7 +5,8 @@
 //!
 //! `held` keeps vetoes and facts that a leader could withhold, and `liveness` detects backdating.
 //! `tracker` collects cosignatures, `cosign` picks the next size, `clocks` and `dates` pick the
-//! date, and `exchange` talks to the other coordinators.
+//! date, and `exchange` talks to the other coordinators. `resume` spares a restart the replay of
+//! the log, and `progress` reports readiness.
 
 mod cancels;
 mod clocks;
@@ -17,7 +18,9 @@ mod fixture;
 mod head_cache;
 pub mod held;
 mod liveness;
+mod progress;
 mod refusals;
+mod resume;
 mod review;
 mod shown;
 mod sign;
@@ -49,7 +52,9 @@ use tokio::{
 
 use self::clocks::ClockReading;
 pub(crate) use self::head_cache::{HEADS_FOLDER, cached_heads};
+pub(crate) use self::task::start_resuming;
 pub use self::{
+    progress::Progress,
     task::{Parts, StartError, start},
     tracker::Certified,
 };
@@ -118,6 +123,7 @@ pub struct SignerHandle {
     certified: watch::Receiver<Option<Arc<Certified>>>,
     state: watch::Receiver<SignerState>,
     signed_time: watch::Receiver<Option<CosignTime>>,
+    progress: watch::Receiver<Progress>,
     hosts: Wait,
 }
 
@@ -135,6 +141,16 @@ impl SignerHandle {
     /// Returns a watch of the signer's progress.
     pub fn state(&self) -> watch::Receiver<SignerState> {
         self.state.clone()
+    }
+
+    /// Returns whether this coordinator can cosign, and how much of a long log it has verified.
+    pub fn progress(&self) -> Progress {
+        *self.progress.borrow()
+    }
+
+    /// Waits until the signer's task has ended, and so has saved its state.
+    pub(crate) async fn ended(&self) {
+        self.inbox.closed().await;
     }
 
     /// Returns the date of this coordinator's newest cosignature.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use metrics::counter;
 use quorate_attest::{
     charter::Charter,
+    head::HeadPolicy,
     history::Refusers,
     refusal::{Cause, Refusal},
     signed::Signed,
@@ -102,14 +103,18 @@ impl Task {
 
     fn charter_in_force(&mut self, index: u64, charter: Charter) {
         match head_policy(&charter) {
-            // Certificates switch to the new k at that leaf.
-            Ok(policy) => self.tracker.policy_from(if index == 0 { 0 } else { index + 1 }, policy),
+            Ok(policy) => self.policy_from(index, policy),
             Err(error) => return self.stop(format!("the charter at leaf {index}: {error}")),
         }
         // When the log is verified again, the newest charter stays in force.
         if charter.epoch >= self.charter.epoch {
             self.charter = charter;
         }
+    }
+
+    /// Switches certificates to the keys and threshold of the charter at leaf `index`.
+    pub(super) fn policy_from(&mut self, index: u64, policy: HeadPolicy) {
+        self.tracker.policy_from(if index == 0 { 0 } else { index + 1 }, policy);
     }
 
     /// Returns whether every decision that was dropped unexamined is certified. If others do not

@@ -105,6 +105,6 @@ pub(super) enum KeepNow {
 
 /// Converts a count for Prometheus; exact up to 2^53.
 #[expect(clippy::cast_precision_loss, reason = "metrics are floating point")]
-fn precise(count: u64) -> f64 {
+pub(super) fn precise(count: u64) -> f64 {
     count as f64
 }

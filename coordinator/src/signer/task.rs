@@ -13,7 +13,7 @@ use quorate_attest::{
     head::{CosignedHead, HeadPolicy},
     id::KeyName,
     log_time::CosignTime,
-    merkle::Hash,
+    merkle::{Hash, Head},
     number::LeafIndex,
     refusal::Refusal,
     signed::Signed,
@@ -27,7 +27,7 @@ use tokio::{
 use tokio_util::sync::CancellationToken;
 
 use super::{
-    HeldCopy, Message, QUEUE_MAX, SignerHandle, SignerState,
+    HeldCopy, Message, Progress, QUEUE_MAX, SignerHandle, SignerState,
     cancels::ConfirmedClaims,
     clocks::PeerClocks,
     exchange::Outbox,
@@ -35,10 +35,11 @@ use super::{
     held::Held,
     liveness::Liveness,
     refusals::Refusals,
+    resume::StateFile,
     shown::KeepNow,
     sign::own_root,
     tracker::{Certified, Divergence, Taken, Tracker},
-    verify::{Pinned, Verifier},
+    verify::{Pinned, StateKey, Verifier},
     window::Windows,
 };
 use crate::replica::{handle::Handle, raft::skew_check::IdleLeader};
@@ -70,8 +71,17 @@ pub struct Parts {
     pub calm: watch::Receiver<Option<IdleLeader>>,
 }
 
-/// Starts the signer; it ends with `stop`.
+/// Starts a signer that replays the whole log and saves no state; it ends with `stop`.
 pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle, StartError> {
+    start_resuming(parts, None, stop).await
+}
+
+/// Starts the signer. With a `key`, it resumes from its saved state and keeps that current.
+pub(crate) async fn start_resuming(
+    parts: Parts,
+    key: Option<StateKey>,
+    stop: CancellationToken,
+) -> Result<SignerHandle, StartError> {
     let head_cache = HeadCache::open(&parts.data_dir)?;
     let policy = head_policy(&parts.charter)?;
     let signed = parts.sign_once.head().await?;
@@ -80,6 +90,9 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
     let certified = watch::Sender::new(None);
     let state = watch::Sender::new(SignerState::default());
     let signed_time = watch::Sender::new(signed.as_ref().map(|head| head.cosignature.time));
+    let progress = watch::Sender::new(Progress::default());
+    let signed_head = signed.as_ref().map(|head| Head { size: head.size, root: head.root });
+    let state_file = key.map(|key| StateFile::open(&parts.data_dir, key, signed_head));
     let hosts =
         Wait::new(parts.own.clone(), &parts.charter, &parts.data_dir).with_uptime(resume_clock());
     let handle = SignerHandle {
@@ -88,6 +101,7 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
         certified: certified.subscribe(),
         state: state.subscribe(),
         signed_time: signed_time.subscribe(),
+        progress: progress.subscribe(),
     };
     let signed_size = signed.as_ref().map_or(0, |head| head.size.get());
     let refused = Refusals::new(parts.own.clone());
@@ -113,6 +127,10 @@ pub async fn start(parts: Parts, stop: CancellationToken) -> Result<SignerHandle
         installed,
         unverified: 0,
         head_cache,
+        state_file,
+        resumed: 0,
+        progress,
+        told_at: None,
         certified,
         state,
         signed: signed_size,
@@ -201,6 +219,12 @@ pub(super) struct Task {
     /// unverified.
     pub(super) unverified: u64,
     pub(super) head_cache: HeadCache,
+    pub(super) state_file: Option<StateFile>,
+    /// The number of leaves that the saved state covered at the start.
+    pub(super) resumed: u64,
+    pub(super) progress: watch::Sender<Progress>,
+    /// When the progress of a long verification was last logged.
+    pub(super) told_at: Option<Instant>,
     pub(super) certified: watch::Sender<Option<Arc<Certified>>>,
     pub(super) state: watch::Sender<SignerState>,
     pub(super) signed: u64,
@@ -252,6 +276,7 @@ impl Task {
             }
         }
         self.keep(KeepNow::Always).await;
+        self.save_state(KeepNow::Always).await;
     }
 
     /// Runs one round. Returns whether more leaves wait for verification.
@@ -260,6 +285,7 @@ impl Task {
         self.liveness.hear(*self.calm.borrow());
         // Before the view: what was applied by then is in it.
         let calm = self.liveness.due(self.handle.applied_index(), Instant::now());
+        self.resume();
         self.expect_ledger().await;
         let Ok(view) = self.handle.leaves().view() else { return false };
         let (view, more) = self.verify_next(view).await;
@@ -273,7 +299,8 @@ impl Task {
         let is_own = *self.restored.borrow() == self.compared;
         let may_sign = has_examined && !more && is_own && *self.permitted.borrow();
         self.hosts.follow(&self.charter);
-        if self.stopped.is_none() && may_sign && self.hosts.status().is_open() {
+        let may_sign = may_sign && self.hosts.status().is_open();
+        if self.stopped.is_none() && may_sign {
             let settled = self.refuse_suspects().await;
             if let (true, Some(calm)) = (settled, calm) {
                 self.liveness.mark(calm, view.size().get());
@@ -285,7 +312,11 @@ impl Task {
             self.propose_refusals();
         }
         self.publish();
+        self.report_progress(may_sign, more);
         self.keep(KeepNow::IfDue).await;
+        if !more {
+            self.save_state(KeepNow::IfDue).await;
+        }
         more
     }
 

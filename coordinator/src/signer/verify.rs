@@ -7,6 +7,11 @@
 //!
 //! A state restored from a snapshot is accepted only after its ledger matched this one at the same
 //! size (*replay-equal*).
+//!
+//! `batch` verifies a backlog on all CPUs, and `saved` keeps the result across a restart.
+
+mod batch;
+mod saved;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,10 +29,12 @@ use quorate_attest::{
 use quorate_core::{Ledger, LedgerRefused};
 use quorate_store::{LeavesError, LeavesView};
 
+use self::saved::Term;
+pub use self::saved::{SavedState, StateKey, Unusable};
 use super::cancels::Cancel;
 
 /// The leaves verified per step, so that a long log does not occupy a blocking thread.
-const LEAVES_PER_STEP: u64 = 512;
+const LEAVES_PER_STEP: u64 = 1_024;
 /// Bytes of them.
 const BYTES_PER_STEP: usize = 4 << 20;
 /// Every decision in this many last leaves is examined. Of earlier ones that this coordinator has
@@ -54,6 +61,8 @@ pub struct Verifier {
     voids: BTreeMap<u64, u64>,
     cancels: Vec<Cancel>,
     charters: Vec<(u64, Charter)>,
+    /// Every charter so far, for the saved state.
+    terms: Vec<Term>,
     /// The time of each leaf that may still lie ahead of our clock.
     newest: Option<LogTime>,
     /// The hash that the ledger must have at a size, because the state machine's has it.
@@ -76,6 +85,7 @@ impl Verifier {
             voids: BTreeMap::new(),
             cancels: Vec::new(),
             charters: Vec::new(),
+            terms: Vec::new(),
             newest: None,
             expected: None,
         }
@@ -173,8 +183,11 @@ impl Verifier {
         let size = self.size() + self.assembler.pending();
         let end = view.size().get();
         let range = size..end.min(size + LEAVES_PER_STEP);
-        for (index, bytes) in view.range(range, BYTES_PER_STEP)? {
-            self.judge(index, &bytes)?;
+        let entries = view.range(range, BYTES_PER_STEP)?;
+        if self.judge_batch(&entries) {
+            self.compare()?;
+        } else {
+            entries.iter().try_for_each(|(index, bytes)| self.judge(*index, bytes))?;
         }
         if self.forgets {
             self.forget_below(end.saturating_sub(EXAMINED));
@@ -192,7 +205,8 @@ impl Verifier {
         let leaf = self.assembler.push(bytes).map_err(|error| lie(LeafRefused::from(error).into()));
         let Some(leaf) = leaf? else { return Ok(()) };
         self.pinned.check(&leaf).map_err(|refused| lie(refused.into()))?;
-        let cancel = self.cancel_by(index, &leaf).filter(|_| index >= self.trusted);
+        let ledger = self.ledger.as_ref().filter(|_| index >= self.trusted);
+        let cancel = ledger.and_then(|ledger| cancel_by(ledger, index, &leaf));
         match &mut self.ledger {
             Some(ledger) => drop(ledger.append(&leaf, signatures).map_err(lie)?),
             None => self.ledger = Some(Ledger::found(&leaf, signatures).map_err(lie)?),
@@ -201,14 +215,6 @@ impl Verifier {
         self.cancels.extend(cancel);
         self.note(index, leaf.into_leaf());
         Ok(self.compare()?)
-    }
-
-    /// Returns the cancellation that the next leaf would be.
-    fn cancel_by(&self, index: u64, leaf: &Leaf) -> Option<Cancel> {
-        let Leaf::Void(void) = leaf else { return None };
-        let slot = void.cancelled().and(self.ledger.as_ref()?.slot(&void.cluster))?;
-        let (decision, proposal) = (slot.leaf.get(), slot.proposal);
-        Some(Cancel { index, decision, cluster: void.cluster.clone(), proposal })
     }
 
     fn note(&mut self, index: u64, leaf: Leaf) {
@@ -224,7 +230,10 @@ impl Verifier {
             }
         }
         match leaf {
-            Leaf::Charter(charter) => self.charters.push((index, charter.statement)),
+            Leaf::Charter(charter) => {
+                self.terms.push(Term::of(index, &charter.statement));
+                self.charters.push((index, charter.statement));
+            }
             Leaf::Decision(decision) => {
                 self.abandoned(&decision, index);
                 let suspect = Uncertified { index, decision, voided: None, abandoned: None };
@@ -282,6 +291,14 @@ impl Verifier {
             self.voids.insert(at, *decision);
         }
     }
+}
+
+/// Returns the cancellation that the next leaf of `ledger` would be.
+fn cancel_by(ledger: &Ledger, index: u64, leaf: &Leaf) -> Option<Cancel> {
+    let Leaf::Void(void) = leaf else { return None };
+    let slot = void.cancelled().and(ledger.slot(&void.cluster))?;
+    let (decision, proposal) = (slot.leaf.get(), slot.proposal);
+    Some(Cancel { index, decision, cluster: void.cluster.clone(), proposal })
 }
 
 /// A leaf that no correct leader can have produced.

@@ -4,8 +4,12 @@
 //! decision of a cluster, and one in every `NEARBY` leaves; others are found by scanning from
 //! there. The same pass counts outcomes and evidence for metrics.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod saved;
 
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+
+use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::charter::Charter;
 use quorate_attest::leaf::{Assembler, CharterPart, Leaf, LeafKind};
@@ -15,7 +19,8 @@ use quorate_store::{LeavesError, LeavesView};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::replica::handle::Handle;
+use self::saved::IndexFile;
+use crate::{replica::handle::Handle, signer::HEADS_FOLDER};
 
 /// One position in so many decisions of a cluster is remembered.
 const STRIDE: u64 = 64;
@@ -30,8 +35,8 @@ const LEAVES_PER_STEP: u64 = 2_048;
 /// Bytes of them.
 const BYTES_PER_STEP: usize = 8 << 20;
 
-/// The index.
-#[derive(Debug, Clone, Default)]
+/// The index. Its fields are stored in this order.
+#[derive(Debug, Clone, Default, BorshSerialize, BorshDeserialize)]
 struct Index {
     size: u64,
     /// Whether more leaves wait than are read in one go.
@@ -50,7 +55,7 @@ struct Index {
 }
 
 /// Counts of leaves, from the start of the log.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Counts {
     /// Outcomes, by verified effect.
     pub(crate) outcomes: BTreeMap<String, u64>,
@@ -69,11 +74,27 @@ pub struct Catalog {
 impl Catalog {
     /// Follows the leaves of `handle` until `stop`.
     pub fn start(handle: Handle, stop: CancellationToken) -> Self {
+        Self::spawn(handle, None, stop)
+    }
+
+    /// Like [`Self::start`], but continues from the index in `data_dir` and keeps that current.
+    pub(crate) fn resume(handle: Handle, data_dir: &Path, stop: CancellationToken) -> Self {
+        let file = IndexFile::open(data_dir.join(HEADS_FOLDER).join("catalog.index"));
+        Self::spawn(handle, Some(file), stop)
+    }
+
+    fn spawn(handle: Handle, mut file: Option<IndexFile>, stop: CancellationToken) -> Self {
         let (tell, index) = watch::channel(Index::default());
         tokio::spawn(async move {
             let mut sizes = handle.leaves().watch();
             loop {
-                while follow(&handle, &tell).await {}
+                if let Some(file) = &mut file {
+                    file.resume(&handle, &tell);
+                    file.save(&handle, &tell).await;
+                }
+                if follow(&handle, &tell).await {
+                    continue;
+                }
                 tokio::select! {
                     () = stop.cancelled() => return,
                     changed = sizes.changed() => if changed.is_err() { return },

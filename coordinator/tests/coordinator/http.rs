@@ -73,6 +73,24 @@ fn unchunk(mut body: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_of_five_serve_but_cannot_certify_if_four_must_cosign() {
+    let deployment = Deployment::new(5, 1);
+    let mut running = futures::future::join_all([1, 2, 3].map(|id| deployment.start(id))).await;
+    let nobody = http1(&deployment, None);
+    let ask = |path| get(deployment.clients[&1], 1, nobody.clone(), path);
+    until("it serves", || async { (ask("/readyz").await.0 == 200).then_some(()) }).await;
+    let (status, _, page) = ask("/readyz?certify").await;
+    assert_eq!(status, 503);
+    assert!(String::from_utf8(page).unwrap().contains("[-]certify failed"));
+    running.push(deployment.start(4).await);
+    until("it can certify", || async { (ask("/readyz?certify").await.0 == 200).then_some(()) })
+        .await;
+    for one in running {
+        one.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn health_is_anyones_and_the_rest_needs_a_certificate() {
     let deployment = Deployment::new(3, 0);
     let running = deployment.start_all().await;
@@ -89,6 +107,12 @@ async fn health_is_anyones_and_the_rest_needs_a_certificate() {
         leaders += usize::from(get(at(id), id, nobody.clone(), "/leaderz").await.0 == 200);
     }
     assert_eq!(leaders, 1);
+    let page = until("it can certify", || async {
+        let (status, _, page) = get(at(1), 1, nobody.clone(), "/readyz?certify&verbose").await;
+        (status == 200).then(|| String::from_utf8(page).unwrap())
+    })
+    .await;
+    assert!(page.ends_with("[+]certify ok\n"), "{page}");
 
     let (status, _, body) = get(at(1), 1, nobody.clone(), "/metrics").await;
     assert_eq!(status, 401);

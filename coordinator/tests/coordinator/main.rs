@@ -10,6 +10,7 @@ mod joining;
 mod records;
 mod reflection;
 mod refusals;
+mod restart;
 mod signing;
 mod support;
 mod views;

@@ -1,17 +1,19 @@
 //! Coordinators' stores without a network. Acknowledged writes must survive a power loss, and earlier signatures must
-//! bind a coordinator whose log was replaced.
+//! bind a coordinator whose log was replaced. No saved state may spare a leaf its verification.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::checkpoint::Checkpoint;
+use quorate_attest::key::SecretKey;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::merkle::root_at;
 use quorate_attest::number::TreeSize;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::vote::{Verdict, Veto, Vote};
+use quorate_coordinator::signer::verify::{Pinned, SavedState, StateKey, Verifier};
 use quorate_core::{Body, Command};
 use quorate_store::disk::SimulatedDisk;
 use quorate_store::solo::Solo;
@@ -21,6 +23,7 @@ use quorate_store::{
     StoreFile, StoreGuard, WriterMode,
 };
 use tokio::sync::watch;
+use zeroize::Zeroizing;
 
 use super::court::Court;
 use crate::history::Act;
@@ -255,5 +258,41 @@ pub(super) fn other_log(chance: Seed) -> Vec<String> {
             replica.cosign(&mut site, size).await;
         }
         site.court
+    })
+}
+
+/// A cosigner was down while a leader appended forged votes and a backlog of leaves. It restarts with a saved state
+/// from another host, which covers all of them.
+pub(super) fn backlog(chance: Seed) -> Vec<String> {
+    play_on(chance, |mut site| async move {
+        let mut replica = site.start(1, site.create(1)).await.expect("a new store");
+        let mut history = site.history(40);
+        let mut backlog = history.split_off(1);
+        for command in backlog.iter_mut().take(1 + OPERATORS.len()) {
+            if let Body::Vote(vote) = &mut command.body {
+                vote.lines[0].payload[9] ^= 1;
+            }
+        }
+        let pinned = Pinned::of(&site.founding.charter.statement);
+        let mut verifier = Verifier::new(pinned.clone(), 1);
+        replica.commit(history).await;
+        let view = replica.leaves.view().expect("its leaves");
+        verifier.step(&view).expect("the first charter");
+        let signed = view.head().expect("a head");
+        replica.commit(backlog).await;
+        let view = replica.leaves.view().expect("its leaves");
+
+        let key = |seed| StateKey::of(&SecretKey::from_seed(Zeroizing::new([seed; 32])));
+        let mut credulous = Verifier::new(pinned, u64::MAX);
+        credulous.step(&view).expect("only signatures are wrong");
+        let file = credulous.save().expect("a state").seal(&key(2)).expect("a small state");
+        drop(SavedState::open(&file, &key(1)).and_then(|it| verifier.resume(it, signed, &view)));
+        drop(verifier.step(&view));
+        // The signer cosigns what is verified.
+        let mut court = Court::of("authority");
+        for (index, bytes) in view.range(0..verifier.size(), usize::MAX).expect("its leaves") {
+            court.see(&Event::Leaf(&Leaf::read(index, &bytes)));
+        }
+        court
     })
 }

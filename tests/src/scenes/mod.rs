@@ -74,6 +74,11 @@ pub const ALL: &[Scene] = &[
     scene("rush", "every proposal is approved at once, and only the budget refuses", rush::play),
     scene("rush-and-reset", "the same, across resets of the log's time", rush::across_resets),
     scene("forgery", "a leader appends votes with forged signatures", forgery::play),
+    scene(
+        "backlog",
+        "a cosigner restarts behind forged votes, with a foreign state",
+        disks::backlog,
+    ),
     scene("funeral", "members are declared dead, one survives, and one returns", funeral::play),
     scene(
         "no-show",

@@ -36,7 +36,8 @@ pub(super) async fn leaderz(State(state): State<HttpState>) -> Answer {
 
 /// 200 when a leader is known, this replica is current, and it waits for no shared host.
 /// `?verbose` lists the checks,
-/// `?exclude=NAME` drops one, `?noleader` drops the leader's.
+/// `?exclude=NAME` drops one, `?noleader` drops the leader's. `?certify` adds that this
+/// coordinator can cosign, which it may need longer for than for serving.
 pub(super) async fn readyz(State(state): State<HttpState>, RawQuery(query): RawQuery) -> Answer {
     let query = query.unwrap_or_default();
     let words: Vec<&str> = query.split('&').collect();
@@ -53,9 +54,11 @@ pub(super) async fn readyz(State(state): State<HttpState>, RawQuery(query): RawQ
         ("raft", trails <= TRAILS_MAX),
     ];
     let shared = (hosts != WaitStatus::NotShared).then_some(("hosts", hosts.is_open()));
+    let progress = state.signer.progress();
+    let certify = words.contains(&"certify").then_some(("certify", progress.can_cosign));
     let mut page = String::new();
     let mut ready = true;
-    for (name, good) in checks.into_iter().chain(shared) {
+    for (name, good) in checks.into_iter().chain(shared).chain(certify) {
         if is_excluded(name) {
             page += &format!("[+]{name} excluded\n");
             continue;
@@ -67,6 +70,9 @@ pub(super) async fn readyz(State(state): State<HttpState>, RawQuery(query): RawQ
         if name == "hosts" && !good {
             // The page needs no certificate, so the details are left to the command.
             page += "    run `quorate hosts status` for the cause and the next step\n";
+        }
+        if let ("certify", Some(percent)) = (name, progress.verifying) {
+            page += &format!("    verifying the log, {percent}%\n");
         }
     }
     let code = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };

@@ -19,10 +19,12 @@ use quorate_proto::{
     pb::raft::v1::{SnapshotAnswer, SnapshotPart, snapshot_answer, snapshot_part},
     problem::Problem,
 };
-use quorate_store::{Snapshot, SnapshotData, SnapshotHeader, TypeConfig, Vote, codec};
+use quorate_store::{
+    Snapshot, SnapshotChunk, SnapshotData, SnapshotHeader, TypeConfig, Vote, codec,
+};
 use tokio::{
     sync::mpsc,
-    time::{error::Elapsed, timeout},
+    time::{Instant, error::Elapsed, timeout},
 };
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
@@ -36,6 +38,8 @@ use super::{
 const PARTS_AHEAD: usize = 2;
 /// The receiver has this many times a part's time to compare and install everything.
 const INSTALL_FACTOR: u32 = 6;
+/// The interval between two log lines about a long transfer.
+const TELL_EVERY: Duration = Duration::from_secs(5);
 
 type SendResult<T> = Result<T, StreamingError<TypeConfig>>;
 
@@ -153,9 +157,10 @@ pub(super) async fn receive(
         other => return Err(out_of_order("header", other.as_ref())),
     };
     check(&server, &vote, &header).await?;
+    let leaves = header.leaves;
     let incoming = server.receiver().begin(header).await.map_err(invalid)?;
     let have = SnapshotAnswer { answer: Some(snapshot_answer::Answer::Have(incoming.have())) };
-    let rest = stream::once(install(server, peer, vote, incoming, parts));
+    let rest = stream::once(install(server, peer, vote, (incoming, leaves), parts));
     Ok(stream::iter([Ok(have)]).chain(rest).boxed())
 }
 
@@ -163,14 +168,21 @@ async fn install(
     server: RaftServer,
     peer: u64,
     vote: Vote,
-    mut incoming: quorate_store::Incoming,
+    (mut incoming, leaves): (quorate_store::Incoming, u64),
     mut parts: Streaming<SnapshotPart>,
 ) -> Result<SnapshotAnswer, Status> {
+    let mut told_at = Instant::now();
     while let Some(part) = next(&mut parts).await? {
         let snapshot_part::Part::Data(bytes) = part else {
             return Err(out_of_order("data", Some(&part)));
         };
         let chunk = codec::decode(&bytes).map_err(|refused| refuse(peer, &refused.into()))?;
+        if let SnapshotChunk::Leaves { first, .. } = &chunk
+            && told_at.elapsed() >= TELL_EVERY
+        {
+            tracing::info!(peer, received = *first, leaves, "receiving the log");
+            told_at = Instant::now();
+        }
         incoming.accept(chunk).await.map_err(invalid)?;
     }
     let data = incoming.finish().map_err(invalid)?;
