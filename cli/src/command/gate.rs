@@ -340,8 +340,7 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
         }
         // The same reason as without the peer's answer: this gate's own head is too old.
         Refusal::DeadByPeer { peer, .. } => closed("stale", &words).with("peer", peer).help(
-            "restore the coordinators; the gate then reports whether the member must be \
-                 readmitted",
+            "run its agent with a route to the coordinators; the gate then reports the way back",
         ),
         Refusal::Alarm { .. } => closed("alarm", &words).help(
             "investigate which coordinators signed both heads, then enrol a new journal for \

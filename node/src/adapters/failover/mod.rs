@@ -74,5 +74,6 @@ fn promoter(
         let why = "it has no probe; add a [[peer]] for it, or [probe] address for this agent's own";
         return Err(table.refuse("members", member.as_str(), why));
     }
-    Ok(Arc::new(promote::Promote { fence, group, is_at_rest: false.into() }))
+    let (is_at_rest, seen_primary) = (false.into(), None.into());
+    Ok(Arc::new(promote::Promote { fence, group, is_at_rest, seen_primary }))
 }

@@ -9,6 +9,7 @@ use futures::future::join_all;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
+use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::fence::{Fence, POLL};
@@ -54,6 +55,8 @@ pub(super) struct Promote {
     pub(super) group: Group,
     /// Whether this process knows that the last execution left no promotion under way.
     pub(super) is_at_rest: AtomicBool,
+    /// The member that answered as the primary while another one was fenced.
+    pub(super) seen_primary: Mutex<Option<MemberId>>,
 }
 
 impl Promote {
@@ -118,6 +121,20 @@ impl Promote {
             }
         }
         None
+    }
+
+    /// Returns those of `unfenced` that may be the primary. A fenced member may have been it, so then
+    /// only one that has answered as the primary since counts.
+    async fn possible_primaries(&self, unfenced: Vec<MemberId>) -> Vec<MemberId> {
+        let mut seen = self.seen_primary.lock().await;
+        if unfenced.len() == self.group.members.len() {
+            *seen = None;
+            return unfenced;
+        }
+        if seen.as_ref().is_none_or(|member| !unfenced.contains(member)) {
+            *seen = self.survey(&[], PROBE * 2).await.primary().ok().flatten().cloned();
+        }
+        seen.iter().cloned().collect()
     }
 
     fn has_fences(&self, lost: &[MemberId]) -> Result<String, String> {
@@ -266,9 +283,14 @@ impl Adapter for Promote {
                 probes.push(self.fence.works(member, PROBE));
             }
         }
-        let mut works = join_all(probes).await.into_iter();
+        let (works, possible) =
+            tokio::join!(join_all(probes), self.possible_primaries(members.clone()));
+        let mut works = works.into_iter();
         members.retain(|_| works.next() == Some(false));
         let [lost] = members.as_slice() else { return Vec::new() };
+        if !possible.contains(lost) {
+            return Vec::new();
+        }
         let survey = self.survey(&members, deadline.saturating_sub(PROBE * 3 / 2)).await;
         let is_leaderless = survey.is_complete().is_ok()
             && survey.primary() == Ok(None)

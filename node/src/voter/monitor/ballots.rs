@@ -80,6 +80,13 @@ impl Monitor {
         let Some(history) = view.history().filter(|_| view.alarm().is_none()) else {
             return Ok(Evidence::Missing("this agent has no verified log to judge by".into()));
         };
+        // The agent of a fenced host proposes this after its boot, until it has caught up with the log.
+        let restarted = proposal.target_member().filter(|_| proposal.kind == Kind::Restart);
+        let closed = restarted.and_then(|it| view.isolations().closed_by(&self.cluster, &it));
+        if let Some(decision) = closed {
+            let why = format!("decision {decision} closed its gate; propose an unisolate-member");
+            return Ok(Evidence::Missing(why));
+        }
         let ballot = {
             let (name, cluster) = (&self.name, &self.cluster);
             let (liveness, agreement) = (&state.liveness, &state.agreement);

@@ -35,8 +35,7 @@ fn the_postgres_how_to_fails_over_and_switches_back() {
         "true".to_owned(),
     ]);
     let said = manual::transcript(&output);
-    for expected in ["written before the loss\n", "was isolated by decision", "n1 is the primary\n"]
-    {
+    for expected in ["written before the loss\n", "GATE_CLOSED", "n1 is the primary\n"] {
         assert!(said.contains(expected), "{expected} is missing in:\n{said}");
     }
 }
@@ -51,9 +50,7 @@ fn the_validator_how_to_never_has_two_signers_and_revokes_the_key() {
     typed.insert(0, format!("ln -s '{}' deploy; bash '{}' &", deploy.display(), sampler.display()));
     typed.insert(typed.len() - 1, "echo signers: $(uniq signers)".to_owned());
     let said = manual::transcript(&manual::run(&typed));
-    for expected in
-        ["\nsigners: n1 s1\n", "was isolated by decision", "the old key is no longer valid"]
-    {
+    for expected in ["\nsigners: n1 s1\n", "GATE_CLOSED", "\nthe key is replaced\n"] {
         assert!(said.contains(expected), "{expected} is missing in:\n{said}");
     }
 }

@@ -3,6 +3,7 @@
 use std::os::unix::fs::PermissionsExt as _;
 
 use quorate_harness::namespaces::End;
+use quorate_harness::postgres::{Hosts, MEMBERS};
 
 use super::site::{Site, text};
 
@@ -58,6 +59,12 @@ fn a_cut_off_primary_is_fenced_and_returns_only_by_a_decision_as_a_standby() {
     site.wait("its agent learns", || refusal(&site).contains("unisolate-member member:n1"));
     assert!(!site.guarded.quorate_on(0, &["agent", "start-member"]).status.success());
     assert_eq!(rows(&site, 0), None);
+    site.approve("restart member:n1", &[]);
+    site.wait("no observer approves a restart", || {
+        MEMBERS
+            .iter()
+            .all(|name| site.guarded.deployment.agent_log(name).contains("closed its gate"))
+    });
 
     site.decide("unisolate-member member:n1", &[]);
     assert_eq!(site.guarded.standbys_of(1), "n1 n3");
@@ -78,6 +85,13 @@ fn a_cut_off_primary_is_fenced_and_returns_only_by_a_decision_as_a_standby() {
         })
     });
     assert_eq!(site.read("n2.power"), "on");
+    // Operators have a budget of their own.
+    end_cooldowns(&site);
+    site.decide("failover member:n2 --param gate=closed", &[]);
+    insert(&site, &[0, 2], 1);
+    assert_eq!(site.hosts().write(&[0, 2], "SELECT count(*) FROM t").as_deref(), Some("1002"));
+    site.wait("a sample of the new primary", || site.primaries().len() > 2);
+    assert_eq!(site.primaries(), ["n1", "n2", site.read("route").as_str()]);
 }
 
 #[test]
@@ -100,11 +114,56 @@ fn without_a_fence_nothing_is_promoted_until_two_operators_attest() {
 
     site.hosts().power_off(0);
     site.decide("isolate-member member:n1 --param gate=closed --param attest=unplugged", &["ben"]);
-    end_cooldown(&site);
+    end_cooldowns(&site);
     site.decide("failover member:n1 --param gate=closed --param to=n2", &[]);
     insert(&site, &[1], 1);
     assert_eq!((rows(&site, 1), site.read("route")), (Some(11), "n2".into()));
     assert_eq!(site.primaries(), ["n1", "n2"]);
+}
+
+#[test]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 1 min"]
+fn a_standby_that_is_lost_during_a_switchover_is_not_taken_for_the_primary() {
+    let site = Site::start();
+    let step = "member:n1 --playbook quorate/agent-n1/playbooks/s43-switchover.toml";
+    site.decide(&format!("isolate-member {step}"), &[]);
+    // n3 may be the only standby that has the last commits.
+    site.hosts().network.set_connected(2, false).expect("a link");
+    let log = || site.guarded.deployment.agent_log("n2");
+    site.wait("n2 misses n3", || log().contains(r#""member":"n3","reading":"unreachable""#));
+    let (_, said) = site
+        .quorate(&format!("proposal create failover {step} --param to=n2 --reason test --dry-run"));
+    assert!(said.contains("n3 does not answer"), "{said}");
+    assert!(!log().contains(r#""target":"member:n3","signal":"primary-lost""#), "{}", log());
+
+    site.hosts().network.set_connected(2, true).expect("a link");
+    site.decide(&format!("failover {step} --param to=n2"), &[]);
+    insert(&site, &[1], 1);
+    assert_eq!(site.read("n3.power"), "on");
+}
+
+#[test]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 1 min"]
+fn a_lost_region_is_fenced_and_operators_activate_the_last_standby() {
+    let site = Site::start();
+    insert(&site, &[0], 10);
+    site.wait("n3 has the rows", || rows(&site, 2) == Some(10));
+    for at in [0, 1] {
+        site.hosts().network.set_connected(at, false).expect("a link");
+    }
+    // No standby will be left to confirm a commit.
+    for statement in ["ALTER SYSTEM SET synchronous_standby_names = ''", "SELECT pg_reload_conf()"]
+    {
+        site.hosts().sql(&[2], statement).expect("n3 answers");
+    }
+    let playbook = "--playbook quorate/agent-n3/playbooks/s21-activate-standby-region.toml";
+    let action = format!("activate-region region:west {playbook} --param lost=n1,n2");
+    site.decide(&action, &["ben", "chen"]);
+    assert_eq!(["n1.power", "n2.power", "route"].map(|it| site.read(it)), ["off", "off", "n3"]);
+    insert(&site, &[2], 1);
+    assert_eq!(rows(&site, 2), Some(11));
+    site.wait("a sample of the new primary", || site.primaries().len() > 1);
+    assert_eq!(site.primaries(), ["n1", "n3"]);
 }
 
 #[test]
@@ -125,21 +184,38 @@ fn activating_a_region_fences_a_primary_that_still_works() {
 
 #[test]
 #[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
-fn a_member_is_isolated_and_brought_back_by_its_device_and_a_login_is_revoked() {
+fn a_member_that_its_agent_cannot_stop_is_powered_off_and_on_by_its_device() {
     let mut site = Site::start();
-    let playbook = "--playbook quorate/agent-n1/playbooks/s2-isolate-member.toml";
-    site.decide(&format!("isolate-member member:n3 {playbook} --executor n1"), &[]);
+    // Somebody restarts n3 by hand, so that its agent no longer knows the process.
+    let pg_ctl = Hosts::program("pg_ctl");
+    let restart = ["env", "-Cquorate/agent-n3", &pg_ctl, "restart", "-Dmember", "-lby-hand.log"];
+    let output = site.hosts().command(2, &restart).output().expect("pg_ctl");
+    assert!(output.status.success(), "{}", text(&output));
+    let isolate =
+        "isolate-member member:n3 --playbook quorate/agent-n1/playbooks/s2-isolate-member.toml";
+    site.approve(isolate, &[]);
+    site.wait("the isolation does not take", || {
+        site.guarded.deployment.agent_log("n3").contains("\"reported\"")
+    });
+    assert!(site.logs().contains("the address of n3 still accepts connections"), "{}", site.logs());
+    assert_eq!((site.count(EFFECTIVE), rows(&site, 2)), (0, Some(0)));
+
+    site.decide(&format!("{isolate} --executor n1"), &[]);
     assert_eq!((site.read("n3.power"), rows(&site, 2)), ("off".into(), None));
     insert(&site, &[0], 1);
 
-    end_cooldown(&site);
+    end_cooldowns(&site);
     site.decide("unisolate-member member:n3 --executor n1", &[]);
     assert_eq!(site.read("n3.power"), "on");
     site.boot(2);
-    let started = site.guarded.quorate_on(2, &["agent", "start-member"]);
-    assert!(started.status.success(), "{}", text(&started));
-    site.wait("n3 catches up", || rows(&site, 2) == Some(1));
+    site.wait("automation restarts n3, which catches up", || rows(&site, 2) == Some(1));
+    assert_eq!(site.primaries(), ["n1"]);
+}
 
+#[test]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 1 min"]
+fn a_stolen_login_is_revoked_and_a_mistyped_one_is_refused() {
+    let site = Site::start();
     site.hosts().write(&[0], "CREATE ROLE stolen LOGIN; CREATE ROLE fresh LOGIN").expect("roles");
     let mistyped =
         "proposal create revoke-key login:app --param old-key=stolem --reason test --dry-run";
@@ -151,15 +227,14 @@ fn a_member_is_isolated_and_brought_back_by_its_device_and_a_login_is_revoked() 
     );
     let logins = "SELECT string_agg(rolname, ' ' ORDER BY rolname) FROM pg_roles WHERE rolcanlogin";
     assert_eq!(site.hosts().sql(&[0], logins).as_deref(), Some("fresh postgres"));
-    assert_eq!(site.primaries(), ["n1"]);
 }
 
-/// Acknowledges the newest isolation, which ends its cooldown.
-fn end_cooldown(site: &Site) {
+/// Acknowledges every decision, which ends its cooldown.
+fn end_cooldowns(site: &Site) {
     let list = site.guarded.deployment.json(&["decision", "list"]);
-    let mut all = list["decisions"].as_array().into_iter().flatten();
-    let found = all.find(|one| one["kind"] == "isolate-member").expect("an isolation");
-    let number = found["number"].to_string().replace('"', "");
-    let (is_done, said) = site.quorate(&format!("decision ack {number} --comment test"));
-    assert!(is_done, "{said}\n{list}");
+    for decision in list["decisions"].as_array().expect("decisions") {
+        let number = decision["number"].to_string().replace('"', "");
+        let (is_done, said) = site.quorate(&format!("decision ack {number} --comment test"));
+        assert!(is_done, "{said}\n{list}");
+    }
 }

@@ -15,7 +15,7 @@ use quorate_harness::process::Daemon;
 use quorate_tests::binary;
 use tempfile::TempDir;
 
-pub(super) const TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(180);
 
 /// Prints the server's time every 50 ms while it is a primary, from its own host.
 const SAMPLE: &str = r#"while :; do
@@ -136,14 +136,19 @@ impl Site {
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     }
 
-    /// Proposes an action as `ana`, lets `others` approve it, and waits until it is effective.
-    pub(super) fn decide(&self, action: &str, others: &[&str]) {
-        let before = self.count("DECISION_STATE_EFFECTIVE");
+    /// Proposes an action as `ana`, and lets `others` approve it.
+    pub(super) fn approve(&self, action: &str, others: &[&str]) {
         let created = self.confirmed(&format!("proposal create {action} --reason test --approve"));
         let id = created["proposal"]["id"].as_str().unwrap_or_else(|| panic!("{created}"));
         for operator in others {
             drop(self.confirmed(&format!("vote approve {id} --context {operator}")));
         }
+    }
+
+    /// Approves an action, and waits until it is effective.
+    pub(super) fn decide(&self, action: &str, others: &[&str]) {
+        let before = self.count("DECISION_STATE_EFFECTIVE");
+        self.approve(action, others);
         self.wait(action, || self.count("DECISION_STATE_EFFECTIVE") > before);
     }
 
