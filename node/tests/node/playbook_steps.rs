@@ -66,7 +66,7 @@ const OPENED: &[Opened] = &[
     ("s17", "restore", "cluster:demo", &["survivor n1", "dead n2 attest:lost", "dead n3 attest:lost", "dead n4 attest:lost", "identity n2 -", "identity n3 -", "identity n4 -", "backup sha256:00"]),
     ("s18", "rejoin", "member:n2", &["member n2", "host h2", "directory /var/lib/etcd"]),
     ("s19", "recover", "member:n2", &["organization 1", "vault 7"]),
-    ("s19", "remove", "member:n2", &["node-id 102", "alive yes"]),
+    ("s19", "remove", "member:n2", &["node-id 102"]),
     ("s19", "wipe", "member:n2", &["host h2", "directory /var/lib/ledger", "listing-digest sha256:00"]),
     ("s19", "add", "member:n9", NODE),
     ("s20", "wipe", "member:n2", &[]),

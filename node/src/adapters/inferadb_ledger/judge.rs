@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::agent_statement::Effect;
 
-use super::cluster::{Cluster, heights};
+use super::cluster::{Cluster, Version, heights};
 use super::replica::{Comparison, Mismatch};
 use super::{LedgerAdapter, Precondition, Prepared, Wanted, condition};
 use crate::action::Witness;
@@ -23,6 +23,27 @@ pub(super) fn floor(
     let live = now.live().filter(|(_, says)| voters.contains(&says.id)).count();
     let fact = format!("{live} of {} voters live afterwards", voters.len());
     condition("quorum-floor", live * 2 > voters.len(), fact)
+}
+
+/// A running voter of version A never learns of its removal. It calls an election, can win it with
+/// its shorter log, and then crashes the others. It may run only if the removal needs its vote.
+pub(super) fn stopped_first(
+    members: &BTreeMap<u64, bool>,
+    id: u64,
+    now: &Cluster<'_>,
+) -> Precondition {
+    let live = || now.live().filter(|(_, says)| members.get(&says.id) == Some(&true));
+    let others = live().filter(|(_, says)| says.id != id).count();
+    let is_needed = others * 2 <= members.values().filter(|votes| **votes).count();
+    let running = live().find(|(_, says)| says.id == id && says.version == Version::A);
+    let checked = match running.filter(|_| !is_needed) {
+        None => Ok("it cannot disturb the others".to_owned()),
+        Some((node, _)) => Err(format!(
+            "a removed node of version A can crash the others; first run `quorate agent hold` on {}",
+            node.member
+        )),
+    };
+    Precondition::of("target-stopped", checked)
 }
 
 /// Whether every node that answers shows what was wanted.

@@ -36,7 +36,7 @@ use tokio::time::Instant;
 use self::cluster::{Cluster, Node, Vault, ask};
 pub(super) use self::config::build;
 use self::declare::Declare;
-use self::judge::{diverged, done, floor, lost};
+use self::judge::{diverged, done, floor, lost, stopped_first};
 pub(super) use self::parameters::PARAMETERS;
 use self::recover::{Copier, differs};
 use self::replica::{COMPARED_MAX, Comparison};
@@ -127,6 +127,7 @@ impl LedgerAdapter {
                     target.is_none_or(|(_, says)| says.id == *id),
                     format!("{:?} is {id}", target.map(|(_, says)| says.id)),
                 ),
+                stopped_first(&members, *id, now),
             ],
             Wanted::Add { id, .. } => vec![
                 known,

@@ -103,13 +103,17 @@ async fn a_replica_that_recovery_does_not_mend_is_removed_wiped_and_added() {
     let recovered = step(&all, Kind::RecoverVault, &["organization 1", "vault 10"]).await;
     assert_eq!(recovered, Effect::Ineffective);
     ruin.world.lock().await.only_says = false;
-    let removed = step(&all, Kind::RemoveMember, &["alive yes", &format!("node-id {old}")]).await;
-    assert_eq!(removed, Effect::Effective);
-    assert_eq!(step(&all, Kind::WipeMember, &["host host-7"]).await, Effect::Effective);
-    assert!(ruin.third.supervisor.find().is_none() && read("node_id").is_empty());
-
-    let address = format!("127.0.0.1:{}", ruin.ports[2]);
+    let (address, id) = (format!("127.0.0.1:{}", ruin.ports[2]), format!("node-id {old}"));
+    let running = action_with(Kind::RemoveMember, "member:n3", &["alive yes", &id]);
+    let remover = all.of(Kind::RemoveMember).expect("an executor");
+    assert_eq!(unmet(&prepared(&*remover, &running).await), "target-stopped");
+    let process = ruin.third.supervisor.find().expect("it runs");
+    ruin.third.supervisor.stop(process).await.expect("stopped");
     eventually("it is gone", || std::net::TcpStream::connect(&address).is_err()).await;
+    assert_eq!(step(&all, Kind::RemoveMember, &[&id]).await, Effect::Effective);
+    assert_eq!(step(&all, Kind::WipeMember, &["host host-7"]).await, Effect::Effective);
+    assert!(read("node_id").is_empty());
+
     ruin.third.supervisor.start().await.expect("started");
     ruin.answers(3).await;
     let new: u64 = read("node_id").parse().expect("an id");
