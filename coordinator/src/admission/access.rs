@@ -15,7 +15,7 @@ use quorate_proto::{
 };
 use rustls::pki_types::CertificateDer;
 
-use crate::admission::Lane;
+use crate::admission::{Lane, permits::Priority};
 
 /// The caller on a connection.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -190,6 +190,15 @@ pub fn lane(path: &str) -> Lane {
     row(path).map_or(Lane::Free, |(_, _, lane)| *lane)
 }
 
+/// Returns the priority of a call of this path.
+pub(crate) fn priority(path: &str) -> Priority {
+    match path {
+        "/quorate.v1.Agents/Claim" | "/quorate.v1.Proposals/VetoProposal" => Priority::Urgent,
+        "/quorate.v1.Proposals/OpenProposal" | "/quorate.v1.Votes/SubmitVote" => Priority::Decision,
+        _ => Priority::Routine,
+    }
+}
+
 /// Returns whether a `reader` may use this path, which then changes nothing.
 pub(crate) fn is_read(path: &str) -> bool {
     row(path).is_some_and(|(_, admits, _)| match admits {
@@ -335,6 +344,12 @@ mod tests {
         assert_eq!(problem.fact("admits"), Some("agent"));
         let health = admit(&Caller::Anonymous, "/livez", &network());
         assert_eq!(health.unwrap(), Admitted::Anonymous);
+    }
+
+    #[test]
+    fn four_methods_have_priority() {
+        let first = PATHS.iter().filter(|(path, _, _)| priority(path) != Priority::Routine);
+        assert_eq!(first.count(), 4);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Admission control: authorization, rate limits and concurrency limits before Raft.
 //!
-//! One tower layer checks every call's role, then its caller's rate limit, then takes a permit. It
+//! One tower layer checks every call's role, then its caller's rate limit, then waits for a permit. It
 //! reads only headers, so a rejection is cheap. These limits protect one process; budgets are
 //! enforced in the log.
 
@@ -47,7 +47,7 @@ use crate::runtime::config::LimitsConfig;
 pub use self::permits::{Lane, Permits};
 use self::{
     access::{Admitted, Caller},
-    permits::Permit,
+    permits::Flow,
 };
 
 // Released names.
@@ -95,14 +95,17 @@ impl AdmissionLayer {
         &self,
         path: &str,
         connection: Option<&Connection>,
-    ) -> Result<(Admitted, Permit), Box<Problem>> {
+    ) -> Result<(Admitted, Flow), Box<Problem>> {
         let caller = connection.map_or(&Caller::Anonymous, |connection| &connection.caller);
         let admitted = access::admit(caller, path, &self.inner.network)?;
+        let mut flow =
+            Flow { lane: access::lane(path), priority: access::priority(path), caller: None };
         if let Admitted::Identity(identity) = &admitted {
+            flow.caller = (flow.lane != Lane::Free).then(|| identity.key_name());
             self.limit(identity)?;
             self.authorize.as_ref().map_or(Ok(()), |authorize| authorize(identity, path))?;
         }
-        Ok((admitted, self.inner.places.enter(access::lane(path))?))
+        Ok((admitted, flow))
     }
 
     /// Applies the per-identity rate limit. Coordinators are exempt, because Raft limits itself.
@@ -166,10 +169,15 @@ where
                 let status = Status::unimplemented(format!("there is no method {path}"));
                 Box::pin(std::future::ready(Ok(status.into_http())))
             }
-            Ok((admitted, permit)) => {
+            Ok((admitted, flow)) => {
                 request.extensions_mut().insert(admitted);
-                let answer = self.inner.call(request);
+                // The handler does nothing until its future is polled.
+                let (answer, places) = (self.inner.call(request), self.layer.inner.places.clone());
                 Box::pin(async move {
+                    let permit = match places.enter(flow).await {
+                        Ok(permit) => permit,
+                        Err(problem) => return Ok(refusal(*problem, is_grpc)),
+                    };
                     let answer = answer.await;
                     // A refusal travels in the headers.
                     let is_good = answer

@@ -1,15 +1,24 @@
-//! Concurrency limits per lane. A call without a permit is rejected at once, before any signature
-//! is verified or anything is logged.
+//! Concurrency limits, shared fairly among callers. A call without a permit waits briefly and is then
+//! rejected, before any signature is verified or anything is logged.
 //!
-//! Agents' calls keep decisions moving, so they may use any write permit. Signed statements are
-//! limited by write latency, and reads have their own permits. Raft traffic uses a separate port
-//! and no permits.
+//! Writes and reads each have a pool of permits. A [`Flow`] gets its first [`SHARE`] permits from a
+//! reserve that no flood can take. It gets more only while write latency allows it and nobody else
+//! works on a decision, because every admitted call lengthens the queues of Raft and the cosigners.
+//! Raft traffic uses a separate port and no permits.
 
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 
 use metrics::{counter, gauge};
+use quorate_attest::id::KeyName;
 use quorate_proto::{error_code::ErrorCode, problem::Problem};
-use tokio::{sync::watch, time::Instant};
+use tokio::{
+    sync::{oneshot, watch},
+    time::{Instant, timeout},
+};
 
 use super::{
     retry_delay::{AGAIN, RetryDelays},
@@ -18,9 +27,17 @@ use super::{
 
 /// The most concurrent reads, over all callers.
 pub(crate) const QUESTIONS_MAX: u32 = 256;
+/// The calls that a flow may have under way, or waiting, whatever other flows do.
+pub(crate) const SHARE: u32 = 4;
+/// The calls that may wait for one pool, beyond each flow's share.
+pub(crate) const WAITING_MAX: u32 = 256;
+/// The longest wait for a permit.
+pub(crate) const WAIT_MAX: Duration = Duration::from_secs(1);
+/// After a step of a decision, other flows keep to their share for this long.
+pub(crate) const YIELD_FOR: Duration = Duration::from_secs(1);
 
 /// The class of permits that a call takes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Lane {
     /// No permit: the call is cheap or, like a watch, counted elsewhere.
     Free,
@@ -32,84 +49,234 @@ pub enum Lane {
     Questions,
 }
 
+/// The order in which waiting calls are served.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Priority {
+    /// Vetoes and claims, which have deadlines.
+    Urgent,
+    /// Proposals and votes.
+    Decision,
+    /// All other calls.
+    Routine,
+}
+
+/// One caller's calls of one kind.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Flow {
+    pub(crate) lane: Lane,
+    pub(crate) priority: Priority,
+    pub(crate) caller: Option<KeyName>,
+}
+
+/// The calls of one flow.
+#[derive(Debug, Default)]
+struct Calls {
+    under_way: u32,
+    /// By ticket, oldest first.
+    waiting: VecDeque<(u64, oneshot::Sender<()>)>,
+}
+
+/// The calls that compete for one kind of permits.
+#[derive(Debug, Default)]
+struct Pool {
+    under_way: u32,
+    waiting: u32,
+    /// The flows that have calls.
+    flows: BTreeMap<Flow, Calls>,
+}
+
+/// The rules by which permits are given.
+#[derive(Debug)]
+struct Limits {
+    writes_max: u32,
+    write_limit: WriteLimit,
+    /// The last two flows that worked on a decision, newest first. One is not the flow that asks.
+    deciding: [Option<(Flow, Instant)>; 2],
+}
+
+impl Limits {
+    fn note(&mut self, flow: &Flow, now: Instant) {
+        if flow.priority == Priority::Routine {
+            return;
+        }
+        let [newest, before] = &mut self.deciding;
+        if let Some(other) = newest.replace((flow.clone(), now)).filter(|(last, _)| last != flow) {
+            *before = Some(other);
+        }
+    }
+
+    /// Returns the size of the pool up to which `flow`, with `own` calls under way, gets a permit.
+    fn of(&self, flow: &Flow, own: u32, now: Instant) -> u32 {
+        let max = if flow.lane == Lane::Questions { QUESTIONS_MAX } else { self.writes_max };
+        if own < SHARE {
+            let is_first = flow.lane != Lane::Texts || flow.priority == Priority::Urgent;
+            return if is_first { max } else { max - max / 8 };
+        }
+        let mut deciding = self.deciding.iter().flatten();
+        if deciding.any(|(other, at)| other != flow && now < *at + YIELD_FOR) {
+            0
+        } else if flow.lane == Lane::Texts {
+            self.write_limit.limit()
+        } else {
+            max - max / 4
+        }
+    }
+}
+
 #[derive(Debug)]
 struct Taken {
-    writes: u32,
-    questions: u32,
-    write_limit: WriteLimit,
+    writes: Pool,
+    questions: Pool,
+    limits: Limits,
+    tickets: u64,
     /// Retry delays for rejected statements.
     retry_delays: RetryDelays,
 }
 
 impl Taken {
-    /// Returns the count that a call of `lane` is in.
-    fn of(&mut self, lane: Lane) -> &mut u32 {
+    fn of(&mut self, lane: Lane) -> (&mut Pool, &mut Limits) {
         match lane {
-            Lane::Agents | Lane::Texts => &mut self.writes,
-            Lane::Questions | Lane::Free => &mut self.questions,
+            Lane::Agents | Lane::Texts => (&mut self.writes, &mut self.limits),
+            Lane::Questions | Lane::Free => (&mut self.questions, &mut self.limits),
         }
     }
 
-    /// Returns the retry delay for a rejected call.
-    fn again(&mut self, lane: Lane) -> Duration {
-        match lane {
-            Lane::Texts => self.retry_delays.next(Instant::now(), self.write_limit.each()),
-            Lane::Agents | Lane::Questions | Lane::Free => {
-                self.write_limit.mean().clamp(*AGAIN.start(), *AGAIN.end())
-            }
+    /// Admits or queues a call. A queued one gets its ticket and the signal of its turn.
+    fn enter(&mut self, flow: &Flow) -> Result<Option<Turn>, Box<Problem>> {
+        self.tickets += 1;
+        let (ticket, now) = (self.tickets, Instant::now());
+        let (pool, limits) = self.of(flow.lane);
+        limits.note(flow, now);
+        let calls = pool.flows.entry(flow.clone()).or_default();
+        let limit = limits.of(flow, calls.under_way, now);
+        if calls.waiting.is_empty() && pool.under_way < limit {
+            calls.under_way += 1;
+            pool.under_way += 1;
+            return Ok(None);
+        }
+        if flow.lane == Lane::Texts {
+            limits.write_limit.held_back(pool.under_way);
+        }
+        if pool.waiting >= WAITING_MAX && calls.waiting.len() >= SHARE as usize {
+            return Err(self.overloaded(flow));
+        }
+        let (grant, granted) = oneshot::channel();
+        calls.waiting.push_back((ticket, grant));
+        pool.waiting += 1;
+        Ok(Some((ticket, granted)))
+    }
+
+    /// Ends a call that is under way or still holds `ticket`, and hands out the free permits.
+    fn leave(&mut self, flow: &Flow, ticket: Option<u64>) {
+        let (pool, limits) = self.of(flow.lane);
+        let Some(calls) = pool.flows.get_mut(flow) else { return };
+        let place = ticket.and_then(|own| calls.waiting.iter().position(|(it, _)| *it == own));
+        if let Some(place) = place {
+            calls.waiting.remove(place);
+            pool.waiting -= 1;
+        } else {
+            calls.under_way -= 1;
+            pool.under_way -= 1;
+        }
+        if calls.under_way == 0 && calls.waiting.is_empty() {
+            pool.flows.remove(flow);
+        }
+        let now = Instant::now();
+        while pool.waiting > 0 {
+            let under_way = pool.under_way;
+            let ready = pool.flows.iter_mut().filter(|(flow, calls)| {
+                !calls.waiting.is_empty() && under_way < limits.of(flow, calls.under_way, now)
+            });
+            let next = ready.min_by_key(|(flow, calls)| {
+                let oldest = calls.waiting.front().map(|(ticket, _)| *ticket);
+                (calls.under_way, flow.priority, oldest)
+            });
+            let Some((_, calls)) = next else { return };
+            let Some((_, grant)) = calls.waiting.pop_front() else { return };
+            // A call that has given up returns the permit when it is dropped.
+            let _gone = grant.send(());
+            calls.under_way += 1;
+            pool.under_way += 1;
+            pool.waiting -= 1;
         }
     }
+
+    fn overloaded(&mut self, flow: &Flow) -> Box<Problem> {
+        counter!("quorate_calls_limited_total", "reason" => "OVERLOADED").increment(1);
+        let (pool, _) = self.of(flow.lane);
+        let limit = pool.under_way;
+        let is_flood = pool.flows.get(flow).is_some_and(|calls| calls.under_way >= SHARE);
+        let write_limit = &self.limits.write_limit;
+        // Only floods take turns, or their retries would postpone everybody's.
+        let again = if is_flood && flow.lane == Lane::Texts {
+            self.retry_delays.next(Instant::now(), write_limit.each())
+        } else {
+            write_limit.mean().clamp(*AGAIN.start(), *AGAIN.end())
+        };
+        let what = format!("{limit} calls are under way already, and others are waiting");
+        Box::new(Problem::new(ErrorCode::Overloaded, what).with("limit", limit).retry_after(again))
+    }
 }
+
+/// A waiting call's ticket, and the signal that it has a permit.
+type Turn = (u64, oneshot::Receiver<()>);
 
 /// The concurrency permits of one coordinator. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct Permits {
     taken: Arc<watch::Sender<Taken>>,
-    writes_max: u32,
 }
 
-/// A permit, released on drop.
+/// A permit, or a place in the queue for one. Released on drop.
 #[derive(Debug)]
 pub(crate) struct Permit {
     places: Permits,
-    lane: Lane,
+    flow: Flow,
+    turn: Option<Turn>,
     begun: Instant,
 }
 
 impl Permits {
-    /// Allows `writes_max` concurrent writes, of which a quarter are reserved for agents.
+    /// Allows `writes_max` concurrent writes, of which a quarter are reserved for callers with few.
     pub fn new(writes_max: u32) -> Self {
         let write_limit = WriteLimit::new(writes_max - writes_max / 4);
-        let taken =
-            Taken { writes: 0, questions: 0, write_limit, retry_delays: RetryDelays::default() };
-        Self { taken: Arc::new(watch::Sender::new(taken)), writes_max }
+        let taken = Taken {
+            writes: Pool::default(),
+            questions: Pool::default(),
+            limits: Limits { writes_max, write_limit, deciding: [None, None] },
+            tickets: 0,
+            retry_delays: RetryDelays::default(),
+        };
+        Self { taken: Arc::new(watch::Sender::new(taken)) }
     }
 
-    /// Takes a permit in `lane`.
+    /// Waits for a permit for a call of `flow`.
     ///
     /// # Errors
-    /// `OVERLOADED`, with a retry delay.
-    pub(crate) fn enter(&self, lane: Lane) -> Result<Permit, Box<Problem>> {
-        let mut refused = None;
-        self.taken.send_if_modified(|taken| {
-            let (writes, questions) = (taken.writes, taken.questions);
-            let (admitted, limit) = match lane {
-                Lane::Free => return false,
-                Lane::Agents => (writes < self.writes_max, self.writes_max),
-                Lane::Texts => (taken.write_limit.admits(writes), taken.write_limit.limit()),
-                Lane::Questions => (questions < QUESTIONS_MAX, QUESTIONS_MAX),
-            };
-            if admitted {
-                *taken.of(lane) += 1;
-            } else {
-                refused = Some((limit, taken.again(lane)));
+    /// `OVERLOADED`, with a retry delay: the queue is full, or the call's turn did not come in time.
+    pub(crate) async fn enter(&self, flow: Flow) -> Result<Permit, Box<Problem>> {
+        let mut entered = Ok(None);
+        if flow.lane != Lane::Free {
+            self.change(|taken| entered = taken.enter(&flow));
+        }
+        let mut permit =
+            Permit { places: self.clone(), flow, turn: entered?, begun: Instant::now() };
+        if let Some((_, granted)) = &mut permit.turn {
+            let mut refused = None;
+            if timeout(WAIT_MAX, granted).await.is_err() {
+                self.change(|taken| refused = Some(taken.overloaded(&permit.flow)));
             }
+            refused.map_or(Ok(()), Err)?;
+            (permit.turn, permit.begun) = (None, Instant::now());
+        }
+        Ok(permit)
+    }
+
+    fn change(&self, change: impl FnOnce(&mut Taken)) {
+        self.taken.send_if_modified(|taken| {
+            change(taken);
             false
         });
-        match refused {
-            None => Ok(Permit { places: self.clone(), lane, begun: Instant::now() }),
-            Some((limit, again)) => Err(Box::new(overloaded(limit, again))),
-        }
     }
 }
 
@@ -117,11 +284,10 @@ impl Permit {
     /// Releases the permit. Only successful calls count towards the write latency.
     pub(crate) fn leave(self, is_good: bool) {
         let took = self.begun.elapsed();
-        if self.lane == Lane::Texts && (is_good || took > SOON) {
-            self.places.taken.send_if_modified(|taken| {
-                taken.write_limit.answered(took);
-                gauge!("quorate_writes_limit").set(taken.write_limit.limit());
-                false
+        if self.flow.lane == Lane::Texts && (is_good || took > SOON) {
+            self.places.change(|taken| {
+                taken.limits.write_limit.answered(took);
+                gauge!("quorate_writes_limit").set(taken.limits.write_limit.limit());
             });
         }
     }
@@ -129,61 +295,12 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        if self.lane == Lane::Free {
-            return;
+        if self.flow.lane != Lane::Free {
+            let ticket = self.turn.as_ref().map(|(ticket, _)| *ticket);
+            self.places.change(|taken| taken.leave(&self.flow, ticket));
         }
-        self.places.taken.send_if_modified(|taken| {
-            *taken.of(self.lane) -= 1;
-            false
-        });
     }
-}
-
-fn overloaded(limit: u32, again: Duration) -> Problem {
-    counter!("quorate_calls_limited_total", "reason" => "OVERLOADED").increment(1);
-    let what = format!("{limit} calls are under way already");
-    Problem::new(ErrorCode::Overloaded, what).with("limit", limit).retry_after(again)
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn fill(places: &Permits, lane: Lane) -> (Vec<Permit>, Box<Problem>) {
-        let mut held = Vec::new();
-        loop {
-            match places.enter(lane) {
-                Ok(permit) => held.push(permit),
-                Err(problem) => return (held, problem),
-            }
-        }
-    }
-
-    #[test]
-    fn agents_get_in_when_votes_do_not_and_questions_take_nobodys_place() {
-        let places = Permits::new(256);
-        // With a fast disk, operators get their maximum number of permits.
-        for _ in 0..100 {
-            fill(&places, Lane::Texts).0.into_iter().for_each(|permit| permit.leave(true));
-        }
-        let (questions, refused) = fill(&places, Lane::Questions);
-        assert_eq!(questions.len(), QUESTIONS_MAX as usize);
-        assert_eq!(refused.code(), ErrorCode::Overloaded);
-        let (texts, refused) = fill(&places, Lane::Texts);
-        assert_eq!(texts.len(), 192, "the rest is the agents'");
-        assert!(refused.delay().is_some_and(|again| AGAIN.contains(&again)), "{refused:?}");
-        let (agents, _) = fill(&places, Lane::Agents);
-        assert_eq!(texts.len() + agents.len(), 256);
-        assert!(places.enter(Lane::Free).is_ok());
-    }
-
-    #[test]
-    fn a_place_is_free_again_when_its_call_has_ended() {
-        let places = Permits::new(1);
-        let (held, _) = fill(&places, Lane::Texts);
-        assert_eq!(held.len(), 1);
-        drop(held);
-        assert!(places.enter(Lane::Agents).is_ok());
-        assert!(places.enter(Lane::Texts).is_ok());
-    }
-}
+mod tests;

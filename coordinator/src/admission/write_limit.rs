@@ -2,7 +2,7 @@
 //!
 //! Beyond some concurrency, more writes only add latency, and that point depends on disks, CPUs and
 //! load. The limit therefore rises while answers are fast and falls when they are slow. Excess
-//! writes are rejected at once instead of timing out.
+//! writes wait before Raft, where other callers can pass them.
 
 use std::time::Duration;
 
@@ -37,11 +37,9 @@ impl WriteLimit {
         self.limit
     }
 
-    /// Returns whether one more may begin while `under_way` are.
-    pub(super) fn admits(&mut self, under_way: u32) -> bool {
-        let admitted = under_way < self.limit;
-        self.was_full |= !admitted;
-        admitted
+    /// Notes that a write could not begin while `under_way` were.
+    pub(super) fn held_back(&mut self, under_way: u32) {
+        self.was_full |= under_way >= self.limit;
     }
 
     /// Returns the current mean latency.
@@ -84,7 +82,7 @@ mod tests {
         for _ in 0..20_000 {
             // Little's law: who is under way waits for the throughput.
             took = alone.max(Duration::from_secs(1) * write_limit.limit() / per_second);
-            assert!(!write_limit.admits(write_limit.limit()));
+            write_limit.held_back(write_limit.limit());
             write_limit.answered(took);
         }
         took
@@ -119,7 +117,7 @@ mod tests {
         let mut write_limit = WriteLimit::new(256);
         let before = write_limit.limit();
         for _ in 0..1_000 {
-            assert!(write_limit.admits(3));
+            write_limit.held_back(3);
             write_limit.answered(Duration::from_millis(1));
         }
         assert_eq!(write_limit.limit(), before);

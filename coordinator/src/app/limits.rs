@@ -13,7 +13,7 @@ use quorate_store::codec;
 use crate::{
     admission::{
         VERIFICATIONS_WAITING_MAX,
-        permits::QUESTIONS_MAX,
+        permits::{QUESTIONS_MAX, SHARE, WAIT_MAX, WAITING_MAX, YIELD_FOR},
         write_limit::{LEAST, SOON},
     },
     api::grpc::{self, size_limit},
@@ -279,17 +279,32 @@ fn answers() -> Section {
 fn work() -> Section {
     let config = LimitsConfig::default();
     let rows = vec![
+        row("writes under way, `limits.queued_writes`", config.queued_writes, "the call waits"),
+        row("concurrent reads", QUESTIONS_MAX, "the call waits"),
         row(
-            "writes under way, `limits.queued_writes`",
-            config.queued_writes,
-            "`OVERLOADED`, with a time",
+            &format!("of either, for callers with {SHARE} calls of that kind under way"),
+            "three quarters",
+            "the call waits",
         ),
         row(
             "of them signed statements",
             format!("as many as are answered in {}, at least {LEAST}", time(SOON)),
+            "the call waits",
+        ),
+        row(
+            &format!(
+                "a caller's calls of one kind, for {} after another's proposal, vote, veto or claim",
+                time(YIELD_FOR)
+            ),
+            SHARE,
+            "the call waits",
+        ),
+        row(
+            "waiting writes, and waiting reads",
+            format!("{WAITING_MAX}, and {SHARE} of each caller and kind"),
             "`OVERLOADED`, with a time",
         ),
-        row("concurrent reads", QUESTIONS_MAX, "`OVERLOADED`, with a time"),
+        row("that wait", time(WAIT_MAX), "`OVERLOADED`, with a time"),
         row(
             "statements with several signatures waiting for verification",
             VERIFICATIONS_WAITING_MAX,

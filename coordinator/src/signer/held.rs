@@ -146,10 +146,15 @@ impl Held {
     /// Returns each agent's newest observation, preceded by older ones with signs of life that it
     /// lacks.
     pub fn observations(&self) -> impl Iterator<Item = &Signed<Observe>> {
+        self.shared_observations().map(|held| &**held)
+    }
+
+    /// The same observations, which are cheap to hand out.
+    pub(super) fn shared_observations(&self) -> impl Iterator<Item = &Arc<Signed<Observe>>> {
         self.observations.iter().flat_map(|(agent, newest)| {
             let older = self.alive.get(agent).into_iter().flat_map(BTreeMap::values);
-            let mut all = vec![&**newest];
-            all.extend(older.filter(|held| !Arc::ptr_eq(held, newest)).map(|held| &**held));
+            let mut all = vec![newest];
+            all.extend(older.filter(|held| !Arc::ptr_eq(held, newest)));
             all.sort_by_key(|held| held.statement.sequence);
             all.dedup_by_key(|held| held.statement.sequence);
             all

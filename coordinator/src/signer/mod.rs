@@ -87,6 +87,8 @@ enum Message {
     LogLine(Checkpoint, oneshot::Sender<SignatureLine>),
     /// Requests the held statements, for the leader to propose.
     Held(oneshot::Sender<HeldCopy>),
+    /// Requests the held observations.
+    Observations(oneshot::Sender<Vec<Arc<Signed<Observe>>>>),
 }
 
 /// A copy of the held vetoes and observations.
@@ -215,6 +217,11 @@ impl SignerHandle {
     /// Returns the held statements, for the leader to propose.
     pub async fn held(&self) -> HeldCopy {
         self.ask(Message::Held).await.unwrap_or_default()
+    }
+
+    /// Returns the held observations without copying them: a fleet has thousands.
+    pub(crate) async fn observations(&self) -> Vec<Arc<Signed<Observe>>> {
+        self.ask(Message::Observations).await.unwrap_or_default()
     }
 
     /// Returns the known refusals, without waiting for the signer's task.

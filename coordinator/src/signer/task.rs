@@ -369,6 +369,9 @@ impl Task {
                     }
                 });
             }
+            Message::Observations(answer) => {
+                drop(answer.send(self.held.shared_observations().cloned().collect()));
+            }
             Message::Held(answer) => drop(answer.send(HeldCopy {
                 vetoes: self.held.vetoes().cloned().collect(),
                 observations: self.held.observations().cloned().collect(),

@@ -7,6 +7,7 @@ mod config;
 mod hosts;
 mod http;
 mod joining;
+mod overload;
 mod records;
 mod reflection;
 mod refusals;

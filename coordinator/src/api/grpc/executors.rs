@@ -192,7 +192,9 @@ impl Context {
     /// Counts the members that are up by the newest observations of live agents; `None` under
     /// version 1. The replicated facts cannot tell: they go stale while no proposal is open.
     pub(super) async fn answering(&self, cluster: &ClusterId) -> Result<Option<u32>, Status> {
-        let held = self.signer.held().await.observations;
+        let held = self.signer.observations().await;
+        let own = held.iter().filter(|held| held.statement.cluster == *cluster);
+        let held: Vec<Signed<Observe>> = own.map(|held| Signed::clone(held)).collect();
         self.machine(|machine| {
             let charter = machine.state().ledger()?.charter();
             if !charter.is_v2() {

@@ -55,6 +55,12 @@ pub(super) struct Newest {
 }
 
 impl Newest {
+    /// Advances to `size` leaves without reading them.
+    fn skip_to(&mut self, size: u64) {
+        self.recent.clear();
+        self.size = size;
+    }
+
     /// Returns the leaves from `next` on in the given `view`, or `None` if some are not kept.
     pub(super) fn since(&self, next: u64, view: View) -> Option<Vec<pb::Leaf>> {
         let behind = usize::try_from(self.size.saturating_sub(next)).ok()?;
@@ -148,6 +154,11 @@ impl Feed {
     }
 }
 
+/// Returns whether any share has a receiver besides the [`Feed`]'s own.
+fn is_watched(shares: &[watch::Sender<Arc<Update>>]) -> bool {
+    shares.iter().any(|share| share.receiver_count() > 1)
+}
+
 struct Publisher {
     handle: Handle,
     /// The shares, in the order of notification.
@@ -167,7 +178,11 @@ impl Publisher {
             // The head first: its leaves are there by then.
             let head = certified.borrow_and_update().clone().filter(|head| self.is_news(head));
             let size = *sizes.borrow_and_update();
-            if size > self.newest.size {
+            if size > self.newest.size && !is_watched(&self.tell) {
+                // A watcher that comes later reads these leaves from the store.
+                self.waits.get_or_insert_with(Instant::now);
+                self.newest.skip_to(size);
+            } else if size > self.newest.size {
                 self.waits.get_or_insert_with(Instant::now);
                 // While their head is being signed, not after.
                 self.read(size).await?;
@@ -233,6 +248,21 @@ mod tests {
         assert!(after[2_000..].iter().all(|ms| *ms == 0));
         assert!(after[..16].contains(&0));
         assert_eq!(after.iter().max(), Some(&492));
+    }
+
+    #[test]
+    fn leaves_are_read_only_while_somebody_watches() {
+        let (tell, hear) = watch::channel(Arc::default());
+        let (tell, feed) = ([tell], Feed { shares: [hear].into(), place: 0 });
+        let of_another_call = feed.clone();
+        assert!(!is_watched(&tell));
+        let listener = of_another_call.of(&"net/agent/n1".parse().unwrap());
+        assert!(is_watched(&tell));
+        drop(listener);
+        assert!(!is_watched(&tell));
+        let mut newest = Newest { size: 1, recent: [Arc::default()].into(), head: None };
+        newest.skip_to(5);
+        assert_eq!([4, 5].map(|next| newest.since(next, View::Full)), [None, Some(Vec::new())]);
     }
 
     #[test]

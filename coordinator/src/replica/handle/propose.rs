@@ -17,7 +17,10 @@ use tonic::{Code, Status};
 
 use super::Handle;
 use crate::{
-    admission::{self, Verifiers},
+    admission::{
+        self, Verifiers,
+        permits::{Flow, Priority},
+    },
     replica::{error, forwarded, raft::roster},
     transport::{envelope::CODEC, peers::Lane},
 };
@@ -270,7 +273,7 @@ impl Handle {
             Status::invalid_argument(format!("{what} of coordinator {peer} is malformed"))
         };
         let body: Body = borsh::from_slice(&request.body).map_err(|_| malformed("a command"))?;
-        let caller = match request.caller.as_str() {
+        let caller: Option<KeyName> = match request.caller.as_str() {
             "" => None,
             name => Some(name.parse().map_err(|_| malformed("the caller"))?),
         };
@@ -278,7 +281,8 @@ impl Handle {
             0 => None,
             _ => Some(<[u8; 16]>::try_from(&*request.request_id).map_err(|_| malformed("the id"))?),
         };
-        let place = self.places().enter(lane(&body)).map_err(|refused| Status::from(*refused))?;
+        let flow = Flow { lane: lane(&body), priority: priority(&body), caller: caller.clone() };
+        let place = self.places().enter(flow).await.map_err(|refused| Status::from(*refused))?;
         let body = forwarded::verify(self, verifiers, peer, caller.as_ref(), body).await?;
         let asked = Submission { body, caller, request_id };
         let written = self.write_here(&asked, Instant::now() + WRITE_TIMEOUT).await;
@@ -301,6 +305,17 @@ impl Handle {
             term: written.term,
             index: written.index,
         })
+    }
+}
+
+/// Returns the priority that the command would have had if sent here directly.
+fn priority(body: &Body) -> Priority {
+    if matches!(body, Body::Claim(_) | Body::Veto(_)) {
+        Priority::Urgent
+    } else if matches!(body, Body::Open(_) | Body::Vote(_)) {
+        Priority::Decision
+    } else {
+        Priority::Routine
     }
 }
 

@@ -51,7 +51,7 @@ const HAND_OVER_EVERY: Duration = Duration::from_secs(30);
 /// The longest such interval.
 const HAND_OVER_MAX: Duration = Duration::from_secs(600);
 /// Observations that are replicated at once.
-const OBSERVATIONS_TOGETHER: usize = 16;
+const OBSERVATIONS_TOGETHER: usize = 64;
 /// After a proposal of its own that failed.
 const RETRY_AFTER: Duration = Duration::from_millis(300);
 
@@ -142,17 +142,18 @@ struct Due {
 impl Parts {
     /// Does what is due, and returns when to check again.
     async fn tend(&self, guard: &ClockGuard, memory: &mut Memory) -> Option<Instant> {
-        let held = self.signer.held().await.observations;
+        let held = self.signer.observations().await;
         let clock = self.handle.clock().now();
         let due = self.handle.machine(move |machine| {
             let time = machine.state().time();
             let stamp = clock.max(time);
+            let due = held.into_iter().filter(|seen| is_due(machine, seen, stamp));
             Due {
                 founded: machine.state().ledger().is_some(),
                 time,
                 deadline: machine.next_deadline(),
                 cancellable: machine.cancellable(stamp),
-                observes: held.into_iter().filter(|seen| is_due(machine, seen, stamp)).collect(),
+                observes: due.map(Arc::unwrap_or_clone).collect(),
             }
         });
         let due = due.ok()?;
@@ -258,6 +259,11 @@ impl Parts {
 fn is_due(machine: &Machine, held: &Signed<Observe>, stamp: LogTime) -> bool {
     let Some(ledger) = machine.state().ledger() else { return false };
     let observe = &held.statement;
+    let known = machine.state().observations().latest(&observe.agent);
+    // First, because it holds for nearly all agents of a fleet.
+    if known.is_some_and(|known| observe.sequence <= known.sequence) {
+        return false;
+    }
     let window = ledger.charter().freshness(&observe.cluster);
     // It would be rejected: too old, ahead of log time, or of an earlier incarnation.
     let ahead = stamp.saturating_add(ledger.charter().skew);
@@ -268,10 +274,7 @@ fn is_due(machine: &Machine, held: &Signed<Observe>, stamp: LogTime) -> bool {
     {
         return false;
     }
-    let Some(known) = machine.state().observations().latest(&observe.agent) else { return true };
-    if observe.sequence <= known.sequence {
-        return false;
-    }
+    let Some(known) = known else { return true };
     if observe.fact != known.fact {
         return true;
     }
