@@ -17,6 +17,10 @@ use crate::proposal::{OPEN_FOR_MAX, OpenProposal};
 use crate::rule;
 use crate::step::Step;
 
+/// The most statements whose repetition gets the first answer under version 2. The log refuses a
+/// repetition of the others.
+const RECORDED_MAX: usize = 16_384;
+
 /// The fields common to all operator statements.
 struct Envelope<'s> {
     origin: &'s Origin,
@@ -215,6 +219,9 @@ impl Step<'_> {
         let now = self.now();
         self.state.recorded.forget_some(now);
         self.state.recorded.insert(digest, expires, index);
+        if self.state.is_v2() {
+            self.state.recorded.forget_beyond(RECORDED_MAX);
+        }
         Ok(Outcome::Recorded { index, novelty: Novelty::New })
     }
 }

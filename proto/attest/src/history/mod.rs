@@ -158,7 +158,6 @@ enum Change {
     },
     Act {
         digest: Digest,
-        expires: LogTime,
     },
 }
 
@@ -268,6 +267,7 @@ impl History {
         self.incidents.take((leaf, opener), slot, freed.is_some());
         self.note_supersession(leaf);
         self.note_roster(leaf, &change, index);
+        self.remember_statement(leaf, &change);
         self.apply(change);
         nodes.extend(self.frontier.append(hash));
         Ok(Recorded { index, hash, nodes, freed })
@@ -388,14 +388,10 @@ impl History {
                 }
             }
             Change::Override { digest, statement } => {
-                self.texts.insert(statement.expires, digest);
                 self.overrides.insert(digest, statement.expires, statement);
             }
-            Change::Pause { digest, statement, signers } => {
-                self.texts.insert(statement.expires, digest);
-                self.pauses.take(&statement, &signers);
-            }
-            Change::Act { digest, expires } => self.texts.insert(expires, digest),
+            Change::Pause { statement, signers, .. } => self.pauses.take(&statement, &signers),
+            Change::Act { .. } => {}
         }
     }
 

@@ -1,9 +1,13 @@
 //! Leaves that operators sign: overrides, pauses, acts.
 
+use std::collections::BTreeSet;
+
 use super::authority::check_in_force;
 use super::{Change, History, LeafRefused};
-use crate::id::{ClusterId, Digest};
+use crate::id::{ClusterId, Digest, KeyName};
+use crate::leaf::Leaf;
 use crate::log_time::LogTime;
+use crate::note::SignatureLine;
 use crate::operator_statement::{
     Act, Override, PERMIT_OPERATORS, Pause, Scope, Subject, is_permit,
 };
@@ -45,7 +49,7 @@ impl History {
         check_in_force(&self.charter, origin, self.charter.epoch.max(*epoch))?;
         self.check_cluster(cluster)?;
         let digest = self.check_statement(signed, *expires, PERMIT_OPERATORS, signatures)?;
-        Ok(Change::Act { digest, expires: *expires })
+        Ok(Change::Act { digest })
     }
 
     pub(super) fn validate_pause(
@@ -58,8 +62,7 @@ impl History {
             self.check_cluster(cluster)?;
         }
         let digest = self.check_statement(signed, statement.expires, 1, signatures)?;
-        let signers = signed.lines.iter().filter_map(|line| self.charter.operator_of_line(line));
-        let signers = signers.map(|key| key.name().clone()).collect();
+        let signers = self.operators_of(&signed.lines).cloned().collect();
         Ok(Change::Pause { digest, statement: statement.clone(), signers })
     }
 
@@ -76,7 +79,7 @@ impl History {
             return Err(LeafRefused::EvidenceFiles { act, found });
         }
         let digest = self.check_statement(signed, statement.expires, 1, signatures)?;
-        Ok(Change::Act { digest, expires: statement.expires })
+        Ok(Change::Act { digest })
     }
 
     fn check_cluster(&self, cluster: &ClusterId) -> Result<(), LeafRefused> {
@@ -108,7 +111,39 @@ impl History {
         if found < need {
             return Err(LeafRefused::TooFewOperators { need, found });
         }
-        Ok(digest)
+        // R22.
+        let mut operators = self.operators_of(&signed.lines);
+        match operators.find_map(|name| self.texts.floor((expires, digest), name)) {
+            Some(time) => Err(LeafRefused::StatementExpired { expires, time }),
+            None => Ok(digest),
+        }
+    }
+
+    fn operators_of<'a>(&'a self, lines: &'a [SignatureLine]) -> impl Iterator<Item = &'a KeyName> {
+        lines.iter().filter_map(|line| Some(self.charter.operator_of_line(line)?.name()))
+    }
+
+    /// Remembers the statement of a validated leaf, if it is an operator's. An override that it
+    /// displaces ends.
+    pub(super) fn remember_statement(&mut self, leaf: &Leaf, change: &Change) {
+        let (lines, text) = match (leaf, change) {
+            (Leaf::Override(signed), Change::Override { digest, .. } | Change::Act { digest }) => {
+                (&signed.lines, (signed.statement.expires, *digest))
+            }
+            (Leaf::Pause(signed), Change::Pause { digest, .. }) => {
+                (&signed.lines, (signed.statement.expires, *digest))
+            }
+            (Leaf::Act(signed), Change::Act { digest }) => {
+                (&signed.lines, (signed.statement.expires, *digest))
+            }
+            _ => return,
+        };
+        let is_bounded = self.charter.is_v2();
+        let signers: BTreeSet<KeyName> =
+            self.operators_of(lines).filter(|_| is_bounded).cloned().collect();
+        for displaced in self.texts.insert(text, signers) {
+            self.overrides.remove(&displaced);
+        }
     }
 
     fn check_subject(&self, act: &Act) -> Result<(), LeafRefused> {

@@ -75,6 +75,23 @@ impl<K: Ord + Clone, V: Clone> Until<K, V> {
         }
     }
 
+    /// Drops a few of the entries that expire first, while there are more than `max`.
+    pub fn forget_beyond(&mut self, max: usize) {
+        for _ in 0..self.len().saturating_sub(max).min(SOME) {
+            if let Some(((_, key), ())) = self.by_time.pop_first() {
+                self.entries.remove(&key);
+            }
+        }
+    }
+
+    /// Drops the entry of `key`, if there is one.
+    pub(crate) fn remove(&mut self, key: &K) {
+        if let Some(&(until, _)) = self.entries.get(key) {
+            self.entries.remove(key);
+            self.by_time.remove(&(until, key.clone()));
+        }
+    }
+
     fn forget_one(&mut self, now: LogTime) -> bool {
         let is_over = self.by_time.first().is_some_and(|((until, _), ())| *until < now);
         if let Some(((_, key), ())) = is_over.then(|| self.by_time.pop_first()).flatten() {
