@@ -4,6 +4,7 @@
 //! [`Review`] before the draft is signed.
 
 mod catalog;
+pub(crate) mod fleet;
 mod keys;
 mod review;
 mod risk;
@@ -13,6 +14,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::quorum::coordinator_threshold;
 use quorate_attest::text::Statement;
 
+pub use fleet::scale_global_budget;
 pub use keys::{revoke_key, rotate_key};
 pub use review::{Change, Review};
 pub use risk::{Risk, RiskKind, risks};

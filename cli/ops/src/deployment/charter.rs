@@ -14,6 +14,7 @@ use serde::Serialize;
 
 use super::system::System;
 use super::{Deployment, Patience};
+use crate::amendment::fleet;
 
 /// One budget: a burst, one more unit every `period_ms`, and a cooldown after each action.
 #[derive(Debug, Clone, Copy)]
@@ -66,7 +67,7 @@ impl Policy {
             cluster: budget(2, 10 * MINUTE, 5 * MINUTE),
             irreversible: budget(1, 1_440 * MINUTE, 60 * MINUTE),
             target: budget(2, 60 * MINUTE, 10 * MINUTE),
-            global: budget(4, 10 * MINUTE, 0),
+            global: budget(fleet::BURST, fleet::PERIOD_MS, 0),
             rules: vec![
                 ("ban-cap", "1".to_owned()),
                 ("freshness", Patience::REAL.freshness_ms.to_string()),

@@ -363,7 +363,9 @@ impl Editor<'_> {
             rule: "min-healthy".parse().map_err(invalid)?,
             value: (described.members.len() / 2 + 1).to_string().parse().map_err(invalid)?,
         });
+        let before = self.charter.cluster.len();
         self.charter.cluster.push(ClusterLine { name, adapter, gate: Gate::Closed });
+        amendment::scale_global_budget(&mut self.charter, before);
         for pinned in &described.playbooks {
             if self.charter.playbook.iter().all(|line| line.playbook != pinned.playbook.id) {
                 self.charter.playbook.push(pinned.playbook.pinned_by());

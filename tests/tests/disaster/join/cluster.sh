@@ -26,4 +26,15 @@ start n1/agent/agent.toml
 eventually reports cache-n1 down --cluster cache
 quorate join request unclear --network "$NETWORK" --agent n1
 refused 'CLUSTER/n1' quorate join draft unclear/join.request
+
+# The eleventh cluster doubles the default global budget.
+prints 'global 4 600000 0' quorate charter show --text
+for more in c{4..11}; do
+    quorate join cluster --cluster "$more" --members "n1=$(at 35),n2=$(at 36),n3=$(at 37)"
+    for member in n1 n2 n3; do
+        quorate join request "$more-$member" --network "$NETWORK" --agent "$more/$member" --out "$more-$member.request"
+    done
+done
+quorate join approve c{4..11}-n{1,2,3}.request "${KEYS[@]}"
+eventually prints 'global 8 300000 0' quorate charter show --text
 echo passed
