@@ -19,7 +19,7 @@ use crate::report::Times;
 use crate::shape::Shape;
 use crate::topology::Topology;
 use crate::world::World;
-use audience::{Arrived, Audience};
+use audience::{Arrived, Audience, JUDGES};
 use chair::{Chair, Decided};
 
 /// Puts after each decision.
@@ -81,7 +81,7 @@ pub async fn run(
     for agents in audiences {
         eprintln!("{agents} agents watch {decisions} decisions");
         let size = chair.follow(&deployment).await?;
-        let mut audience = Audience::gather(&deployment, *agents, size).await?;
+        let mut audience = Audience::gather(&deployment, *agents, JUDGES, size).await?;
         let row = measure(decisions, *agents, &mut chair, &mut audience, puts.as_ref()).await;
         rows.push(row.with_context(|| format!("with {agents} agents"))?);
     }
@@ -123,6 +123,34 @@ async fn measure(
         verifying: Distribution::of(&verifying),
         put: puts.map(|_| Distribution::of(&put)),
     })
+}
+
+/// Makes decisions beside another benchmark's load.
+pub(crate) struct Decider(Chair);
+
+impl Decider {
+    pub(crate) async fn new(deployment: &Deployment, world: World) -> Result<Self> {
+        Chair::new(deployment, world).await.map(Self)
+    }
+
+    /// Decides again and again. Returns the times from each last vote until an agent has the certified head.
+    pub(crate) async fn decide_for(
+        &mut self,
+        deployment: &Deployment,
+        lasts: Duration,
+    ) -> Result<Times> {
+        let (end, mut times) = (Instant::now() + lasts, Times::new());
+        let size = self.0.follow(deployment).await?;
+        let mut audience = Audience::gather(deployment, 1, 0, size).await?;
+        while Instant::now() < end {
+            let decided = self.0.decide().await?;
+            for Arrived { at, .. } in audience.certified(decided.size).await? {
+                times.record(at.duration_since(decided.sent));
+            }
+            self.0.finish(&decided).await?;
+        }
+        Ok(times)
+    }
 }
 
 /// Counts one decision. Agents that did not verify are charged the median time of those that did.

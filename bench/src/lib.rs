@@ -2,7 +2,7 @@
 //! processes. A function fails if anything that its figures depend on fails.
 //!
 //! * Measurements: [`votes`], [`decisions`], [`failover`], [`steady`], [`idle`], [`limits`], [`growth`], [`overload`],
-//!   [`hot`], [`instructions`], [`recover`], [`members`] and [`board`]. `bench/README.md` describes them.
+//!   [`hot`], [`instructions`], [`recover`], [`members`], [`fleet`] and [`board`]. `bench/README.md` describes them.
 //! * [`all`] runs them into [`results`], and [`summary`] compares those with their targets.
 //! * Inputs: [`world`] is a charter with its keys, [`history`] its decisions, and [`fill`] writes them to stores.
 //! * Processes: [`deployment`], [`shape`] and [`etcd`], on the hosts of [`topology`].
@@ -17,6 +17,7 @@ pub mod etcd;
 pub mod failover;
 pub mod figures;
 pub mod fill;
+pub mod fleet;
 pub mod growth;
 mod halt;
 pub mod history;

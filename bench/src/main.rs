@@ -9,8 +9,9 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Parser, Subcommand, ValueEnum as _};
 use quorate_bench::all::{self, Item, Sizes};
 use quorate_bench::instructions::Instructions;
+use quorate_bench::report::Machine;
 use quorate_bench::results::Results;
-use quorate_bench::{binary, board, growth, hot, members, overload, recover, summary};
+use quorate_bench::{binary, board, fleet, growth, hot, members, overload, recover, summary};
 use serde::Serialize;
 use tempfile::TempDir;
 
@@ -35,6 +36,10 @@ enum Command {
     Growth(GrowthArgs),
     /// Measure throughput with ten times as many callers as can be served
     Overload(OverloadArgs),
+    /// Measure goodput and the time to a certificate at tenfold overload
+    Priority(PriorityArgs),
+    /// Compare simultaneous recoveries in a fifth of a fleet's clusters with one alone
+    Fleet(FleetArgs),
     /// Measure recoveries of real systems, such as etcd after losing two of three members
     Recover(RecoverArgs),
     /// Compare `init`, coordinator start, `status` and memory at 20 and at 200 members
@@ -116,6 +121,30 @@ struct OverloadArgs {
 }
 
 #[derive(Debug, Args)]
+struct PriorityArgs {
+    /// Rounds of twelve seconds
+    #[arg(long, default_value_t = 5, value_name = "N")]
+    rounds: u32,
+    /// End with 1 if a target is missed
+    #[arg(long)]
+    assert: bool,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+#[derive(Debug, Args)]
+struct FleetArgs {
+    /// Guarded clusters, each with ten agents
+    #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u8).range(20..=200))]
+    clusters: u8,
+    /// End with 1 if the target is missed
+    #[arg(long)]
+    assert: bool,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+#[derive(Debug, Args)]
 struct RecoverArgs {
     #[command(flatten)]
     options: recover::Options,
@@ -190,6 +219,8 @@ fn run(command: &Command) -> Result<()> {
         Command::All(args) => wait(everything(args)),
         Command::Growth(args) => wait(growth(args)),
         Command::Overload(args) => wait(overload(args)),
+        Command::Priority(args) => wait(priority(args)),
+        Command::Fleet(args) => wait(fleet(args)),
         Command::Recover(args) => wait(recover(args)),
         Command::Members(args) => wait(members(args)),
         Command::Board(args) => wait(board(args)),
@@ -304,6 +335,30 @@ async fn overload(args: &OverloadArgs) -> Result<()> {
     write(&args.common, &report)?;
     let broken = report.broken();
     ensure!(!args.assert || broken.is_empty(), "not kept: {}", broken.join("; "));
+    Ok(())
+}
+
+async fn priority(args: &PriorityArgs) -> Result<()> {
+    let (place, turn) = (Place::of(&args.common)?, Duration::from_secs(2));
+    let report =
+        overload::priority::run(&place.binary, &place.directory, args.rounds, turn).await?;
+    write(&args.common, &report)?;
+    compare(&report.machine, &summary::priority_bars(&report), args.assert)
+}
+
+async fn fleet(args: &FleetArgs) -> Result<()> {
+    let place = Place::of(&args.common)?;
+    let report = fleet::run(&place.binary, &place.directory, args.clusters.into()).await?;
+    write(&args.common, &report)?;
+    compare(&report.machine, &summary::fleet_bars(&report), args.assert)
+}
+
+/// Prints targets and results. With `assert`, a missed target is an error.
+fn compare(machine: &Machine, bars: &[summary::Bar], assert: bool) -> Result<()> {
+    writeln!(std::io::stdout(), "{machine}\n{}", summary::targets(bars).table())?;
+    let broken = bars.iter().filter(|bar| bar.holds() == Some(false));
+    let broken: Vec<&str> = broken.map(|bar| bar.measure.as_str()).collect();
+    ensure!(!assert || broken.is_empty(), "does not hold: {}", broken.join("; "));
     Ok(())
 }
 

@@ -2,11 +2,13 @@
 
 mod bars;
 mod document;
+mod load;
 mod plot;
 mod tables;
 
 pub use bars::{Bar, Bound, bars};
 pub use document::write_into;
+pub use load::{fleet_bars, priority_bars};
 pub use plot::plots;
 
 use comfy_table::{Table, presets};
@@ -53,15 +55,21 @@ impl Section {
     }
 }
 
+/// The table of targets and results.
+#[must_use]
+pub fn targets(bars: &[Bar]) -> Section {
+    let header = ["measure", "asked", "seen", "", "raw numbers"];
+    let mut asked = Section::new("Targets and results", &header, "");
+    for bar in bars {
+        asked.row(bar.cells());
+    }
+    asked
+}
+
 /// Everything that was measured: first what was asked.
 #[must_use]
 pub fn sections(results: &Results) -> Vec<Section> {
-    let header = ["measure", "asked", "seen", "", "raw numbers"];
-    let mut asked = Section::new("Targets and results", &header, "");
-    for bar in bars(results) {
-        asked.row(bar.cells());
-    }
-    std::iter::once(asked).chain(tables::tables(results)).collect()
+    std::iter::once(targets(&bars(results))).chain(tables::tables(results)).collect()
 }
 
 /// All of it as one text.

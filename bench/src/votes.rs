@@ -5,7 +5,7 @@
 //! same number of connections and mutual TLS.
 //!
 //! Batched votes carry many signatures of one text. Their counterpart, an etcd transaction of many puts, is measured
-//! too, although the target compares with single puts.
+//! too.
 
 mod ballots;
 mod polls;

@@ -45,7 +45,7 @@ const LAYERS: &[(&str, &str)] = &[
         "bench/src",
         "binary topology place report world halt history load proof shape figures fill hot limits \
          deployment instructions etcd leader members texts decisions failover growth idle overload \
-         recover steady votes board results all summary",
+         recover steady votes board fleet results all summary",
     ),
     ("cli/src", "exit failpoint output view args confirm env service demo command"),
     (

@@ -49,8 +49,13 @@ pub(super) struct Audience {
 type Tell = mpsc::UnboundedSender<Result<Told>>;
 
 impl Audience {
-    /// Starts `count` agents that watch from leaf `size`; the verifying ones start at leaf 0.
-    pub(super) async fn gather(deployment: &Deployment, count: usize, size: u64) -> Result<Self> {
+    /// Starts `count` agents that watch from leaf `size`. The first `judges` verify, and start at leaf 0.
+    pub(super) async fn gather(
+        deployment: &Deployment,
+        count: usize,
+        judges: usize,
+        size: u64,
+    ) -> Result<Self> {
         let (tell, told) = mpsc::unbounded_channel();
         let mut tasks = JoinSet::new();
         for agent in 0..count {
@@ -58,7 +63,7 @@ impl Audience {
                 deployment.root().join(format!("agent-{}", MEMBERS[agent % MEMBERS.len()]));
             let clients = deployment.ids().map(|id| deployment.client_of(&folder, [id]));
             let clients = clients.collect::<Result<Vec<Client>>>()?;
-            if agent < JUDGES {
+            if agent < judges {
                 tasks.spawn(end(judge(agent, clients, tell.clone()), tell.clone()));
             } else {
                 for client in clients {

@@ -14,7 +14,7 @@ use crate::report::Times;
 
 /// Callers that start together are rejected together and then retry in turn, so the first moments are not
 /// representative.
-const WARM_UP: Duration = Duration::from_secs(1);
+pub(super) const WARM_UP: Duration = Duration::from_secs(1);
 
 /// The results of all calls.
 #[derive(Debug, Default)]
@@ -83,22 +83,21 @@ impl Load {
     }
 }
 
-/// Runs one caller, which submits its next statement after each response. After a refusal it retries the same statement
-/// at the given time, as Quorate's clients do.
+/// Runs one caller, which submits its next statement after each response. After a refusal it calls again at
+/// the given time, as Quorate's clients do.
 async fn work(
     callers: &Callers,
     at: usize,
     end: Instant,
     to: &mpsc::UnboundedSender<Told>,
 ) -> Result<()> {
-    let mut text = callers.text(at)?;
     while Instant::now() < end {
+        let text = callers.text(at)?;
         let asked = Instant::now();
-        let answer = callers.call(at, text.clone()).await;
+        let answer = callers.call(at, text).await;
         let took = asked.elapsed();
-        match answer.as_ref().err().and_then(|refused| refused.again) {
-            Some(again) => sleep_until(end.min(Instant::now() + again)).await,
-            None => text = callers.text(at)?,
+        if let Some(again) = answer.as_ref().err().and_then(|refused| refused.again) {
+            sleep_until(end.min(Instant::now() + again)).await;
         }
         // The receiver outlives all callers.
         drop(to.send((asked, took, answer)));

@@ -7,8 +7,8 @@
 
 mod caller;
 mod load;
+pub mod priority;
 mod report;
-mod time;
 
 use std::path::Path;
 use std::sync::Arc;
@@ -20,7 +20,6 @@ use tokio::time::Instant;
 use self::caller::Callers;
 use self::load::Load;
 pub use self::report::{Report, Step};
-use self::time::Timekeeper;
 use crate::deployment::{Deployment, WITHIN};
 use crate::report::{Machine, as_ms};
 use crate::world::World;
@@ -48,19 +47,16 @@ pub async fn run(binary: &Path, directory: &Path, step: Duration) -> Result<Repo
     let world = World::of_directory(&root)?;
     deployment.start_all().await?;
     let callers = Arc::new(Callers::open(&deployment, &world).await?);
-    let mut timekeeper = Timekeeper::of(&deployment, world)?;
-    let (best, peak) = peak(&callers).await?;
+    let (best, peak) = peak(&callers, SEARCH_FOR).await?;
     eprintln!("the most is {peak:.0} a second, with {best} callers");
     // Measure the baseline for memory and latency. It runs long enough for logs and caches to fill.
     let mut calm = Turns::new(CALM_FACTOR, times(best, CALM_FACTOR));
-    timekeeper.tell().await?;
     calm.turn(&deployment, &callers, step).await.context("before any overload")?;
     let calm = calm.step();
     let counts = FACTORS.iter().map(|factor| (*factor, times(best, *factor)));
     let mut all: Vec<_> = counts.map(|(factor, callers)| Turns::new(factor, callers)).collect();
     for _ in 0..ROUNDS {
         for turns in &mut all {
-            timekeeper.tell().await?;
             let turn = turns.turn(&deployment, &callers, step / ROUNDS).await;
             turn.with_context(|| format!("at {} times the most", turns.factor))?;
         }
@@ -72,10 +68,10 @@ pub async fn run(binary: &Path, directory: &Path, step: Duration) -> Result<Repo
 }
 
 /// With how many callers most is done, and how much that is in a second.
-async fn peak(callers: &Arc<Callers>) -> Result<(usize, f64)> {
+async fn peak(callers: &Arc<Callers>, lasts: Duration) -> Result<(usize, f64)> {
     let mut best = (0, 0.0_f64);
     for count in CALLERS {
-        let done = load::carry(callers, *count, SEARCH_FOR).await?.accepted_per_second();
+        let done = load::carry(callers, *count, lasts).await?.accepted_per_second();
         if done > best.1 {
             best = (*count, done);
         }

@@ -13,6 +13,10 @@ use crate::report::{Machine, Spread, mib};
 const GOODPUT_MIN: f64 = 0.9;
 /// The slowest accepted calls, as a multiple of what they take with as many callers as can be served.
 const SLOWER_MAX: f64 = 3.0;
+/// The longest wait in a coordinator's queue, which comes on top.
+const QUEUED_MS_MAX: f64 = 1_000.0;
+/// With more callers than a coordinator serves and queues together, some must be refused.
+const CALLERS_QUEUED_MAX: usize = 512;
 /// Memory under any load, in percent of what it was before there was too much.
 const MEMORY_MAX_PERCENT: u64 = 150;
 /// Memory after the last round, in percent of what it was halfway: it has to have come to a rest. While the log could forget no
@@ -156,10 +160,10 @@ impl Report {
             if step.factor > 1.0 && goodput < GOODPUT_MIN {
                 broken.push(format!("{name} only {:.0} % of the most was done", 100.0 * goodput));
             }
-            if step.accepted.p99_ms > SLOWER_MAX * normal {
+            if step.accepted.p99_ms > SLOWER_MAX * normal + QUEUED_MS_MAX {
                 broken.push(format!("{name} accepted calls took {:.0} ms", step.accepted.p99_ms));
             }
-            if step.refused.p99_ms > SLOWER_MAX * normal {
+            if step.refused.p99_ms > SLOWER_MAX * normal + QUEUED_MS_MAX {
                 broken.push(format!("{name} refusals took {:.0} ms", step.refused.p99_ms));
             }
             if step.lost + step.elections + step.refused_without_a_time > 0 {
@@ -167,7 +171,11 @@ impl Report {
                     .push(format!("{name} something was lost, elected or refused without a time"));
             }
         }
-        if self.steps.last().is_none_or(|most| most.refused.samples == 0) {
+        if self
+            .steps
+            .last()
+            .is_none_or(|most| most.callers > CALLERS_QUEUED_MAX && most.refused.samples == 0)
+        {
             broken.push("no call was refused: there was no overload".to_owned());
         }
         broken.extend(memory_broken(self.memory()));

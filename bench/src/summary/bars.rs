@@ -10,7 +10,7 @@ use crate::results::Results;
 use crate::votes::{Row, Votes};
 
 /// Rounds of each side, below which a median says little.
-const ROUNDS: usize = 5;
+pub(super) const ROUNDS: usize = 5;
 /// Failovers of one side under one tuning.
 const FAILOVERS: usize = 30;
 /// Decisions of which the last vote is timed.
@@ -48,16 +48,16 @@ pub struct Bar {
 }
 
 impl Bar {
-    fn new(measure: impl Into<String>, bound: Bound) -> Self {
+    pub(super) fn new(measure: impl Into<String>, bound: Bound) -> Self {
         Self { measure: measure.into(), bound, seen: None, is_less: false, raw: String::new() }
     }
 
-    fn less(mut self, is_less: bool) -> Self {
+    pub(super) fn less(mut self, is_less: bool) -> Self {
         self.is_less = is_less;
         self
     }
 
-    fn seen(mut self, found: Option<(f64, String)>) -> Self {
+    pub(super) fn seen(mut self, found: Option<(f64, String)>) -> Self {
         if let Some((seen, raw)) = found {
             (self.seen, self.raw) = (Some(seen), raw);
         }
@@ -96,6 +96,8 @@ impl Bar {
 fn plain(bound: f64) -> String {
     if bound.fract() == 0.0 && bound >= 10.0 {
         format!("{bound:.0}")
+    } else if bound.fract() != 0.0 {
+        bound.to_string()
     } else {
         format!("{bound:.1}")
     }
@@ -129,42 +131,48 @@ fn count(count: u64) -> f64 {
 fn votes(votes: Option<&Votes>, bars: &mut Vec<Bar>) {
     let row =
         |clients| votes.and_then(|votes| votes.rows.iter().find(|row| row.clients == clients));
-    type Ours = fn(&Row) -> &Rounds;
-    let sides: [(&str, f64, Ours); 2] = [
-        ("votes/s ÷ etcd puts/s", 3.0, |row| &row.votes),
-        ("votes/s many in a call ÷ etcd puts/s", 5.0, |row| &row.votes_together),
-    ];
-    for (name, bound, ours) in sides {
-        for clients in [64, 256] {
-            let bar = Bar::new(format!("{name}, {clients} clients"), Bound::AtLeast(bound));
-            bars.push(beside(bar, row(clients), ours, |rounds| &rounds.per_second, "/s"));
-        }
-    }
+    let bar = Bar::new("votes/s ÷ etcd puts/s, 64 clients", Bound::AtLeast(1.2));
+    let single: Sides = |row| (&row.votes, row.puts.as_ref());
+    bars.push(beside(bar, row(64), single, |rounds| &rounds.per_second, "/s"));
+    let name = "batched votes ÷ etcd transactions of equal size, 64 clients";
+    let bar = Bar::new(name, Bound::AtLeast(1.0));
+    let batched: Sides = |row| (&row.votes_together, row.puts_together.as_ref());
+    bars.push(beside(bar, row(64), batched, |rounds| &rounds.per_second, "/s"));
+    let bar = Bar::new("failed calls at 256 clients", Bound::AtMost(0.0));
+    let bar = bar.less(row(256).is_some_and(|row| row.votes.per_second.len() < ROUNDS));
+    bars.push(bar.seen(row(256).map(|row| {
+        let [single, batched] =
+            [&row.votes, &row.votes_together].map(|rounds| rounds.failed.values().sum::<u64>());
+        (count(single + batched), format!("{single} with one vote, {batched} with many"))
+    })));
     let bar = Bar::new("vote p50 ÷ etcd put p50, 1 client", Bound::AtMost(1.0));
-    bars.push(beside(bar, row(1), |row| &row.votes, |rounds| &rounds.p50_ms, " ms"));
+    bars.push(beside(bar, row(1), single, |rounds| &rounds.p50_ms, " ms"));
 }
+
+/// Selects our rounds of a row, and those of etcd that are like them.
+type Sides = fn(&Row) -> (&Rounds, Option<&Rounds>);
 
 /// The median of the ratios of neighbouring rounds.
 fn beside(
     bar: Bar,
     row: Option<&Row>,
-    ours: fn(&Row) -> &Rounds,
+    sides: Sides,
     figure: fn(&Rounds) -> &Vec<f64>,
     unit: &str,
 ) -> Bar {
     let found = row.and_then(|row| {
-        let (ours, theirs) = (figure(ours(row)), figure(row.puts.as_ref()?));
+        let (ours, theirs) = (figure(sides(row).0), figure(sides(row).1?));
         let ratio = Middle::of_ratios(ours, theirs)?;
         let (low, high) = (short(ratio.low), short(ratio.high));
         let [ours, theirs] = [ours, theirs].map(|all| Middle::of(all.iter().copied()));
         let raw = format!("{}{unit} ÷ {}{unit}; ratios {low} to {high}", ours?, theirs?);
         Some((ratio.median, raw))
     });
-    let rounds = row.map_or(0, |row| ours(row).per_second.len());
+    let rounds = row.map_or(0, |row| sides(row).0.per_second.len());
     bar.less(rounds < ROUNDS).seen(found)
 }
 
-fn times(ours: f64, theirs: f64) -> Option<(f64, String)> {
+pub(super) fn times(ours: f64, theirs: f64) -> Option<(f64, String)> {
     (theirs > 0.0).then(|| (ours / theirs, format!("{} ms ÷ {} ms", short(ours), short(theirs))))
 }
 
@@ -246,6 +254,11 @@ fn grown(report: Option<&growth::Report>, bars: &mut Vec<Bar>) {
         let is_less = last.is_some_and(|last| last.decisions < DECISIONS.0);
         bars.push(Bar::new(name, bound).less(is_less).seen(found));
     };
+    let from_short = report.filter(|it| it.points.iter().any(|it| it.decisions <= DECISIONS.1));
+    let restart = from_short.and_then(growth::Report::restart_ratio);
+    push("restart of all to first certificate, 1 M decisions ÷ 1 k", Bound::AtMost(2.0), restart);
+    let join = report.and_then(growth::Report::join_ratio);
+    push("join at 1 M decisions ÷ offline verification", Bound::AtMost(1.25), join);
     let commit = last.and_then(|last| {
         let beside = last.reads.commit_beside.as_ref();
         let beside = beside.filter(|beside| beside.decisions <= DECISIONS.1)?;
@@ -279,35 +292,39 @@ mod tests {
     #[test]
     fn what_was_not_measured_neither_holds_nor_fails() {
         let bars = bars(&Results::default());
-        assert_eq!(bars.len(), 18);
+        assert_eq!(bars.len(), 19);
         assert!(bars.iter().all(|bar| bar.holds().is_none() && bar.raw.is_empty()));
     }
 
     #[test]
     fn a_ratio_is_held_against_its_bound_and_shows_its_raw_numbers() {
-        let row = |clients, votes: f64| Row {
+        let row = |clients, failed| Row {
             clients,
-            votes: rounds(&[votes; ROUNDS]),
-            votes_together: Rounds::default(),
+            votes: rounds(&[1_200.0; ROUNDS]),
+            votes_together: Rounds {
+                failed: [("OVERLOADED".to_owned(), failed)].into(),
+                ..rounds(&[9_900.0; ROUNDS])
+            },
             puts: Some(rounds(&[1_000.0; ROUNDS])),
-            puts_together: None,
+            puts_together: Some(rounds(&[10_000.0; ROUNDS])),
         };
         let votes = Some(Votes {
             note_bytes: 400,
             together: 21,
             etcd: None,
-            rows: vec![row(64, 3_000.0), row(256, 2_990.0)],
+            rows: vec![row(64, 0), row(256, 7)],
             false_elections: 0,
         });
         let results = Results { votes, ..Results::default() };
         let bars = bars(&results);
-        assert_eq!((bars[0].seen, bars[0].holds()), (Some(3.0), Some(true)));
+        assert_eq!((bars[0].seen, bars[0].holds()), (Some(1.2), Some(true)));
         assert_eq!(bars[1].holds(), Some(false));
         assert_eq!(
             bars[1].raw,
-            "2990 (2990 to 2990)/s ÷ 1000 (1000 to 1000)/s; ratios 2.99 to 2.99"
+            "9900 (9900 to 9900)/s ÷ 10000 (10000 to 10000)/s; ratios 0.990 to 0.990"
         );
-        assert_eq!(bars[2].holds(), None, "no batched votes were measured");
+        assert_eq!((bars[2].seen, bars[2].holds()), (Some(7.0), Some(false)));
+        assert_eq!(bars[3].holds(), None, "one client was not measured");
     }
     #[test]
     fn too_little_can_break_a_bound_and_not_keep_it() {

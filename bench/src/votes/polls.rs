@@ -6,6 +6,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
@@ -21,6 +22,7 @@ use quorate_attest::vote::{Verdict, Vote};
 use quorate_proto::client::{Client, request_id};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{OpenProposalRequest, SubmitVoteRequest, VetoProposalRequest, View};
+use tokio::time::{Instant, sleep_until};
 use tonic::transport::Channel;
 
 use super::CONNECTIONS_MAX;
@@ -43,6 +45,8 @@ const CLUSTERS: usize = (VOTERS + 1) * PER_PROPOSER / PER_CLUSTER;
 pub(super) const VOTES_MAX: usize = CLUSTERS * PER_CLUSTER * VOTERS;
 /// Longer than a round. The log remembers for so long that a proposal has ended.
 const OPEN_FOR: Span = Span::from_secs(60);
+/// All votes come from one caller, which yields to the proposers for this long.
+const YIELDS_FOR: Duration = Duration::from_secs(1);
 
 /// An operator with a client of its own.
 struct Chair {
@@ -147,6 +151,7 @@ impl Polls {
             self.chairs[at % count].open.push(proposal);
         }
         try_join_all(self.chairs.iter_mut().map(Chair::open)).await?;
+        let opened = Instant::now();
         let open = self.chairs.iter().flat_map(|chair| &chair.open);
         let signers: Vec<&NoteSigner> =
             self.chairs[1..].iter().map(|chair| &chair.signer).collect();
@@ -162,6 +167,7 @@ impl Polls {
                 ballots.push(Ballot { request, votes: u32::try_from(some.len())? });
             }
         }
+        sleep_until(opened + YIELDS_FOR).await;
         // Neighbours are votes on one proposal. Real ones come as they come.
         Ok(Ballots::new(scattered(ballots), self.connections[..connections].to_vec()))
     }

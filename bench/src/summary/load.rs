@@ -1,0 +1,52 @@
+//! The targets for recoveries under load: during a flood, and in a fleet.
+
+use super::bars::{Bar, Bound, ROUNDS, times};
+use crate::figures::Middle;
+use crate::fleet;
+use crate::overload::priority;
+use crate::report::{mib, short};
+
+/// Decisions below which a 99th percentile says little.
+const DECISIONS: u64 = 100;
+/// The clusters of the fleet that the target names.
+const CLUSTERS: usize = 100;
+
+/// Compares a run of `priority` with its targets.
+#[must_use]
+pub fn priority_bars(report: &priority::Report) -> Vec<Bar> {
+    let priority::Report {
+        callers, peak_per_second, overloaded_per_second, idle, overloaded, ..
+    } = report;
+    let name = "last vote to certificate p99, under 10× overload ÷ idle";
+    let latency = times(overloaded.p99_ms, idle.p99_ms).map(|(ratio, raw)| {
+        let medians = format!("p50 {} and {} ms", short(overloaded.p50_ms), short(idle.p50_ms));
+        (ratio, format!("{raw}; {medians}; {} and {} decisions", overloaded.samples, idle.samples))
+    });
+    let goodput = Middle::of_ratios(overloaded_per_second, peak_per_second).and_then(|ratio| {
+        let [most, peak] =
+            [overloaded_per_second, peak_per_second].map(|all| Middle::of(all.iter().copied()));
+        Some((ratio.median, format!("{}/s ÷ {}/s with {callers} callers", most?, peak?)))
+    });
+    vec![
+        Bar::new(name, Bound::AtMost(5.0))
+            .less(overloaded.samples.min(idle.samples) < DECISIONS)
+            .seen(latency),
+        Bar::new("goodput at 10× overload ÷ peak", Bound::AtLeast(0.9))
+            .less(peak_per_second.len() < ROUNDS)
+            .seen(goodput),
+    ]
+}
+
+/// Compares a run of `fleet` with its target.
+#[must_use]
+pub fn fleet_bars(report: &fleet::Report) -> Vec<Bar> {
+    let fleet::Report { clusters, agents, alone_ms, together_ms, peak_bytes, .. } = report;
+    let [alone, together] = [alone_ms, together_ms].map(|all| Middle::of(all.iter().copied()));
+    let seen = alone.zip(together).and_then(|(alone, together)| {
+        let (ratio, raw) = times(together.high, alone.median)?;
+        let size = format!("{clusters} clusters, {agents} agents, {} MiB", mib(*peak_bytes));
+        Some((ratio, format!("{raw}; {size}")))
+    });
+    let name = format!("slowest of {} simultaneous recoveries ÷ one alone", together_ms.len());
+    vec![Bar::new(name, Bound::AtMost(2.0)).less(*clusters < CLUSTERS).seen(seen)]
+}
