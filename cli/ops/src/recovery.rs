@@ -2,6 +2,7 @@
 //! commands.
 
 mod advice;
+mod restriction;
 
 use quorate_attest::remediation::Kind;
 use quorate_proto::pb::v1::{
@@ -11,6 +12,7 @@ use quorate_proto::wkt::Timestamp;
 use serde::Serialize;
 
 use self::advice::Situation;
+pub use self::restriction::{Restriction, restrictions};
 use crate::failure::Failure;
 use crate::proposal;
 use crate::session::Session;

@@ -271,6 +271,13 @@ fn way_back(config: &Config) -> String {
     }
 }
 
+fn unisolate(config: &Config) -> String {
+    shell::quorate("proposal create unisolate-member")
+        .argument(format_args!("member:{}", config.member))
+        .option("--reason", "…")
+        .into()
+}
+
 /// Returns the refusal of a member that a decision has isolated.
 fn isolated(config: &Config, decision: DecisionNumber) -> Failure {
     let Config { member, cluster, .. } = config;
@@ -278,9 +285,7 @@ fn isolated(config: &Config, decision: DecisionNumber) -> Failure {
         "{member} of {cluster} was isolated by decision {decision}: it does not start until an \
          unisolate-member brings it back"
     );
-    let back = shell::quorate("proposal create unisolate-member")
-        .argument(format_args!("member:{member}"))
-        .option("--reason", "…");
+    let back = unisolate(config);
     Failure::local(LocalReason::GateClosed, words)
         .with("why", "isolated")
         .with("decision", decision)
@@ -339,9 +344,11 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
             failure
         }
         // The same reason as without the peer's answer: this gate's own head is too old.
-        Refusal::DeadByPeer { peer, .. } => closed("stale", &words).with("peer", peer).help(
-            "run its agent with a route to the coordinators; the gate then reports the way back",
-        ),
+        Refusal::DeadByPeer { peer, .. } => closed("stale", &words).with("peer", peer).help(format!(
+            "run its agent with a route to the coordinators; the gate then reports the way back, \
+             which after a failover or an isolation is: {}",
+            unisolate(config)
+        )),
         Refusal::Alarm { .. } => closed("alarm", &words).help(
             "investigate which coordinators signed both heads, then enrol a new journal for \
                  the agent",

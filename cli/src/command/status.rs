@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_ops::failure::Failure;
-use quorate_ops::recovery::{Recovery, advise};
+use quorate_ops::recovery::{Action, Recovery, advise, restrictions};
 use quorate_ops::session::Session;
 use quorate_proto::pb::v1::{GetStatusRequest, GetStatusResponse};
 
@@ -86,8 +86,7 @@ async fn once(session: &Session, args: &StatusArgs, env: &Env) -> Result<(), Fai
             env!("CARGO_PKG_VERSION")
         ));
     }
-    let recovery = recovery(session, &status, env).await;
-    let status = StatusPage { status, recovery };
+    let status = Box::pin(page(session, status, env)).await;
     if args.watch.is_none() {
         return env.printer.print(&status);
     }
@@ -114,6 +113,29 @@ fn is_skewed(one: &str, other: &str) -> bool {
         (Some((major, minor)), Some(theirs)) => major != theirs.0 || minor.abs_diff(theirs.1) > 1,
         _ => false,
     }
+}
+
+/// Adds the restrictions and the advice to the coordinator's answer.
+async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> StatusPage {
+    let context = env.global.connection.context.as_deref();
+    let restrictions = restrictions(session, &status, context).await.unwrap_or_else(|failure| {
+        env.printer.say(format!(
+            "warning: halts and isolations are not shown: {}; run `quorate status` again",
+            failure.message
+        ));
+        Vec::new()
+    });
+    let mut recovery = recovery(session, &status, env).await;
+    for one in restrictions.iter().filter(|one| one.state == "isolated") {
+        // The gate would refuse the start.
+        let member = one.target.strip_prefix("member:");
+        for advice in recovery.iter_mut().filter(|advice| advice.cluster == one.cluster) {
+            advice
+                .next
+                .retain(|it| it.action != Action::StartMember || it.member.as_deref() != member);
+        }
+    }
+    StatusPage { status, recovery, restrictions }
 }
 
 /// Returns advice for every cluster that needs it. A failed call is a warning: the status page is

@@ -77,12 +77,15 @@ impl View for Decision {
             "no".to_owned()
         };
         let number = |number: u64| if number == 0 { String::new() } else { number.to_string() };
+        let effective = self.executions.iter().filter(|one| one.effect == "effective");
+        let notes = effective.map(|one| one.detail.as_str()).filter(|notes| !notes.is_empty());
         let facts = [
             ("decision", format!("{}/{}", self.cluster, self.number)),
             ("token", self.token.clone()),
             ("state", state(paper, self)),
             ("cause", self.cause.clone()),
             ("act", act(self)),
+            ("result", notes.collect::<Vec<_>>().join("; ")),
             ("incident", self.incident.clone()),
             ("proposal", self.proposal_id.clone()),
             ("continues", number(self.continues)),

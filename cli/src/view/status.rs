@@ -1,6 +1,6 @@
 //! The status page. Items that need an operator come first.
 
-use quorate_ops::recovery::Recovery;
+use quorate_ops::recovery::{Recovery, Restriction};
 use quorate_proto::pb::v1::{
     AgentState, ClusterStatus, GetStatusResponse, MemberState, MemberStatus,
 };
@@ -36,15 +36,22 @@ fn shown_state(member: &MemberStatus) -> i32 {
     if member.health() == MemberState::Unspecified { member.state } else { member.health }
 }
 
-fn draw_cluster(paper: &mut Paper, cluster: &ClusterStatus) {
+fn draw_cluster(paper: &mut Paper, cluster: &ClusterStatus, restrictions: &[Restriction]) {
     let token = if cluster.token.is_empty() { "none" } else { &cluster.token };
     paper.heading(format_args!(
         "Cluster {} ({})  token {token}  proposals {}",
         cluster.name, cluster.adapter, cluster.open_proposals
     ));
+    let own: Vec<_> = restrictions.iter().filter(|one| one.cluster == cluster.name).collect();
     match &cluster.action {
         Some(action) => automation::draw_action(paper, action),
-        None => paper.line("no remediation in effect"),
+        None if own.is_empty() => paper.line("no remediation in effect"),
+        None => {}
+    }
+    for one in own {
+        let text = paper.tone(Tone::Warn, format!("● {}. To end that:", one.summary));
+        paper.line(text);
+        paper.line(format_args!("  {}", one.command));
     }
     if !cluster.survivor.is_empty() {
         let text = format!("only {} may start alone", cluster.survivor);
@@ -89,41 +96,45 @@ fn draw_cluster(paper: &mut Paper, cluster: &ClusterStatus) {
 
 impl View for GetStatusResponse {
     fn draw(&self, paper: &mut Paper) {
-        read_line(paper, self.read.as_ref());
-        draw_attention(paper, self);
-        let leader = match self.leader_id {
-            0 => paper.tone(Tone::Bad, "✖ none known"),
-            id => format!("{id} ({}), term {}", self.leader_address, self.term),
-        };
-        let percent = match self.store_quota_bytes {
-            0 => 0,
-            quota => self.store_bytes.saturating_mul(100) / quota,
-        };
-        paper.facts(&[
-            ("origin", self.origin.clone()),
-            ("charter", format!("epoch {}, {}", self.epoch, short(&self.charter_id))),
-            (
-                "answered by",
-                format!("coordinator {}, version {}", self.coordinator_id, self.version),
-            ),
-            ("leader", leader),
-            ("quorum", format!("{} coordinators: {}", self.coordinators, self.safety)),
-            ("log", format!("{} leaves", self.log_size)),
-            ("store", format!("{percent} % of {} MiB", self.store_quota_bytes >> 20)),
-            ("state hash", self.state_hash.clone()),
-            ("ledger hash", self.ledger_hash.clone()),
-        ]);
-        match &self.head {
-            Some(head) => {
-                paper.heading("Certified head");
-                let facts = head_facts(paper, head);
-                paper.facts(&facts[1..]);
-            }
-            None => paper.line("no certified head yet"),
+        draw_status(self, &[], paper);
+    }
+}
+
+fn draw_status(status: &GetStatusResponse, restrictions: &[Restriction], paper: &mut Paper) {
+    read_line(paper, status.read.as_ref());
+    draw_attention(paper, status);
+    let leader = match status.leader_id {
+        0 => paper.tone(Tone::Bad, "✖ none known"),
+        id => format!("{id} ({}), term {}", status.leader_address, status.term),
+    };
+    let percent = match status.store_quota_bytes {
+        0 => 0,
+        quota => status.store_bytes.saturating_mul(100) / quota,
+    };
+    paper.facts(&[
+        ("origin", status.origin.clone()),
+        ("charter", format!("epoch {}, {}", status.epoch, short(&status.charter_id))),
+        (
+            "answered by",
+            format!("coordinator {}, version {}", status.coordinator_id, status.version),
+        ),
+        ("leader", leader),
+        ("quorum", format!("{} coordinators: {}", status.coordinators, status.safety)),
+        ("log", format!("{} leaves", status.log_size)),
+        ("store", format!("{percent} % of {} MiB", status.store_quota_bytes >> 20)),
+        ("state hash", status.state_hash.clone()),
+        ("ledger hash", status.ledger_hash.clone()),
+    ]);
+    match &status.head {
+        Some(head) => {
+            paper.heading("Certified head");
+            let facts = head_facts(paper, head);
+            paper.facts(&facts[1..]);
         }
-        for cluster in &self.clusters {
-            draw_cluster(paper, cluster);
-        }
+        None => paper.line("no certified head yet"),
+    }
+    for cluster in &status.clusters {
+        draw_cluster(paper, cluster, restrictions);
     }
 }
 
@@ -135,11 +146,14 @@ pub(crate) struct StatusPage {
     pub status: GetStatusResponse,
     /// One entry for each cluster that needs an operator.
     pub recovery: Vec<Recovery>,
+    /// The halts and isolations in force.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub restrictions: Vec<Restriction>,
 }
 
 impl View for StatusPage {
     fn draw(&self, paper: &mut Paper) {
-        self.status.draw(paper);
+        draw_status(&self.status, &self.restrictions, paper);
         // Last, where it stays on the screen above the prompt.
         for recovery in &self.recovery {
             super::recovery::draw(recovery, paper);

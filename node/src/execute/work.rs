@@ -19,6 +19,7 @@ use super::report::{Reporter, ReporterHalt, Round};
 use super::undo::{self, Retries, UndoHalt};
 use crate::execute::{Executor, Halt, Settled};
 use crate::gate::stopper::{Stopper, StopperHalt};
+use crate::host::hold::Standstill;
 use crate::journal::{Entry, JournalError, Phase};
 use crate::log::quorum::{Offered, Quorum};
 use crate::log::trust::{DecisionStatus, View};
@@ -157,11 +158,12 @@ impl Worker {
         }
         // A started action is only probed. Start nothing that could start the member.
         if held && !phase.is_some_and(Phase::is_under_way) {
-            pace.say(
-                &*self.executor.quorum,
-                token,
-                "its member is held stopped: `quorate agent release`".to_owned(),
-            );
+            let why = if matches!(*self.stopper.standstill.borrow(), Standstill::Releasing(_)) {
+                "its member's hold ends by itself once the coordinators confirm the release"
+            } else {
+                "its member is held stopped: `quorate agent release`"
+            };
+            pace.say(&*self.executor.quorum, token, why.to_owned());
             return Ok(());
         }
         if !phase.is_some_and(Phase::is_under_way)

@@ -147,9 +147,17 @@ fn quorum(survey: &Survey, findings: &mut Findings) {
     }
     let message =
         format!("{answered} of {asked} answer, and none has a quorum; nothing can be decided");
-    let fix = "start the missing coordinators and check the network; if a majority is lost for good, \
-               run `quorate recover collect` on a surviving host";
-    findings.add(Outcome::Failed, "quorum", ALL, message, fix);
+    findings.add(Outcome::Failed, "quorum", ALL, message, quorum_fix(answered, asked));
+}
+
+fn quorum_fix(answered: usize, asked: usize) -> &'static str {
+    if answered > 0 && answered == asked {
+        "check that they reach each other at their `[peers]` addresses, and that their CPUs and \
+         disks are not overloaded; their logs show the failed elections"
+    } else {
+        "start the missing coordinators and check the network; if a majority is lost for good, \
+         run `quorate recover collect` on a surviving host"
+    }
 }
 
 /// Checks that the newest certified head is young enough for a gate or an executor.
@@ -224,5 +232,17 @@ fn alarm(name: &str) -> (Outcome, &'static str) {
             (Outcome::Warning, "run `quorate incident list`, resolve the incident and close it")
         }
         _ => (Outcome::Warning, "follow the message; `quorate status` shows it too"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn coordinators_that_all_answer_are_neither_started_nor_recovered() {
+        let fix = quorum_fix(3, 3);
+        assert!(fix.contains("[peers]") && !fix.contains("recover"), "{fix}");
+        assert!(quorum_fix(1, 3).contains("recover collect"));
     }
 }

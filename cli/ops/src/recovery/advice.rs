@@ -398,6 +398,12 @@ impl<'a> Situation<'a> {
         if let Some(behind) = behind.filter(|behind| *behind > 0) {
             why.push(format!("{name} is at least {behind} revisions behind; they will be lost."));
         }
+        if !self.is_ledger() && !is_up(survivor) {
+            why.push(format!(
+                "If no member has its data any more, restore a backup instead: `quorate data list` \
+                 on the host of {name} prints the command."
+            ));
+        }
         why.push(if self.is_ledger() {
             format!(
                 "Do not restart {name}. Run the agent of one lost member on a new host with an \

@@ -10,6 +10,7 @@ use quorate_attest::{
     id::KeyName,
     number::DecisionNumber,
     preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, printable},
+    remediation::Kind,
 };
 use quorate_proto::{
     pb::v1::{self as pb, AgentState, DecisionState},
@@ -59,6 +60,8 @@ impl Context {
             execution.detail = self.detail(placed, &agent).await.unwrap_or_default();
             if !execution.detail.is_empty() {
                 causes.push(by(&agent, &execution.detail));
+            } else if let Some(promotion) = self.promotion(placed, &agent).await {
+                execution.detail = promotion;
             }
         }
         let earlier = self.harm_before(placed).await?;
@@ -110,6 +113,14 @@ impl Context {
                 Some(progress.map_or(silent.to_owned(), |last| format!("{silent}; last: {last}")))
             }
         }
+    }
+
+    /// Returns the notes of an effective failover. Only they name the promoted member.
+    async fn promotion(&self, placed: &Placed, agent: &KeyName) -> Option<String> {
+        let promotes =
+            matches!(placed.decision.proposal.kind, Kind::Failover | Kind::ActivateRegion);
+        let report = placed.reports().find(|report| report.agent == *agent);
+        self.recorded_notes(report.filter(|it| promotes && it.effect == Effect::Effective)?).await
     }
 
     /// Returns the adapter's notes from the record that `report` names, if this coordinator has it.

@@ -158,8 +158,8 @@ impl EtcdAdapter {
                     Ok((measured, None))
                 }
                 Ok(_) | Err(_) => Err(format!(
-                    "{why}, and {} does not count and hash its keys; check that [adapter.etcd] \
-                     data_dir is etcd's and that the agent's user can read it, or choose another survivor",
+                    "{why}, and {} does not count and hash its keys; check [adapter.etcd] data_dir \
+                     and its permissions, choose another survivor, or restore a backup: `quorate data list`",
                     self.member
                 )),
             },

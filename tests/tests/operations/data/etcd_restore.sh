@@ -33,6 +33,8 @@ rm -r prod/agent-n1/member prod/agent-n3/member
 mv prod/agent-n2/member old-disk
 says "$BACKUP n2 .* position 21 .* declare-dead .*--survivor.n1 .*backup=$BACKUP" page 2 --config "$(config 1)"
 for n in 2 3; do page 3 --config "$(config "$n")"; done
+refused 'restore a backup: .quorate data list' quorate proposal create declare-dead --survivor n1 \
+    --dead n2=stop --dead n3=stop --reason test --dry-run
 refused 'choose a newer backup, or give --accept-loss 3' page 4 --accept-loss 2
 says 'the backup is [0-9a-z ]+ old' page 4 --playbook "$SHIPPED/s17-etcd-all-data-lost.toml"
 last_id
@@ -58,6 +60,8 @@ says effective decide
 for n in 2 3; do
     [ "$(keys "$n")" = "$BEFORE" ]
     says restore etcd_at "$n" get after
+    grep 'hold ends by itself' "agent-n$n.log"
+    [ "$(grep -c 'quorate agent release' "agent-n$n.log")" = 0 ]
 done
 [ "$(etcd_at 3 member list | grep -c ', started, .*false')" = 3 ]
 echo passed

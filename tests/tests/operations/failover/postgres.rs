@@ -53,10 +53,12 @@ fn a_cut_off_primary_is_fenced_and_returns_only_by_a_decision_as_a_standby() {
     site.hosts().network.heal();
     site.hosts().network.lose(End::Machine(0), End::Here).expect("nftables");
     site.hosts().network.set_connected(0, true).expect("a link");
-    assert!(refusal(&site).contains("isolated n1"));
+    let (said, back) = (refusal(&site), "proposal create unisolate-member member:n1");
+    assert!(said.contains("isolated n1") && said.contains(back), "{said}");
     // It reaches everything.
     site.hosts().network.heal();
-    site.wait("its agent learns", || refusal(&site).contains("unisolate-member member:n1"));
+    site.wait("its agent learns", || refusal(&site).contains("was isolated by decision"));
+    assert!(refusal(&site).contains(back));
     assert!(!site.guarded.quorate_on(0, &["agent", "start-member"]).status.success());
     assert_eq!(rows(&site, 0), None);
     site.approve("restart member:n1", &[]);
@@ -67,6 +69,7 @@ fn a_cut_off_primary_is_fenced_and_returns_only_by_a_decision_as_a_standby() {
     });
 
     site.decide("unisolate-member member:n1", &[]);
+    assert!(!site.quorate("status").1.contains("is isolated"));
     assert_eq!(site.guarded.standbys_of(1), "n1 n3");
     site.wait("n1 catches up", || rows(&site, 0) == Some(1_001));
     assert!(site.guarded.quorate_on(0, &["gate"]).status.success());
@@ -119,6 +122,14 @@ fn without_a_fence_nothing_is_promoted_until_two_operators_attest() {
     insert(&site, &[1], 1);
     assert_eq!((rows(&site, 1), site.read("route")), (Some(11), "n2".into()));
     assert_eq!(site.primaries(), ["n1", "n2"]);
+    let status = site.quorate("status").1;
+    assert_eq!(status.matches("create unisolate-member member:n1").count(), 1, "{status}");
+    let list = site.guarded.deployment.json(&["decision", "list", "--kind", "failover"]);
+    let show =
+        format!("decision show {}", list["decisions"][0]["token"].as_str().expect("a token"));
+    site.wait("the decision names the new primary", || {
+        site.quorate(&show).1.contains("promoted n2")
+    });
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use quorate_harness::wait_until;
+use quorate_tests::manual;
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::{Site, WITHIN, assert_effective, assert_fails, run};
@@ -32,7 +33,13 @@ fn a_halt_refuses_writes_on_every_member_until_it_is_resumed() {
         assert!(site.redis(at, &["incr", "state"]).starts_with("NOREPLICAS"));
     }
     assert_eq!([0, 1].map(|at| site.redis(at, &["get", "state"])), ["1", "6"]);
+    let status = || manual::transcript(&site.operators().0.quorate(&["status"]));
+    let halted = status();
+    assert!(halted.contains("is halted (writes) by decision 1, on n1, n2, n3"), "{halted}");
+    assert!(halted.contains("create resume cluster:cache --param mode=writes"), "{halted}");
+    assert!(!halted.contains("no remediation in effect"), "{halted}");
     assert_effective(site.operators().two("resume cluster:cache --playbook s9"));
+    assert!(status().contains("no remediation in effect"));
     assert!(site.accepts_writes(0) && site.accepts_writes(1));
     assert!(site.redis(2, &["config", "get", "min-replicas-to-write"]).ends_with("\n7"));
 }

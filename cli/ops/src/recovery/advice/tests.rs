@@ -84,6 +84,7 @@ fn a_lagging_survivor_is_named_with_its_loss() {
     let lost = cluster(&[(Down, true, 7), (Unreachable, false, 47), (Unreachable, false, 40)]);
     let step = advise(&situation(&lost)).expect("advice").next.remove(0);
     assert!(step.why.contains("n1 is at least 40 revisions behind"), "{}", step.why);
+    assert!(step.why.contains("`quorate data list`"), "it is down, and may have lost its data");
 }
 
 #[test]
