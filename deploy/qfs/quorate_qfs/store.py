@@ -24,6 +24,7 @@ CHANGES = WRITES | {
     "set_node_status",
     "unregister_storage_node",
 }
+JOURNAL_VERSION = 1
 
 
 def encode(value: Any) -> dict[str, Any]:
@@ -61,7 +62,7 @@ class Store:
         result = self._apply(name, args, kwargs)
         events = [event["event_id"] for event in log[start:]]
         self.events += len(events)
-        self.journal.write(f'{{"call": {call}, "events": {json.dumps(events)}}}\n'.encode())
+        self.journal.write(f'{{"version": {JOURNAL_VERSION}, "call": {call}, "events": {json.dumps(events)}}}\n'.encode())
         self.journal.flush()
         return result, events
 
@@ -90,6 +91,8 @@ class Store:
     def repeat(self, line: bytes) -> str | None:
         """Applies a line of a journal. Describes the difference if it logs other events this time."""
         entry = json.loads(line)
+        if entry.get("version") != JOURNAL_VERSION:
+            raise ValueError(f"journal version {entry.get('version')} is unknown; use the bridge that wrote it")
         call = entry["call"]
         kwargs = {key: decode(value) for key, value in call["kwargs"].items()}
         _, events = self.change(call["name"], [decode(it) for it in call["args"]], kwargs)

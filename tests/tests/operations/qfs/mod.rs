@@ -49,3 +49,12 @@ fn damaged_content_is_harmful_and_further_moves_are_halted() {
 fn only_a_whole_and_equal_replay_replaces_the_engine() {
     run("replay");
 }
+
+#[test]
+#[ignore = "needs python3"]
+fn the_frozen_journal_replays_on_the_fake_and_a_later_version_is_refused() {
+    let tests = env!("CARGO_MANIFEST_DIR");
+    let script = format!("{tests}/tests/operations/qfs/frozen.py");
+    let output = manual::run(&[shell::command(["python3", "-B", &script, tests]), "true".into()]);
+    assert_eq!(output.stdout, b"passed\n");
+}
