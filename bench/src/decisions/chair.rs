@@ -1,4 +1,4 @@
-//! Makes decisions one at a time. Two votes precede the deciding one, and the executor then claims and reports to free
+//! Makes decisions one at a time. The other votes precede the deciding one, and the executor then claims and reports to free
 //! the slot.
 
 use std::time::Duration;
@@ -84,7 +84,9 @@ impl Chair {
         let text = proposal.text().into_bytes();
         self.client.open_proposal(OpenProposalRequest { text, ..Default::default() }).await?;
         let vote = Vote::on(&proposal, Verdict::Approve);
-        let mut notes: Vec<Vec<u8>> = (self.world.operators.iter())
+        // Under version 2 a majority of the operators decides a halt.
+        let need = if self.world.charter.statement.is_v2() { 2 } else { 3 };
+        let mut notes: Vec<Vec<u8>> = (self.world.operators.iter().take(need))
             .map(|operator| operator.signed(vote.clone()).to_bytes())
             .collect();
         let last = notes.pop().context("an operator")?;

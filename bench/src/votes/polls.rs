@@ -229,6 +229,8 @@ fn scattered(mut ballots: Vec<Ballot>) -> Vec<Ballot> {
 fn unanimous(charter: &mut Charter) -> Result<()> {
     for line in charter.class.iter_mut().filter(|line| line.class == Class::Cluster) {
         (line.policy.numerator, line.policy.denominator) = (99, 100);
+        // Version 2 ignores the share where only operators vote.
+        line.policy.min = u32::try_from(VOTERS + 1)?;
     }
     let first = charter.cluster.first().context("a cluster")?.clone();
     for at in 2..=CLUSTERS {
