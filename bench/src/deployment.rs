@@ -313,6 +313,15 @@ impl Deployment {
     }
 }
 
+/// Starts the agent of `member`. Its log lines go to `agent-<member>.log`.
+pub(crate) fn agent(binary: &Path, root: &Path, member: &str) -> Result<Daemon> {
+    let name = format!("agent-{member}");
+    let mut command = Command::new(binary);
+    command.args(["agent", "run", "--config"]).arg(root.join(&name).join("agent.toml"));
+    command.env("QUORATE_LOG", "warn");
+    Ok(Daemon::spawn(&mut command, &root.join(format!("{name}.log")))?)
+}
+
 /// Loads the TLS files in `folder`.
 pub fn material(folder: &Path) -> Result<TlsMaterial> {
     let file = |name: &str| folder.join(name);

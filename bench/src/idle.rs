@@ -10,7 +10,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::deployment::Deployment;
+use crate::deployment::{Deployment, agent};
 use crate::etcd::{self, Etcd, MEMBERS};
 use crate::shape::Shape;
 use crate::topology::Topology;
@@ -77,14 +77,6 @@ pub async fn run(binary: &Path, directory: &Path, lasts: Duration) -> Result<Idl
     let agents = costs.split_off(coordinators.len());
     let seconds = lasts.as_secs_f64();
     Ok(Idle { seconds, coordinators: costs, agents, etcd: etcd.map(|_| theirs) })
-}
-
-pub(crate) fn agent(binary: &Path, root: &Path, member: &str) -> Result<Daemon> {
-    let name = format!("agent-{member}");
-    let mut command = std::process::Command::new(binary);
-    command.args(["agent", "run", "--config"]).arg(root.join(&name).join("agent.toml"));
-    command.env("QUORATE_LOG", "warn");
-    Ok(Daemon::spawn(&mut command, &root.join(format!("{name}.log")))?)
 }
 
 async fn watch(all: &[&Daemon], lasts: Duration) -> Result<Vec<Cost>> {

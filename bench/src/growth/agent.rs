@@ -5,8 +5,7 @@ use std::path::Path;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use crate::deployment::Deployment;
-use crate::idle::agent;
+use crate::deployment::{Deployment, agent};
 use crate::report::as_ms;
 use crate::world::MEMBERS;
 
