@@ -3,10 +3,7 @@
 //! The batch is appended to a copy of the ledger, which replaces the ledger only once every signature
 //! has verified. After any failure the caller verifies leaf by leaf, which finds the invalid one.
 
-use std::{
-    sync::{Mutex, mpsc},
-    thread,
-};
+use std::{sync::mpsc, thread};
 
 use quorate_attest::{
     mutant,
@@ -62,7 +59,8 @@ fn verifying<T>(
     produce: impl FnOnce(mpsc::Sender<Vec<DeferredLine>>) -> Option<T>,
 ) -> Option<T> {
     let (sender, queue) = mpsc::channel::<Vec<DeferredLine>>();
-    let queue = Mutex::new(queue);
+    #[expect(clippy::disallowed_types, reason = "the threads share one receiver")]
+    let queue = std::sync::Mutex::new(queue);
     let next = || queue.lock().ok()?.recv().ok();
     let check = || std::iter::from_fn(next).flatten().all(|line| line.verify().is_ok());
     let threads = threads.min(thread::available_parallelism().map_or(1, usize::from));

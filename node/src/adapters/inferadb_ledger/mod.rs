@@ -148,8 +148,14 @@ impl LedgerAdapter {
                 let own = target.and_then(|(_, says)| says.tips.get(vault));
                 let says_so = target.is_some_and(|(_, says)| says.diverged.contains(vault));
                 let differs = differs(own, agreed.as_ref(), says_so);
+                let majority = match &agreed {
+                    Some(tip) => format!("root {} at height {}", tip.root, tip.height),
+                    None => "no majority reports one root; if a node has just caught up, write to \
+                             the vault and try again"
+                        .to_owned(),
+                };
                 vec![
-                    condition("majority-agrees", agreed.is_some(), format!("{agreed:?}")),
+                    condition("majority-agrees", agreed.is_some(), majority),
                     condition("replica-differs", differs, format!("{own:?}, diverged: {says_so}")),
                     condition(
                         "forensic-copy",

@@ -99,8 +99,15 @@ async fn a_replica_that_recovery_does_not_mend_is_removed_wiped_and_added() {
     let (table, permits) = (ruin.table(data, more), Permits::default());
     let all = all_built(&table, "n3", &ruin.third, &permits, &ruin.ports[..2]).expect("adapters");
 
+    let recovery = ["organization 1", "vault 10"];
+    let recoverer = all.of(Kind::RecoverVault).expect("an executor");
+    let early =
+        prepared(&*recoverer, &action_with(Kind::RecoverVault, "member:n3", &recovery)).await;
+    assert_eq!(unmet(&early), "majority-agrees", "n2 has just caught up");
+    // A later write ends its stale root.
+    ruin.world.lock().await.stale.clear();
     ruin.world.lock().await.only_says = true;
-    let recovered = step(&all, Kind::RecoverVault, &["organization 1", "vault 10"]).await;
+    let recovered = step(&all, Kind::RecoverVault, &recovery).await;
     assert_eq!(recovered, Effect::Ineffective);
     ruin.world.lock().await.only_says = false;
     let (address, id) = (format!("127.0.0.1:{}", ruin.ports[2]), format!("node-id {old}"));
