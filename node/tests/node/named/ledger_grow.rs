@@ -96,7 +96,9 @@ async fn a_replica_that_recovery_does_not_mend_is_removed_wiped_and_added() {
     ruin.world.lock().await.empty(old);
     eventually("its disk is emptied", || read("state.db").contains("1 10 5 0")).await;
     let more = "recovers_vaults = true\n[adapter.data]\nkinds = [\"wipe-member\"]\n";
-    let (table, permits) = (ruin.table(data, more), Permits::default());
+    // The majority is of the configured nodes, and `init` lists no spare one.
+    let spare = format!(", {{ member = \"n4\", url = \"http://127.0.0.1:{}\" }}", ruin.ports[3]);
+    let (table, permits) = (ruin.table(data, more).replace(&spare, ""), Permits::default());
     let all = all_built(&table, "n3", &ruin.third, &permits, &ruin.ports[..2]).expect("adapters");
 
     let recovery = ["organization 1", "vault 10"];
