@@ -215,37 +215,26 @@ async fn a_survivor_that_does_not_stop_in_time_is_unknown_and_nothing_is_started
     assert_eq!(copies.count(), 0);
 }
 
-/// A survivor's part that is cut off as soon as the process is gone: the copy is not made, and nothing
-/// starts it. None if it was over before.
-async fn cut_off() -> Option<(Ruin, Prepared)> {
+/// A survivor's part that is cut off once the process is gone, so that nothing starts it.
+async fn cut_off() -> (Ruin, Prepared) {
     let slow = ("trap 'sleep 0.3; exit 0' TERM", "while :; do sleep 0.05; done");
     let ruin = Ruin::new(slow).await;
     let (permits, _armed) = armed();
-    let adapter = ruin.beside("n1", &permits, &ruin.procedure(""));
+    // The procedure never reaches the start, however late the cut comes.
+    let adapter = ruin.beside("n1", &permits, &ruin.procedure("exec sleep 120"));
     let before = prepared(&*adapter, &ruin.exec()).await;
     let order = long();
-    let is_cut = {
-        let mut acting = std::pin::pin!(adapter.execute(&before, &order));
-        let gone = eventually("it stops", || ruin.survivor.supervisor.find().is_none());
-        tokio::select! {
-            _done = &mut acting => false,
-            () = gone => true,
-        }
-    };
-    is_cut.then_some((ruin, before))
+    tokio::select! {
+        done = adapter.execute(&before, &order) => panic!("it was to be cut off: {done:?}"),
+        () = eventually("it stops", || ruin.survivor.supervisor.find().is_none()) => {}
+    }
+    (ruin, before)
 }
 
 /// The agent dies somewhere in its part; what comes after it only measures.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_part_that_was_cut_off_is_measured_as_it_is() {
-    // On a busy machine it may be over before anybody sees that the process is gone.
-    let mut cut = None;
-    for _ in 0..5 {
-        if cut.is_none() {
-            cut = cut_off().await;
-        }
-    }
-    let (ruin, before) = cut.expect("it was to be cut off");
+    let (ruin, before) = cut_off().await;
     let after = ruin.beside("n1", &Permits::default(), "");
     let verdict = after.verify(&before, SOON).await;
     assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
