@@ -340,7 +340,7 @@ impl Supervisor {
             command.current_dir(directory);
         }
         let path = &self.config.pid_file;
-        let before = PidFile::read(path);
+        let before = pid_file::version(path);
         let child = command.spawn().map_err(failed)?;
         // The child is not reaped yet, so its start time can be read even if it has exited.
         let started = child
@@ -348,9 +348,7 @@ impl Supervisor {
             .and_then(|pid| procfs::unreaped(i32::try_from(pid).ok()?))
             .ok_or_else(|| failed(io::Error::other("it is not in /proc")))?;
         self.launched.store(started.pid, SeqCst);
-        // A fast daemon may have written the file itself.
-        let is_unchanged = PidFile::read(path) == before;
-        let written = if is_unchanged { pid_file::write(path, started) } else { Ok(()) };
+        let written = pid_file::write(path, before.as_ref(), started);
         drop(tokio::spawn(self.clone().reap(child, started)));
         written.map_err(|source| SupervisorError::PidFile { path: path.clone(), source })?;
         Ok(started)
@@ -372,9 +370,10 @@ impl Supervisor {
         }
         tokio::time::sleep(FORKING).await;
         let path = &self.config.pid_file;
+        let before = pid_file::version(path);
         if let Some(daemon) = self.oldest_marked(None)
             && PidFile::read(path).is_some_and(|file| file.pid == started.pid)
-            && let Err(error) = pid_file::write(path, daemon)
+            && let Err(error) = pid_file::write(path, before.as_ref(), daemon)
         {
             tracing::warn!(path = %path.display(), %error, "cannot write the daemon's pid file");
         }

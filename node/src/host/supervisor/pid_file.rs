@@ -45,14 +45,36 @@ impl PidFile {
     }
 }
 
-/// Records `running`. A file of several lines is kept: it is the member's own lock file, such as
-/// PostgreSQL's, and the member rewrites it.
-pub(super) fn write(path: &Path, running: Running) -> io::Result<()> {
+/// A file's text and modification time, to detect another writer.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Version(String, SystemTime);
+
+/// Returns the file's version; `None` if it is missing.
+pub(super) fn version(path: &Path) -> Option<Version> {
+    let modified = fs::metadata(path).ok()?.modified().ok()?;
+    Some(Version(file::read_text(path, file::LINE_BYTES_MAX).unwrap_or_default(), modified))
+}
+
+/// Records `running`, unless a daemon has written the file since `before`. A file of several lines
+/// is kept: it is the member's own lock file, such as PostgreSQL's, and the member rewrites it.
+pub(super) fn write(path: &Path, before: Option<&Version>, running: Running) -> io::Result<()> {
     let text = file::read_text(path, file::LINE_BYTES_MAX).unwrap_or_default();
     if text.trim().lines().count() > 1 {
         return Ok(());
     }
-    file::replace(path, format!("{}\n", running.text()).as_bytes(), Replace::DURABLE)
+    // A daemon starts within the time of an fsync, so the comparison comes after it.
+    let mut staged = path.as_os_str().to_owned();
+    staged.push(".staged");
+    let staged = Path::new(&staged);
+    file::replace(staged, format!("{}\n", running.text()).as_bytes(), Replace::DURABLE)?;
+    // Unlike a rename, a link never replaces a file that has just appeared.
+    let is_linked = before.is_none() && fs::hard_link(staged, path).is_ok();
+    if !is_linked && version(path).as_ref() == before {
+        fs::rename(staged, path)?;
+    } else {
+        fs::remove_file(staged)?;
+    }
+    file::sync_directory(file::parent(path))
 }
 
 /// Returns whether the process that the file names runs. `None` if that is unknown: the file is
@@ -63,4 +85,29 @@ pub(crate) fn is_running(path: &Path) -> Option<bool> {
     let is_named = file.start.is_some() || file.postdates(running);
     let runs = procfs::stat(running.pid).is_some_and(|stat| !stat.is_paused);
     (is_named && runs).then_some(true)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_a_daemon_wrote_meanwhile_is_kept() {
+        let own = procfs::alive(i32::try_from(std::process::id()).unwrap()).unwrap();
+        let recorded = format!("{}\n", own.text());
+        for old in [None, Some(""), Some("7\n")] {
+            // A daemon may have opened the file without having written its id yet.
+            for daemon in [None, Some("42\n"), Some("").filter(|_| old != Some(""))] {
+                let directory = tempfile::tempdir().unwrap();
+                let path = &directory.path().join("pid");
+                old.iter().for_each(|text| fs::write(path, text).unwrap());
+                let before = version(path);
+                daemon.iter().for_each(|text| fs::write(path, text).unwrap());
+                write(path, before.as_ref(), own).unwrap();
+                let text = file::read_text(path, file::LINE_BYTES_MAX).unwrap();
+                assert_eq!(text, daemon.unwrap_or(&recorded));
+                assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+            }
+        }
+    }
 }
