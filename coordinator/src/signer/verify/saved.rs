@@ -73,7 +73,7 @@ pub struct SavedState {
     uncertified: Vec<Uncertified>,
 }
 
-/// What outlives a charter: its identity, and who cosigns under it.
+/// A past charter's identity and cosigners.
 #[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
 pub(super) struct Term {
     index: u64,

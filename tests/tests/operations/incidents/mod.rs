@@ -1,4 +1,4 @@
-//! What holds for every incident, on real etcd and Redis: floors, attempts, timers, records and access.
+//! Rules for all incidents, on real etcd and Redis: floors, attempts, timers, records and access.
 //!
 //! Each test is a script in this folder, which types the commands of an operator.
 
