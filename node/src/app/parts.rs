@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::{AdapterName, Nonce};
+use quorate_attest::id::AdapterName;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
@@ -71,13 +71,6 @@ pub(super) fn identify(
 /// Returns the agent's vote guard, which lies in its data directory.
 pub(super) fn guard(config: &Config, signer: &NoteSigner) -> Guard {
     Guard::beside(&config.vote_key).in_directory(&config.data_dir, signer.vkey())
-}
-
-/// Draws the nonce that distinguishes this process from all others that used this journal or a copy of it.
-pub(super) fn fresh_nonce() -> Result<Nonce, AgentError> {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).map_err(AgentError::Random)?;
-    Ok(Nonce::from_bytes(bytes))
 }
 
 pub(super) fn endpoints(config: &Config) -> impl Iterator<Item = Endpoint> {

@@ -24,7 +24,7 @@ use crate::journal::{ArmedUndo, Phase};
 use crate::log::trust::{DecisionStatus, Ordered};
 
 /// How long an abandoned or overdue action has to come to rest before it is dropped.
-const REST: Duration = Duration::from_secs(5);
+pub(super) const REST: Duration = Duration::from_secs(5);
 
 /// The interval at which an adapter's progress is published.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
@@ -110,7 +110,7 @@ impl Executor {
             let mut acting = pin!(self.act(order, &prepared, stop.clone()));
             tokio::select! {
                 acted = &mut acting => Some(acted),
-                () = self.given_up(order) => {
+                () = self.status_becomes(order, &[DecisionStatus::Ended]) => {
                     stop.cancel();
                     // It may still answer; what it says does not matter any more.
                     let _late = tokio::time::timeout(REST, acting).await;
@@ -183,11 +183,7 @@ impl Executor {
                 return (Execution::new(Answer::RefusedPrecondition, refused.to_string()), None);
             }
         };
-        let copy = if adapter.copies(prepared.action.kind) {
-            self.time_to_copy(order)
-        } else {
-            Duration::ZERO
-        };
+        let copy = self.time_to_copy(order, self.clock.now());
         let under = action::Order {
             proposal: order.decision().proposal.id(),
             token: order.token(),
@@ -229,10 +225,14 @@ impl Executor {
 
     /// Returns the time allowed for a copy. A single-node start must fall within the decision's window, so a copy gets
     /// the rest of the window, and a rollback its full length.
-    fn time_to_copy(&self, order: &Order) -> Duration {
+    pub(super) fn time_to_copy(&self, order: &Order, started: LogTime) -> Duration {
+        let kind = order.action.kind;
+        if !self.adapters.of(kind).is_ok_and(|adapter| adapter.copies(kind)) {
+            return Duration::ZERO;
+        }
         let decision = order.decision();
         let left = match order.orders {
-            Orders::Action => decision.expires.since(self.clock.now()),
+            Orders::Action => decision.expires.since(started),
             Orders::Rollback => decision.expires.since(decision.not_before),
         };
         Duration::from_millis(left.get()).saturating_sub(self.deadlines.execute)
@@ -338,8 +338,8 @@ impl Executor {
         }
     }
 
-    /// Resolves when the verified log shows that the decision no longer holds its slot.
-    async fn given_up(&self, order: &Order) {
+    /// Resolves when the verified log gives the decision one of the `wanted` statuses.
+    pub(super) async fn status_becomes(&self, order: &Order, wanted: &[DecisionStatus]) {
         let mut view = self.view.clone();
         loop {
             let ordered = Ordered {
@@ -349,7 +349,7 @@ impl Executor {
                 leaf: order.certificate.leaf,
             };
             let held = view.borrow_and_update().held(&ordered, &self.name);
-            if held == DecisionStatus::Ended {
+            if wanted.contains(&held) {
                 return;
             }
             if view.changed().await.is_err() {

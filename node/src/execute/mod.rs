@@ -16,6 +16,7 @@ mod act;
 mod claim;
 mod judge;
 mod loss;
+mod original;
 pub mod preflight;
 pub mod reapply;
 pub mod record;
@@ -42,6 +43,7 @@ use tokio::sync::watch;
 use self::act::Unprepared;
 use self::claim::Granted;
 use self::judge::May;
+pub use self::original::{nonce_under, process_nonce};
 use self::record::Records;
 use self::report::Outcome;
 use crate::action::{Action, Permits, Witness};
@@ -116,11 +118,10 @@ pub struct Executor {
     pub name: KeyName,
     /// Its cluster.
     pub cluster: ClusterId,
-    /// A random value for each process, never restored from disk, so that two processes with the
-    /// same journal or a copy of it do not hold each other's claims.
+    /// Signs claims and reports.
     pub signer: Arc<NoteSigner>,
-    /// Drawn once for each process and never read back as its own: two processes that share a journal,
-    /// one after the other or on a copied disk, do not hold each other's claims.
+    /// This process's [`process_nonce`]. It is never restored from disk, so two processes with the same journal or a
+    /// copy of it do not hold each other's claims.
     pub nonce: Nonce,
     /// The journal.
     pub journal: JournalHandle,

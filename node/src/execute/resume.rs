@@ -25,13 +25,17 @@ impl Executor {
     /// The same order again: what the journal says of it.
     pub(super) async fn resume(&self, order: &Order, entry: Entry) -> Result<Settled, Halt> {
         match entry.phase {
-            Phase::Started | Phase::Unknown => self.probe(order, &entry).await,
+            Phase::Started | Phase::Unknown => self.probe(order, &entry, &entry).await,
             Phase::Accepted | Phase::Done | Phase::Abandoned => Ok(Settled::Known(entry.phase)),
         }
     }
 
-    /// `started` without `done`: kill what is left of it, probe, never repeat.
-    async fn probe(&self, order: &Order, entry: &Entry) -> Result<Settled, Halt> {
+    /// `started` without `done`: kill what is left of it, probe, never repeat. `begun` is the entry under
+    /// whose token it was started.
+    async fn probe(&self, order: &Order, entry: &Entry, begun: &Entry) -> Result<Settled, Halt> {
+        if !self.outlast_original(order, begun).await {
+            return Ok(Settled::NotTaken("the decision has ended without this process".into()));
+        }
         let (cluster, token) = (self.cluster.clone(), order.token());
         if entry.phase != Phase::Unknown {
             self.journal.with(move |journal| journal.unknown(&cluster, token)).await??;
@@ -104,7 +108,7 @@ impl Executor {
         match entry.await?.filter(asked) {
             Some(entry) => {
                 tracing::warn!(%token, %first, "an earlier agent process may have started the action; probing the target");
-                self.probe(order, &entry).await
+                self.probe(order, &entry, &entry).await
             }
             None => {
                 tracing::warn!(%token, %first, "a process unknown to this journal may have started the action; its outcome \
@@ -188,7 +192,7 @@ impl Executor {
         match (goes, report_of(begun)) {
             (Goes::Probe, _) => {
                 let entry = Entry { phase: Phase::Started, report: None, ..begun.clone() };
-                self.probe(order, &entry).await
+                self.probe(order, &entry, begun).await
             }
             (Goes::Answer, Some(report)) => {
                 let record =

@@ -65,20 +65,9 @@ fn all_of_it_at_the_stated_size() {
     explore("recovery", Recovery { proposals: 3, without: None }).assert_properties();
 }
 
-/// A limitation that docs/explanation/guarantees.md lists.
 #[test]
-fn two_running_copies_of_one_agent_act_once_but_may_report_too_early() {
-    let checker = explore("cloned-disk", remediation(Agents::Cloned, 2));
-    for kept in [
-        "authority",
-        "token-monotone",
-        "no-double-execution",
-        "what has happened is not denied",
-        "veto-final",
-    ] {
-        checker.assert_no_discovery(kept);
-    }
-    assert!(checker.discovery("single-effect").is_some(), "then the page promises too little");
+fn two_running_copies_of_one_agent_keep_the_guarantees() {
+    explore("cloned-disk", remediation(Agents::Cloned, 2)).assert_properties();
 }
 
 #[test]
@@ -94,6 +83,7 @@ fn without_any_guard_of_a_remediation_some_order_of_events_breaks_it() {
         (Guard::ClaimOfOneProcess, Agents::Restored, "no-double-execution"),
         (Guard::ProbeTheUnknown, Agents::Two, "no-double-execution"),
         (Guard::WitnessFromBefore, Agents::Restored, "what has happened is not denied"),
+        (Guard::OutlastTheOriginal, Agents::Cloned, "single-effect"),
     ] {
         let model = Remediation { without: Some(guard), ..remediation(agents, 2) };
         assert!(breaks(model, broken), "without {guard:?} {broken} still holds");

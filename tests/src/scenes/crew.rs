@@ -4,14 +4,14 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::id::{JournalInstance, Nonce};
+use quorate_attest::id::JournalInstance;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{Adapter, Adapters};
 use quorate_node::clock::Clock;
 use quorate_node::execute::reapply::{Checks, check_next};
-use quorate_node::execute::{Deadlines, Executor, Settled};
+use quorate_node::execute::{Deadlines, Executor, Settled, nonce_under};
 use quorate_node::gate::Permits;
 use quorate_node::journal::{Journal, JournalHandle, Owner};
 use quorate_node::record::Records;
@@ -31,7 +31,7 @@ use crate::sim::guarded::Guarded;
 /// The agent, and the member beside which it runs.
 const LABEL: &str = "n1";
 /// Longer than anything that it does.
-const FOR_GOOD: Duration = Duration::from_secs(60);
+const FOR_GOOD: Duration = Duration::from_secs(120);
 
 /// The state that outlives the agent's process.
 pub struct Crew {
@@ -57,6 +57,15 @@ impl Crew {
         drop(Journal::create(&journal(&folder), &owner, instance).expect("a journal"));
         let adapters = Adapters::none().with(Arc::new(guarded));
         Self { api: FakeApi::new(council), folder, known: None, adapters, owner }
+    }
+
+    /// Returns the same agent on another host, with a copy of its disk in `folder`.
+    #[must_use]
+    pub fn copy(&self, folder: PathBuf) -> Self {
+        let mut council = self.api.council.blocking_lock();
+        let guarded = Guarded::new(LABEL, council.deeds(), Seed::fixed(council.chance.number()));
+        let adapters = Adapters::none().with(Arc::new(guarded));
+        Self { api: self.api.clone(), folder, known: None, adapters, owner: self.owner.clone() }
     }
 
     /// Replaces its built-in adapter by `guarded`, as the table `[adapter.NAME]`.
@@ -106,7 +115,8 @@ impl Crew {
         });
     }
 
-    async fn work(&self) -> Settled {
+    /// Executes the newest decision and reports.
+    pub(super) async fn work(&self) -> Settled {
         let executor = self.executor().await;
         let (name, journal) = (executor.name.clone(), executor.journal.clone());
         let reporter =
@@ -124,7 +134,7 @@ impl Crew {
 
     async fn executor(&self) -> Executor {
         let mut council = self.api.council.lock().await;
-        let nonce = Nonce::from_bytes(council.nonce());
+        let nonce = nonce_under(self.folder.as_os_str().as_encoded_bytes(), council.nonce());
         let journal = Journal::open(&journal(&self.folder), &self.owner).expect("its journal");
         let (now, seconds) = (council.now, Duration::from_secs);
         let view = self.known.clone().unwrap_or_else(|| council.trust().view());
@@ -154,7 +164,7 @@ impl Crew {
 }
 
 /// Time passes at once.
-fn runtime() -> Runtime {
+pub(super) fn runtime() -> Runtime {
     let mut builder = tokio::runtime::Builder::new_current_thread();
     builder.enable_all().start_paused(true).build().expect("a runtime")
 }

@@ -5,6 +5,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use quorate_attest::agent_statement::Claim;
 use quorate_attest::cosignature::Cosignature;
+use quorate_attest::failpoint::Failpoint;
 use quorate_attest::head::CosignedHead;
 use quorate_attest::number::{DecisionNumber, Sequence};
 use quorate_node::journal::Phase;
@@ -13,8 +14,10 @@ use quorate_proto::pb::v1::{CoordinatorRole, DecisionState};
 use quorate_tests::client::reason;
 use quorate_tests::deployment::{Adapter, Deployment, Options};
 use quorate_tests::process::code_of;
+use quorate_tests::robustness::orders::{Deed, Order, Orders};
 use quorate_tests::scenario::{WITHIN, carry_out, copy_folder, decide, restore_folder};
-use quorate_tests::{disks, effects, journals, wait};
+use quorate_tests::{binary, disks, effects, journals, wait};
+use rustix::process::Signal;
 
 /// Decisions between the copy and its return: the copy's sequence must lie well below the recorded one.
 const BETWEEN: u64 = 4;
@@ -70,6 +73,34 @@ async fn an_agent_whose_disk_was_restored_starts_nothing() {
         assert_eq!(times(&deployment, earlier), 1, "decision {earlier}");
     }
     assert_eq!(times(&deployment, number), 0, "the refused decision was carried out");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_clone_leaves_the_outcome_to_the_original_that_is_still_acting() {
+    if binary::is_optimised() {
+        return eprintln!("clone: LEFT OUT, an optimised build has no failpoints");
+    }
+    let mut deployment = Options { adapter: Adapter::Counted, ..Options::of(3) }.build();
+    let orders = Orders::new(&deployment.root);
+    orders.bind(&mut deployment.agents.get_mut("n1").expect("n1").process);
+    orders.give(Order { point: Failpoint::ActionStarted, deed: Deed::Stop, time: 1 });
+    deployment.start().await;
+    let (_, number) = decide(&deployment, "service:slow", "n1").await;
+    let (original, copy) = (&deployment.agents["n1"], deployment.root.join("agent-clone"));
+    wait::until_true("the action has started", WITHIN, || original.process.is_stopped()).await;
+
+    copy_folder(&original.folder, &copy);
+    let mut clone = deployment.agent_process("clone", &copy);
+    clone.start();
+    let waits = || clone.log_text().contains("the original may still be acting");
+    wait::until_true("the clone waits", WITHIN, waits).await;
+    original.process.signal(Signal::CONT);
+    let operator = deployment.operator("o1");
+    drop(operator.ends(&deployment.cluster, number, DecisionState::Effective, WITHIN).await);
+    let gives_up = || clone.log_text().contains("the decision ended without this agent");
+    wait::until_true("the clone ends its wait", WITHIN, gives_up).await;
+    assert!(!clone.log_text().contains("\"probed\""), "{}", clone.log_tail());
+    assert_eq!(times(&deployment, number), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]

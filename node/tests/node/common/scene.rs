@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::id::{Digest, Nonce, ProposalId};
+use quorate_attest::id::{Digest, ProposalId};
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{
     Action, Adapter, Adapters, Description, Execution, Held, Observation, Order, Precondition,
     PrepareRefused, Prepared, Verdict,
 };
 use quorate_node::clock::Clock;
-use quorate_node::execute::{Deadlines, Executor};
+use quorate_node::execute::{Deadlines, Executor, process_nonce};
 use quorate_node::gate::Permits;
 use quorate_node::journal::{Journal, JournalHandle, Owner};
 use quorate_node::plan::Plan;
@@ -236,12 +236,6 @@ impl Adapter for Target {
     }
 }
 
-fn fresh_nonce() -> Nonce {
-    let mut bytes = [0; 16];
-    getrandom::fill(&mut bytes).expect("randomness");
-    Nonce::from_bytes(bytes)
-}
-
 /// The stage of agent `n1` in `directory`.
 pub(crate) struct Stage {
     pub(crate) executor: Executor,
@@ -279,7 +273,7 @@ impl Stage {
             cluster: CLUSTER.parse().expect("a cluster"),
             signer: Arc::new(note_signer("agent", "n1")),
             // Another one for each stage, as each process draws its own.
-            nonce: fresh_nonce(),
+            nonce: process_nonce(&directory.join("journal.redb")).expect("randomness"),
             journal,
             adapters: Adapters::none().with(Arc::new(target.clone())),
             quorum,

@@ -26,6 +26,7 @@ pub enum AgentStep {
 impl Remediation {
     /// The agent's side: `node`'s executor.
     pub(super) fn execute(&self, state: &mut System, id: usize, step: AgentStep) -> Option<()> {
+        let other = state.disks[1 - id].as_ref().map_or(Doing::Nothing, |disk| disk.doing);
         let disk = state.disks[id].as_mut()?;
         let (journal, nonce) = (&mut disk.journal, disk.process);
         match step {
@@ -73,6 +74,8 @@ impl Remediation {
                         Phase::Lost
                     };
                 } else if disk.doing == Doing::Nothing
+                    && !(self.has(Guard::OutlastTheOriginal)
+                        && state.outlasted & 1 << proposal != 0)
                     && (state.network.contains(&Message::Granted { proposal, nonce })
                         || !self.has(Guard::Claim))
                 {
@@ -109,16 +112,26 @@ impl Remediation {
                 if disk.doing != Doing::Nothing {
                     return None;
                 }
+                if self.has(Guard::OutlastTheOriginal) && other.concerns(proposal) {
+                    return None;
+                }
                 if !self.has(Guard::ProbeTheUnknown) {
                     disk.doing = Doing::Acting(proposal);
                     return Some(());
                 }
+                state.outlasted |= 1 << proposal;
                 let effects = state.effects[proposal];
                 state.denied |= effects > 0 && effects == witness;
                 end(journal, &mut state.under_way, &mut state.network, proposal);
             }
         }
         Some(())
+    }
+}
+
+impl Doing {
+    fn concerns(self, proposal: usize) -> bool {
+        [Self::MayStart(proposal), Self::Acting(proposal), Self::Acted(proposal)].contains(&self)
     }
 }
 

@@ -36,6 +36,8 @@ pub enum Guard {
     ProbeTheUnknown,
     /// Another process's effect is reported only against a witness from before its claim.
     WitnessFromBefore,
+    /// A copy of a disk probes only after the deadlines by which the original has ended its action.
+    OutlastTheOriginal,
 }
 
 /// Which processes there are.
@@ -163,6 +165,8 @@ pub struct System {
     effects: [u8; PROPOSALS],
     /// Between `started` and its end, as bits.
     under_way: u8,
+    /// The decisions whose deadlines a probing process has waited for, as bits. They start no more.
+    outlasted: u8,
     /// A journal accepted a token that was not above its highest.
     went_back: bool,
     /// An agent reported no effect although there was one.
@@ -250,6 +254,7 @@ impl Model for Remediation {
             network: BTreeSet::new(),
             effects: [0; PROPOSALS],
             under_way: 0,
+            outlasted: 0,
             went_back: false,
             denied: false,
         }]
