@@ -26,6 +26,7 @@ mod debate;
 mod disks;
 mod fast_clocks;
 mod fence;
+mod flood;
 mod forgery;
 mod funeral;
 mod gates;
@@ -73,6 +74,7 @@ pub const ALL: &[Scene] = &[
     scene("debate", "all parties propose, vote, veto and report concurrently", debate::play),
     scene("rush", "every proposal is approved at once, and only the budget refuses", rush::play),
     scene("rush-and-reset", "the same, across resets of the log's time", rush::across_resets),
+    scene("flood", "an operator's many statements are repeated", flood::play),
     scene("forgery", "a leader appends votes with forged signatures", forgery::play),
     scene(
         "backlog",
@@ -137,6 +139,7 @@ pub const ALL: &[Scene] = &[
         "the same, and a Byzantine coordinator reports the claim as free",
         twin::lied_to,
     ),
+    scene("clone", "a copy of an agent's disk starts while the original acts", twin::side_by_side),
     scene("power-loss", "a coordinator loses power after a response", disks::power_loss),
     scene(
         "cut-off",

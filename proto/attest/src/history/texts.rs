@@ -12,6 +12,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 use crate::id::{Digest, KeyName};
 use crate::log_time::LogTime;
+use crate::mutant;
 use crate::number::invalid_data;
 use crate::shared::{Shared, SharedMap};
 
@@ -65,7 +66,7 @@ impl Texts {
     /// displaced. A table shrinks only once its first entry, and so every displaced one, has expired.
     pub(super) fn floor(&self, text: (LogTime, Digest), signer: &KeyName) -> Option<LogTime> {
         let (first, ()) = self.own.get(signer).filter(|table| table.len() >= OWN_MAX)?.first()?;
-        (text < *first).then_some(first.0)
+        (text < *first && !mutant::is("displaced-statement-repeated")).then_some(first.0)
     }
 
     /// Drops some statements that expired before `now`. They are rejected as expired from then on.
