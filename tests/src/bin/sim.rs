@@ -67,9 +67,12 @@ struct Options {
     #[arg(long, value_name = "N")]
     #[arg(value_parser = |n: &str| n.parse().ok().and_then(Version::from_number).ok_or("unknown"))]
     rules: Option<Version>,
-    /// Lose all hosts but one under the charter of `quorate init`, and have two operators recover
+    /// Use the defaults of `quorate init` and the real voter, lose all hosts but one, and have two operators recover
     #[arg(long)]
     recovery: bool,
+    /// With --recovery: N storms with quiet minutes between them, in steps that skip idle time
+    #[arg(long, requires = "recovery", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=60))]
+    storms: Option<u32>,
     /// Print the result as one line of JSON
     #[arg(long)]
     json: bool,
@@ -94,10 +97,11 @@ impl Options {
         if self.recovery {
             // The storm rule holds automation back during a deployment's first minute.
             let storm = self.storm.map_or(usual.storm * 3, Duration::from_secs);
-            return Course { storm, is_honest: true, rules: Version::LATEST, is_recovery: true };
+            let (rules, storms) = (Version::LATEST, self.storms.unwrap_or(usual.storms));
+            return Course { storm, is_honest: true, rules, is_recovery: true, storms };
         }
         let rules = self.rules.unwrap_or(usual.rules);
-        Course { storm, is_honest: self.honest, rules, is_recovery: false }
+        Course { storm, is_honest: self.honest, rules, ..usual }
     }
 
     fn within(&self) -> Duration {

@@ -39,7 +39,7 @@ impl Assembly {
         quorate_store::runtime::seed(seed);
         fastrand::seed(seed);
         let stage = Rc::new(Stage::new(founding));
-        let mut sim = network(seed);
+        let mut sim = network(seed, Duration::from_millis(1));
         let machine = |id| Machine::new(&stage, id, Duration::from_millis(2));
         let machines: Vec<Machine> = stage.founding.ids().map(machine).collect();
         machines.iter().for_each(|machine| machine.plug_in(&mut sim, &stage));

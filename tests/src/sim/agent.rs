@@ -1,28 +1,21 @@
 //! A simulated host with a real agent: verified state, log followers, journal, executor and reporter.
 //!
-//! Only probing and voting are faked. The fake knows the members' true health, and derives each vote from its label and
-//! the proposal, so it never equivocates.
+//! Its [`voter`] is real with the shipped defaults, and a fake otherwise.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use quorate_attest::agent_statement::{Fact, Observe};
-use quorate_attest::id::{JournalInstance, Nonce, ProposalId};
+use quorate_attest::id::JournalInstance;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
-use quorate_attest::number::Sequence;
-use quorate_attest::proposal::Proposal;
-use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
 use quorate_node::adapters::Adapters;
 use quorate_node::clock::Clock;
 use quorate_node::execute::preflight::Preflighter;
-use quorate_node::execute::{Deadlines, Executor};
+use quorate_node::execute::{Deadlines, Executor, nonce_under};
 use quorate_node::gate::Permits;
 use quorate_node::journal::{Journal, JournalHandle, Owner};
 use quorate_node::link::Link;
@@ -34,21 +27,17 @@ use quorate_node::tail::{TrustKeeper, tail};
 use quorate_node::trust::{Anchor, Trust, View};
 use quorate_node::work::{self, Worker};
 use quorate_proto::identity::Role;
-use quorate_proto::pb::v1 as pb;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use turmoil::Sim;
 
 use super::founding::{MEMBERS, cluster};
-use super::gates;
 use super::guarded::Guarded;
-use super::operator::known;
 use super::party::Party;
-use super::stage::{Phase, Stage, log_time};
+use super::shipped::Shipped;
+use super::stage::{Stage, log_time};
+use super::{gates, voter};
 use crate::seed::Seed;
-
-/// Between two observations.
-const OBSERVE_EVERY: Duration = Duration::from_secs(4);
 
 /// The state of a host that outlives its agent.
 #[derive(Debug, Clone)]
@@ -133,13 +122,21 @@ async fn run(machine: AgentMachine, stage: Rc<Stage>) -> turmoil::Result {
         worker.executor.view.clone(),
     );
     stage.note(&machine.label, "works");
-    let watching = watch_and_vote(party);
+    let monitor = stage.shipped.as_ref().map(|shipped| voter::monitor(&party, &worker, shipped));
+    let voting = async {
+        match monitor {
+            Some(monitor) => voter::run(party, monitor).await?,
+            None => voter::fake(party).await,
+        }
+        // Nothing is begun any more, but what was begun comes to its end.
+        std::future::pending::<turmoil::Result>().await
+    };
     let gate = gates::keep_state(machine.label, machine.folder, view);
     tokio::select! {
         ended = keeper.run() => ended?,
         ended = worker.run(stop.clone()) => ended?,
         ended = work::report(reporter, wake, stop.clone()) => ended?,
-        () = watching => {}
+        ended = voting => ended?,
         () = gate => {}
     }
     Ok(())
@@ -166,94 +163,23 @@ fn worker(
         told,
     };
     let seconds = Duration::from_secs;
+    let short = Deadlines { measure: seconds(2), execute: seconds(5), verify: seconds(3) };
+    let disk = party.stage.disks.borrow().get(&machine.label).copied().unwrap_or_default();
     let signer: Arc<NoteSigner> = Arc::new(party.stage.founding.signer(&machine.label));
     let executor = Executor {
         name: signer.vkey().name().clone(),
         cluster: cluster(),
         signer,
-        nonce: Nonce::from_bytes(party.nonce()),
+        nonce: nonce_under(&disk.to_be_bytes(), party.nonce()),
         journal,
         adapters: Adapters::none().with(Arc::new(machine.guarded.clone())),
         quorum,
         view,
         clock,
-        deadlines: Deadlines { measure: seconds(2), execute: seconds(5), verify: seconds(3) },
+        deadlines: party.stage.shipped.as_ref().map_or(short, Shipped::deadlines),
         permits: Permits::default(),
         records: Records::new(&machine.folder),
     };
     let (done, wake) = mpsc::channel(1);
     (Worker { executor, stopper, done }, wake)
-}
-
-/// Fakes the agent's probing and voting.
-async fn watch_and_vote(party: Party) {
-    let mut voted: BTreeSet<ProposalId> = BTreeSet::new();
-    let mut observed: Option<Duration> = None;
-    while party.stage.phase() < Phase::Over {
-        party.rest(100, 500).await;
-        let now = party.stage.now();
-        if observed.is_none_or(|at| now >= at + OBSERVE_EVERY) {
-            observed = Some(now);
-            observe(&party).await;
-            if party.stage.is_recovery {
-                propose_restart(&party).await;
-            }
-        }
-        let open: Vec<Proposal> =
-            known(&party).into_iter().filter(|p| !voted.contains(&p.id())).collect();
-        let Some(proposal) = open.first() else { continue };
-        if party.vote(proposal, opinion(&party, &proposal.id())).await {
-            voted.insert(proposal.id());
-        }
-    }
-    // Nothing is begun any more, but what was begun comes to its end.
-    std::future::pending::<()>().await;
-}
-
-/// Stands in for automation at its worst: it proposes a restart even if that member's host is lost.
-async fn propose_restart(party: &Party) {
-    let down = party.stage.down_for(OBSERVE_EVERY);
-    let is_open = |target: &str| known(party).iter().any(|open| open.target.as_str() == target);
-    let Some(member) = down.iter().find(|member| !is_open(&format!("member:{member}"))) else {
-        return;
-    };
-    party.open(party.draft(Kind::Restart, &format!("member:{member}"), &[member], &[])).await;
-}
-
-/// One in ten is against, and stays so. In a recovery none is: a real observer never rejects.
-fn opinion(party: &Party, id: &ProposalId) -> Verdict {
-    let mark = id.to_string().bytes().chain(party.label.bytes()).map(u64::from).sum::<u64>();
-    if mark.is_multiple_of(10) && !party.stage.is_recovery {
-        Verdict::Reject
-    } else {
-        Verdict::Approve
-    }
-}
-
-async fn observe(party: &Party) {
-    let charter = &party.stage.charter().statement;
-    let down = party.stage.down.borrow().clone();
-    let fact = |member: &&str| {
-        let word = match down.contains_key(*member) {
-            false => "up",
-            true if *member == party.label => "down",
-            true => "unreachable",
-        };
-        Fact {
-            key: "member".parse().expect("a fact"),
-            value: member.parse().expect("a member"),
-            extra: Some(word.parse().expect("a word")),
-        }
-    };
-    let observe = Observe {
-        origin: charter.origin.clone(),
-        epoch: charter.epoch,
-        cluster: cluster(),
-        agent: party.signer().vkey().name().clone(),
-        sequence: Sequence::new(log_time().get()).expect("a sequence"),
-        observed: log_time(),
-        fact: MEMBERS.iter().map(fact).collect(),
-    };
-    let note = party.signer().signed(observe).to_bytes();
-    drop(party.client.observe_everywhere(pb::ObserveRequest { note }).await);
 }

@@ -17,13 +17,24 @@ pub struct Course {
     pub is_honest: bool,
     /// The version of the charter's rules.
     pub rules: Version,
-    /// The charter is that of `init`, automation is on, and all hosts but one are lost.
+    /// The defaults are those of `init`, the voter is real, and all hosts but one are lost in the last storm.
     pub is_recovery: bool,
+    /// The number of storms, with quiet minutes between them.
+    pub storms: u32,
 }
 
 impl Default for Course {
     fn default() -> Self {
-        Self { storm: STORM, is_honest: false, rules: Version::V1, is_recovery: false }
+        Self { storm: STORM, is_honest: false, rules: Version::V1, is_recovery: false, storms: 1 }
+    }
+}
+
+impl Course {
+    /// Returns the interval at which the network delivers. In between, each host's clock jumps from timer to timer, so
+    /// a longer step skips idle time.
+    #[must_use]
+    pub const fn step(&self) -> Duration {
+        Duration::from_millis(if self.storms > 1 { 10 } else { 1 })
     }
 }
 
@@ -36,6 +47,8 @@ impl Display for Course {
             (false, Version::V1) => String::new(),
             (false, rules) => format!("--rules {rules} "),
         };
-        write!(f, "{rules}{honest}--storm {}", self.storm.as_secs())
+        let storms =
+            if self.storms > 1 { format!("--storms {} ", self.storms) } else { String::new() };
+        write!(f, "{rules}{honest}{storms}--storm {}", self.storm.as_secs())
     }
 }

@@ -17,7 +17,7 @@ use crate::seed::Seed;
 /// Works until the run is over.
 pub async fn work(stage: Rc<Stage>, mut chance: Seed) -> turmoil::Result {
     let person = |label| Party::new(&stage, Role::Operator, label, Seed::fixed(chance.number()));
-    let at_hand = if stage.is_recovery { recovery::AT_HAND } else { OPERATORS.len() };
+    let at_hand = if stage.is_recovery() { recovery::AT_HAND } else { OPERATORS.len() };
     let people: Vec<Party> = OPERATORS.into_iter().take(at_hand).map(person).collect();
     let mut reissued = BTreeSet::new();
     while stage.phase() < Phase::Over {

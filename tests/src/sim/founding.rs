@@ -188,8 +188,7 @@ impl Founding {
              data_dir = \"data\"\ncharter = \"charter.leaf\"\ncosign_key = \"cosign.pem\"\n\
              [tls]\ncertificate = \"tls.pem\"\nkey = \"tls.key\"\nca = \"ca.pem\"\n\
              [peers]\n{}[clients]\n{}\
-             [raft]\nheartbeat_ms = 200\nelection_min_ms = 600\nelection_max_ms = 1000\n\
-             snapshot_entries = 100\n\
+             [raft]\nsnapshot_entries = 100\n\
              [limits]\ncaller_burst = 1000000\ncaller_per_second = 1000000\n\
              connections_per_address = 256\n",
             table(peers),

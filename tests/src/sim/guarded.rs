@@ -123,7 +123,8 @@ impl Adapter for Guarded {
         let mut kinds =
             vec![Kind::Restart, Kind::CleanDisk, Kind::BanPeer, Kind::Halt, Kind::Resync];
         kinds.extend(self.reliable);
-        Description { system: "simulated".into(), kinds, judges: Vec::new(), gaps: Vec::new() }
+        let judges = self.reliable.to_vec();
+        Description { system: "simulated".into(), kinds, judges, gaps: Vec::new() }
     }
 
     async fn probe(&self, _: &Action, _: Duration) -> Observation {

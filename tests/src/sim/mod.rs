@@ -3,8 +3,9 @@
 //! One seed determines every event. openraft, the store, the services, the signer, mutual TLS and the client are the
 //! product's.
 //!
-//! * Set-up: [`founding`] (keys and charter), [`environment`] (runtime environment) and [`stage`] (shared state).
-//! * Hosts: [`coordinator`], [`agent`], the [`guarded`] system and its [`gates`].
+//! * Set-up: [`founding`] (keys and charter), [`shipped`] (defaults), [`environment`] (runtime environment) and
+//!   [`stage`] (shared state).
+//! * Hosts: [`coordinator`], [`agent`] with its [`voter`], the [`guarded`] system and its [`gates`].
 //! * Clients: [`party`], [`operator`], [`draft`], [`undertaker`] (declarations) and [`duty`] (stuck decisions).
 //! * Faults: [`faults`], [`byzantine`] (Byzantine coordinators), [`echo`] (replays), [`old_disks`] and [`recovery`] (lost
 //!   hosts).
@@ -32,8 +33,10 @@ pub mod operator;
 pub mod party;
 pub mod recovery;
 pub mod run;
+pub mod shipped;
 pub mod stage;
 pub mod summary;
 pub mod undertaker;
 pub mod verdict;
+pub mod voter;
 pub mod watcher;

@@ -1,8 +1,7 @@
 //! Agents that restart on another disk: a backup, or a copy that runs until the original returns
 //! (*no-double-execution*).
 //!
-//! Only one copy runs at a time. Concurrent copies may free the slot too early, as the manual says; the scene `twin`
-//! and `tests/tests/system/restored_disks.rs` check that nothing is executed twice.
+//! Only one copy runs at a time. The scene `clone` and `tests/tests/system/restored_disks.rs` run two at once.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -79,6 +78,7 @@ impl OldDisks {
                 exchange(&disk, &copy);
                 "agent-cloned-disk"
             };
+            *self.stage.disks.borrow_mut().entry(label.to_owned()).or_default() += 1;
             *self.counts.entry(kind).or_default() += 1;
             self.stage.note("fault", format_args!("{kind} {label}"));
             let on = now + self.between(OFF_MS);

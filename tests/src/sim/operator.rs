@@ -19,7 +19,7 @@ pub async fn work(operator: Party) -> turmoil::Result {
     while operator.stage.phase() < Phase::Over {
         operator.rest(50, 900).await;
         // In a recovery, operators spend no budget on random proposals.
-        if operator.stage.phase() == Phase::Storm && !operator.stage.is_recovery {
+        if operator.stage.phase() == Phase::Storm && !operator.stage.is_recovery() {
             act(&operator).await;
         }
     }

@@ -1,10 +1,9 @@
 //! **progress**: once faults stop, two of three operators recover a dead cluster within the runbook's
-//! time, under the charter that `init` writes and with automation on.
+//! time, with the defaults that `init` writes and the product's voter.
 
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_attest::charter::Charter;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
@@ -19,7 +18,6 @@ use super::founding::{CLUSTER, MEMBERS, OPERATORS};
 use super::party::Party;
 use super::stage::{Phase, Stage, log_time};
 use crate::seed::Seed;
-use crate::{binary, settings};
 
 /// The runbook's recovery time, from the end of the faults to a cluster of full size.
 pub const WITHIN: Duration = Duration::from_secs(600);
@@ -27,19 +25,6 @@ pub const WITHIN: Duration = Duration::from_secs(600);
 pub const AT_HAND: usize = 2;
 
 const SURVIVOR: &str = MEMBERS[0];
-
-/// Copies every number and rule from a charter that the real `quorate init` writes.
-pub fn use_shipped_defaults(charter: &mut Charter) {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let root = folder.path().join("deployment");
-    let (path, members) = (root.display().to_string(), MEMBERS.join(","));
-    let init =
-        ["init", &path, "--network", "quorate.test", "--cluster", CLUSTER, "--members", &members];
-    drop(binary::stdout_of(&init, None));
-    let Charter { skew, max_age, class, budget, rule, .. } =
-        settings::read_charter(&root.join("charter.leaf")).statement;
-    *charter = Charter { skew, max_age, class, budget, rule, ..charter.clone() };
-}
 
 /// Loses every host but the survivor's during the storm, and returns them when operators ask.
 pub struct Losses {

@@ -18,6 +18,7 @@ use super::gates::Gates;
 use super::old_disks::OldDisks;
 use super::party::Party;
 use super::recovery::{self, Losses};
+use super::shipped::Shipped;
 use super::stage::{Phase, Stage};
 use super::verdict::Verdict;
 use super::watcher::Watcher;
@@ -29,6 +30,8 @@ use crate::seed::Seed;
 const START_WITHIN: Duration = Duration::from_secs(20);
 /// How long the audit may take: an approval may wait for its turn and for its budget.
 const AUDIT_WITHIN: Duration = Duration::from_secs(120);
+/// The range of the time between two storms, in seconds. Cooldowns end and budgets refill in it.
+const QUIET_S: (u64, u64) = (60, 1_200);
 
 /// Runs one seed and returns its verdict and its trace.
 #[must_use]
@@ -39,17 +42,18 @@ pub fn run(seed: u64, course: Course) -> (Verdict, String) {
     let (coordinators, faults) = [(3, 0), (3, 0), (4, 1), (5, 0), (5, 1), (7, 2)]
         [usize::try_from(chance.below(6)).expect("few")];
     let replaced = (chance.below(3) == 0).then(|| 1 + chance.below(coordinators));
+    let shipped = course.is_recovery.then(Shipped::init);
     let founding = Founding::with_charter(coordinators, faults, replaced, |charter| {
-        if course.is_recovery {
-            recovery::use_shipped_defaults(charter);
+        if let Some(shipped) = &shipped {
+            shipped.apply(charter);
         } else if course.rules > Version::V1 {
             charter.set_version(course.rules);
         }
     });
     let mut stage = Stage::new(founding);
-    stage.is_recovery = course.is_recovery;
+    stage.shipped = shipped;
     let stage = Rc::new(stage);
-    let mut sim = network(seed);
+    let mut sim = network(seed, course.step());
     let mut machines: Vec<Machine> = stage
         .founding
         .ids()
@@ -75,6 +79,10 @@ pub fn run(seed: u64, course: Course) -> (Verdict, String) {
     let mut run =
         Run { sim, stage, faults, faulty, old_disks, gates, watcher, healed, losses: None };
     run.start();
+    for _ in 1..course.storms {
+        run.storm(course.storm);
+        run.quiet(Duration::from_secs(QUIET_S.0 + chance.below(QUIET_S.1 - QUIET_S.0)));
+    }
     run.losses =
         course.is_recovery.then(|| Losses::new(run.stage.now(), course.storm, &mut chance));
     run.storm(course.storm);
@@ -84,11 +92,11 @@ pub fn run(seed: u64, course: Course) -> (Verdict, String) {
 }
 
 /// The simulated network of this seed.
-pub(crate) fn network(seed: u64) -> Sim<'static> {
+pub(crate) fn network(seed: u64, step: Duration) -> Sim<'static> {
     turmoil::Builder::new()
         .rng_seed(seed)
         .epoch(SystemTime::UNIX_EPOCH + EPOCH)
-        .tick_duration(Duration::from_millis(1))
+        .tick_duration(step)
         .min_message_latency(Duration::from_millis(1))
         .max_message_latency(Duration::from_millis(8))
         .tcp_capacity(4_096)
@@ -129,7 +137,7 @@ struct Run {
 }
 
 impl Run {
-    /// Advances all hosts by one millisecond.
+    /// Advances all hosts by one step.
     fn step(&mut self) {
         if let Err(error) = self.sim.step() {
             self.stage.violated("no-panic", error);
@@ -166,7 +174,19 @@ impl Run {
 
     fn storm(&mut self, storm: Duration) {
         self.stage.enter(Phase::Storm);
-        let end = self.stage.now() + storm;
+        self.pass(storm);
+    }
+
+    /// Heals every fault, and lets time pass once the coordinators have a leader.
+    fn quiet(&mut self, time: Duration) {
+        self.stage.enter(Phase::Quiet);
+        self.faults.heal_all(&mut self.sim);
+        self.start();
+        self.pass(time);
+    }
+
+    fn pass(&mut self, time: Duration) {
+        let end = self.stage.now() + time;
         while self.stage.now() < end {
             self.step();
         }
@@ -182,14 +202,14 @@ impl Run {
         // refuse it. The operators then abandon it.
         let can_split = self.stage.founding.charter.statement.faults > 0;
         let stage = Rc::clone(&self.stage);
-        let (goal, within) = if stage.is_recovery {
+        let (goal, within) = if stage.is_recovery() {
             self.sim.client("recovery", recovery::work(stage, chance.clone()));
             ("progress: the cluster has its full size", recovery::WITHIN)
         } else {
             self.sim.client("auditor", audit::progress(stage, chance.clone()));
             ("a new decision is certified", AUDIT_WITHIN)
         };
-        if can_split || self.stage.is_recovery || !self.old_disks.counts().is_empty() {
+        if can_split || self.stage.is_recovery() || !self.old_disks.counts().is_empty() {
             self.sim.client("duty", duty::work(Rc::clone(&self.stage), chance.clone()));
         }
         self.until(goal, within, |stage| stage.phase() == Phase::Over);
@@ -212,6 +232,7 @@ impl Run {
             ok: count(Answer::Ok),
             fail: count(Answer::Fail),
             unknown: count(Answer::Unknown),
+            is_recovery: self.stage.is_recovery(),
             decisions: self.watcher.decisions(),
             healed_ms: u64::try_from(self.healed.as_millis()).expect("a short run"),
             violations: self.stage.violations.borrow().clone(),

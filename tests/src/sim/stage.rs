@@ -18,6 +18,7 @@ use super::echo::Said;
 use super::environment::{EPOCH, since_1970};
 use super::founding::Founding;
 use super::guarded::Deed;
+use super::shipped::Shipped;
 use crate::history::History;
 use crate::invariants::{Event, Invariants};
 
@@ -28,6 +29,8 @@ pub enum Phase {
     Start,
     /// Faults come and go while operators and agents work.
     Storm,
+    /// Every fault is healed, until the next storm.
+    Quiet,
     /// Every fault is healed: now there must be progress.
     Calm,
     /// No party starts new work.
@@ -67,8 +70,10 @@ pub struct Stage {
     pub down: RefCell<BTreeMap<String, Duration>>,
     /// Hosts that are lost with member and agent, until operators replace them.
     pub lost: RefCell<BTreeSet<&'static str>>,
-    /// Whether this is a run of [`recovery`](super::recovery): agents propose restarts, and two operators are at hand.
-    pub is_recovery: bool,
+    /// How often each agent's disk was replaced.
+    pub disks: RefCell<BTreeMap<String, u64>>,
+    /// The defaults of `init`, in a run of [`recovery`](super::recovery).
+    pub shipped: Option<Shipped>,
     /// When members were declared dead.
     pub declared: Cell<Option<Duration>>,
     /// The violations.
@@ -99,7 +104,8 @@ impl Stage {
             faulty: RefCell::default(),
             down: RefCell::default(),
             lost: RefCell::default(),
-            is_recovery: false,
+            disks: RefCell::default(),
+            shipped: None,
             declared: Cell::default(),
             violations: RefCell::default(),
             deeds: channel(),
@@ -152,6 +158,11 @@ impl Stage {
         let mut lied = self.lied.borrow_mut();
         lied.extend(self.lies.1.try_iter());
         lied.contains(request_id)
+    }
+
+    /// Returns whether this is a run of [`recovery`](super::recovery).
+    pub fn is_recovery(&self) -> bool {
+        self.shipped.is_some()
     }
 
     /// Returns the run's phase.

@@ -5,6 +5,8 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use super::founding::MEMBERS;
+
 /// Fewer good answers than this are too little traffic to prove anything.
 const OK_MIN: u64 = 30;
 
@@ -15,6 +17,8 @@ pub struct Verdict {
     pub seed: u64,
     /// The other options of `sim` that determine its events.
     pub course: String,
+    /// Whether it is a run of [`recovery`](super::recovery).
+    pub is_recovery: bool,
     /// How many coordinators it had.
     pub coordinators: u64,
     /// Its simulated duration.
@@ -52,7 +56,13 @@ impl Verdict {
     /// Whether it proves anything: enough traffic, and a fault that took effect.
     #[must_use]
     pub fn is_valid(&self) -> bool {
-        self.ok >= OK_MIN && self.decisions > 0 && self.faults.values().any(|count| *count > 0)
+        // The real voter's calls are not counted. A recovery makes one decision for each member.
+        let is_busy = if self.is_recovery {
+            self.decisions >= MEMBERS.len() as u64
+        } else {
+            self.ok >= OK_MIN
+        };
+        is_busy && self.decisions > 0 && self.faults.values().any(|count| *count > 0)
     }
 
     /// One line of JSON.

@@ -58,6 +58,22 @@ fn the_same_seed_gives_the_same_trace_and_another_seed_another() {
 }
 
 #[test]
+#[ignore = "two runs of some minutes"]
+fn the_real_voter_decides_and_its_seed_gives_the_same_trace() {
+    let run = || {
+        let arguments = ["--reproduce", "6", "--recovery", "--storms", "2", "--storm", "60"];
+        let run = Command::new(env!("CARGO_BIN_EXE_sim")).args(arguments).output();
+        String::from_utf8(run.expect("the simulation runs").stdout).expect("text")
+    };
+    let first = run();
+    assert!(
+        first.contains("the cluster has its full size") && !first.contains("VIOLATED"),
+        "{first}"
+    );
+    assert!(first == run(), "two runs of one seed differ");
+}
+
+#[test]
 fn a_seed_that_does_not_end_is_killed_and_its_violation_says_how_to_see_it_again() {
     let run = Command::new(env!("CARGO_BIN_EXE_sim"))
         .args(["--seeds", "1", "--from", "11", "--storm", "3", "--within", "0"])

@@ -296,8 +296,8 @@ impl Monitor {
             param.push(Param::new(ROLLBACK_PARAM.parse().ok()?, value));
         }
         param.sort();
-        let mut nonce = [0; 16];
-        getrandom::fill(&mut nonce).ok()?;
+        // The nonce is no secret. It only has to differ between one proposer's equal proposals.
+        let nonce = fastrand::u128(..).to_be_bytes();
         let proposal = Proposal {
             origin: history.origin().clone(),
             epoch: history.epoch(),

@@ -1,0 +1,143 @@
+//! The two voters of a simulated agent: the product's, and a fake that approves almost anything.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::agent_statement::{Fact, Observe};
+use quorate_attest::id::ProposalId;
+use quorate_attest::log_time::Span;
+use quorate_attest::number::Sequence;
+use quorate_attest::proposal::Proposal;
+use quorate_attest::vote::Verdict;
+use quorate_node::detect::Settings;
+use quorate_node::probe::Reading;
+use quorate_node::vote::Guard;
+use quorate_node::voter::monitor::{Monitor, MonitorHalt, Seen};
+use quorate_node::work::Worker;
+use quorate_proto::pb::v1 as pb;
+use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::founding::{MEMBERS, cluster};
+use super::operator::known;
+use super::party::Party;
+use super::shipped::Shipped;
+use super::stage::{Phase, log_time};
+
+/// Between two observations of the fake.
+const OBSERVE_EVERY: Duration = Duration::from_secs(4);
+
+/// Builds the product's monitor, with the settings and playbooks that `init` wrote.
+#[must_use]
+pub fn monitor(party: &Party, worker: &Worker, shipped: &Shipped) -> Monitor {
+    let (executor, probe) = (&worker.executor, &shipped.agent.probe);
+    let freshness = u64::try_from(probe.freshness.as_millis()).expect("seconds");
+    Monitor {
+        name: executor.name.clone(),
+        cluster: cluster(),
+        member: worker.stopper.member.clone(),
+        signer: Arc::clone(&executor.signer),
+        guard: Guard::beside(&party.stage.founding.agent_folder(&party.label).join("vote.pem")),
+        journal: executor.journal.clone(),
+        adapters: executor.adapters.clone(),
+        quorum: Arc::clone(&executor.quorum),
+        view: executor.view.clone(),
+        standstill: worker.stopper.standstill.subscribe(),
+        fenced: watch::channel(BTreeMap::new()).1,
+        told: watch::Sender::new(None),
+        clock: executor.clock.clone(),
+        settings: Settings { failures: probe.failures, freshness: Span::from_millis(freshness) },
+        interval: probe.interval,
+        shelf: shipped.playbooks(),
+        automation: shipped.agent.automation,
+    }
+}
+
+/// Runs the product's monitor on simulated probes, until the run is over.
+///
+/// # Errors
+/// The journal failed.
+pub async fn run(party: Party, monitor: Monitor) -> Result<(), MonitorHalt> {
+    let (seen, readings) = mpsc::channel(MEMBERS.len());
+    let (clock, interval) = (monitor.clock.clone(), monitor.interval);
+    let probing = async {
+        while party.stage.phase() < Phase::Over {
+            for label in MEMBERS {
+                let (member, reading) = (label.parse().expect("a member"), probe(&party, label));
+                drop(seen.send(Seen { member, reading, at: clock.now() }).await);
+            }
+            tokio::time::sleep(interval).await;
+        }
+    };
+    tokio::select! {
+        ended = monitor.run(readings, CancellationToken::new()) => ended,
+        () = probing => Ok(()),
+    }
+}
+
+/// Returns the member's true health, as the host of `party` can see it.
+fn probe(party: &Party, member: &str) -> Reading {
+    if party.stage.lost.borrow().contains(member) {
+        Reading::Unreachable
+    } else if party.stage.down.borrow().contains_key(member) {
+        Reading::Down
+    } else {
+        Reading::Up
+    }
+}
+
+/// Fakes the voting until the run is over. It approves what no real observer would, so that only the coordinators'
+/// rules refuse it. Each vote follows from the label and the proposal, so it never equivocates.
+pub async fn fake(party: Party) {
+    let mut voted: BTreeSet<ProposalId> = BTreeSet::new();
+    let mut observed: Option<Duration> = None;
+    while party.stage.phase() < Phase::Over {
+        party.rest(100, 500).await;
+        let now = party.stage.now();
+        if observed.is_none_or(|at| now >= at + OBSERVE_EVERY) {
+            observed = Some(now);
+            observe(&party).await;
+        }
+        let open: Vec<Proposal> =
+            known(&party).into_iter().filter(|p| !voted.contains(&p.id())).collect();
+        let Some(proposal) = open.first() else { continue };
+        if party.vote(proposal, opinion(&party, &proposal.id())).await {
+            voted.insert(proposal.id());
+        }
+    }
+}
+
+/// One in ten is against, and stays so.
+fn opinion(party: &Party, id: &ProposalId) -> Verdict {
+    let mark = id.to_string().bytes().chain(party.label.bytes()).map(u64::from).sum::<u64>();
+    if mark.is_multiple_of(10) { Verdict::Reject } else { Verdict::Approve }
+}
+
+async fn observe(party: &Party) {
+    let charter = &party.stage.charter().statement;
+    let down = party.stage.down.borrow().clone();
+    let fact = |member: &&str| {
+        let word = match down.contains_key(*member) {
+            false => "up",
+            true if *member == party.label => "down",
+            true => "unreachable",
+        };
+        Fact {
+            key: "member".parse().expect("a fact"),
+            value: member.parse().expect("a member"),
+            extra: Some(word.parse().expect("a word")),
+        }
+    };
+    let observe = Observe {
+        origin: charter.origin.clone(),
+        epoch: charter.epoch,
+        cluster: cluster(),
+        agent: party.signer().vkey().name().clone(),
+        sequence: Sequence::new(log_time().get()).expect("a sequence"),
+        observed: log_time(),
+        fact: MEMBERS.iter().map(fact).collect(),
+    };
+    let note = party.signer().signed(observe).to_bytes();
+    drop(party.client.observe_everywhere(pb::ObserveRequest { note }).await);
+}
