@@ -18,10 +18,13 @@ pub const MEASURES: &[(&str, &str)] = &[
     ("simulation", "cargo run --release -p quorate-tests --bin sim -- --seeds 200"),
     (
         "simulation-long",
-        "cargo run --release -p quorate-tests --bin sim -- --minutes 1 --simulated-hours 1000",
+        "cargo run --release -p quorate-tests --bin sim -- --recovery --storms 5 --storm 60 --minutes 1 --simulated-hours 50",
     ),
     ("mutants", "cargo run -p quorate-tests --bin sim -- --mutants"),
-    ("robustness", "cargo test --workspace --test system -- robustness:: --ignored --nocapture"),
+    (
+        "robustness",
+        "QUORATE_FAULT_RUNS=200 cargo test --workspace --test system -- robustness:: --ignored --nocapture",
+    ),
     (
         "power-loss-store",
         "QUORATE_POWER_LOSS_POINTS=100000 cargo test --workspace --test store -- --ignored --nocapture power_loss",
@@ -65,6 +68,7 @@ pub const ROWS: &[Row] = &[
         tests: &[
             "tests/tests/system/end_to_end.rs::a_lost_executor_that_comes_back_goes_on_under_the_next_token",
             "node/tests/node/journal.rs::nothing_starts_without_a_claim_or_beside_another_action",
+            "tests/tests/system/restored_disks.rs::a_clone_leaves_the_outcome_to_the_original_that_is_still_acting",
         ],
         measures: &["simulation", "robustness", "model-two-agents"],
     },
@@ -103,6 +107,7 @@ pub const ROWS: &[Row] = &[
             "coordinator/store/tests/store/crash.rs::nothing_is_acknowledged_after_a_failed_fsync",
             "coordinator/store/tests/store/crash.rs::a_crash_while_a_snapshot_is_received_leaves_the_old_state_or_the_new_one",
             "tests/tests/system/leader_kill.rs::two_leaders_die_while_votes_come_in",
+            "tests/tests/system/stale_reads.rs::a_deposed_leader_serves_its_old_state_only_as_a_stale_read",
         ],
         measures: &["power-loss-store", "robustness", "leader-kill-3", "leader-kill-4"],
     },

@@ -28,3 +28,4 @@ mod scenes;
 mod secrets;
 mod simulation;
 mod slot;
+mod stale_reads;
