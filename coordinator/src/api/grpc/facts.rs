@@ -1,6 +1,7 @@
 //! The newest facts of each agent, in pages of whole observations.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use quorate_attest::{
     agent_statement::{Fact, Observe},
@@ -36,7 +37,7 @@ impl Context {
         // Only what says something new is replicated. Agents that must agree on a member that stays
         // dead need the newest observations, and those are held here.
         let held = match read.consistency() {
-            pb::Consistency::Stale => self.signer.held().await.observations,
+            pb::Consistency::Stale => self.signer.observations().await,
             pb::Consistency::Linearizable | pb::Consistency::Unspecified => Vec::new(),
         };
         let (now, machine) = (self.now(), self.machine(Machine::clone)?);
@@ -45,11 +46,13 @@ impl Context {
             let Some(ledger) = machine.state().ledger() else { return all };
             let charter = ledger.charter();
             let held = held.iter().filter(|held| held.statement.epoch == charter.epoch);
-            let newest = newest(held.chain(machine.state().observations().signed()));
+            let known = held.map(Arc::as_ref).chain(machine.state().observations().signed());
+            let is_asked = |of: &ClusterId| cluster.as_ref().is_none_or(|wanted| of == wanted);
+            let newest = newest(known.filter(|signed| is_asked(&signed.statement.cluster)));
             let about: BTreeSet<&str> = request.about.iter().map(String::as_str).collect();
             let lines = (0..).zip(&charter.agent).filter(|(at, line)| {
                 after < Some(*at)
-                    && cluster.as_ref().is_none_or(|wanted| line.cluster == *wanted)
+                    && is_asked(&line.cluster)
                     && agent.as_ref().is_none_or(|wanted| line.key.name() == wanted)
             });
             let mut room = Room::of_page(if is_paged { page.size() } else { usize::MAX });

@@ -3,13 +3,14 @@
 //! A thousand agents may watch each coordinator. A leaf waits briefly for its certified head, so
 //! that both are sent together, after the writer's answer. Agents watch every coordinator, and each
 //! coordinator notifies a different share of them at once. It notifies the others, which probably
-//! have the update already, in waves.
+//! have the update already, in waves. Agents of clusters that an update does not concern take turns, so that
+//! one cluster's recovery does not wait for a whole fleet to be told of another's.
 
 use std::{
-    collections::VecDeque,
+    collections::{BTreeMap, VecDeque},
     sync::{
         Arc,
-        atomic::{AtomicU32, Ordering},
+        atomic::{AtomicU32, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -22,7 +23,7 @@ use quorate_proto::{
 use quorate_store::LeavesError;
 use tokio::{
     sync::watch,
-    time::{Instant, sleep, sleep_until},
+    time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_util::sync::CancellationToken;
 
@@ -40,8 +41,12 @@ const WAVE: u32 = 16;
 const WAVE_EVERY: Duration = Duration::from_millis(12);
 /// The most waves: half a second, which losing a coordinator may cost anyway.
 const WAVES_MAX: u32 = 42;
+/// The time between the turns of two agents whose clusters an update does not concern, in milliseconds.
+const TURN_MS: u64 = 4;
+/// The longest wait for a turn, in milliseconds.
+const TURN_WAIT_MAX_MS: u64 = 5_000;
 /// The leaves kept as messages. Watchers that lag further read the store.
-const RECENT_MAX: usize = 16;
+const RECENT_MAX: usize = 128;
 
 /// The newest state of the log for watchers.
 #[derive(Debug, Clone, Default)]
@@ -50,6 +55,8 @@ pub(super) struct Newest {
     pub(super) size: u64,
     /// The last leaves.
     recent: VecDeque<Arc<pb::Leaf>>,
+    /// The log's size after each cluster's last leaf. The empty name stands for leaves that may concern all.
+    last_of: BTreeMap<String, u64>,
     /// The newest certified head.
     pub(super) head: Option<Arc<pb::Head>>,
 }
@@ -59,6 +66,13 @@ impl Newest {
     fn skip_to(&mut self, size: u64) {
         self.recent.clear();
         self.size = size;
+        self.last_of.insert(String::new(), size);
+    }
+
+    /// Returns whether there are leaves from `from` on, and all of them concern other clusters than `cluster`.
+    fn is_about_others(&self, cluster: &str, from: u64) -> bool {
+        let has_leaves = |name| self.last_of.get(name).is_some_and(|size| *size > from);
+        self.size > from && !has_leaves(cluster) && !has_leaves("")
     }
 
     /// Returns the leaves from `next` on in the given `view`, or `None` if some are not kept.
@@ -85,6 +99,31 @@ pub struct Feed {
     shares: Arc<[watch::Receiver<Arc<Update>>]>,
     /// The index of this coordinator's share.
     place: usize,
+    turns: Arc<Turns>,
+}
+
+/// The queue of agents whose clusters an update does not concern.
+#[derive(Debug)]
+struct Turns {
+    start: Instant,
+    /// The first free turn, in milliseconds since `start`.
+    free: AtomicU64,
+}
+
+impl Turns {
+    fn new() -> Arc<Self> {
+        Arc::new(Self { start: Instant::now(), free: AtomicU64::new(0) })
+    }
+
+    /// Takes a turn, and returns the time until then.
+    fn take(&self) -> Duration {
+        let now = u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX);
+        let wait = |free: u64| free.saturating_sub(now).min(TURN_WAIT_MAX_MS);
+        let next = |free| Some(now.saturating_add(wait(free) + TURN_MS));
+        let (Ok(free) | Err(free)) =
+            self.free.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+        Duration::from_millis(wait(free))
+    }
 }
 
 /// One update.
@@ -99,16 +138,31 @@ struct Update {
 pub(super) struct Listener {
     told: watch::Receiver<Arc<Update>>,
     is_our_share: bool,
+    /// The cluster of an agent. Other watchers are concerned with every leaf.
+    cluster: Option<String>,
+    /// The size of the last certified head that it has read.
+    certified: u64,
+    turns: Arc<Turns>,
 }
 
 impl Listener {
     pub(super) fn newest(&mut self) -> Arc<Newest> {
-        Arc::clone(&self.told.borrow_and_update().newest)
+        let newest = Arc::clone(&self.told.borrow_and_update().newest);
+        self.certified = newest.head.as_ref().map_or(0, |head| head.size);
+        newest
     }
 
-    /// Waits for an update and for this watcher's wave. Returns `None` once the feed has ended.
+    /// Waits for an update and for this watcher's turn or wave. Returns `None` once the feed has ended.
     pub(super) async fn changed(&mut self) -> Option<()> {
         self.told.changed().await.ok()?;
+        if let Some(cluster) = &self.cluster {
+            let is_urgent = |it: &Arc<Update>| !it.newest.is_about_others(cluster, self.certified);
+            let may_wait = !is_urgent(&self.told.borrow());
+            if may_wait && timeout(self.turns.take(), self.told.wait_for(is_urgent)).await.is_err()
+            {
+                return Some(());
+            }
+        }
         if !self.is_our_share {
             let before = self.told.borrow().waiting.fetch_add(1, Ordering::Relaxed);
             let wave = before / WAVE % WAVES_MAX;
@@ -143,14 +197,15 @@ impl Feed {
                 },
             }
         });
-        Self { shares: hear.into(), place }
+        Self { shares: hear.into(), place, turns: Turns::new() }
     }
 
     /// Subscribes `watcher` to its share, which is the same at every coordinator.
-    pub(super) fn of(&self, watcher: &KeyName) -> Listener {
+    pub(super) fn of(&self, watcher: &KeyName, cluster: Option<String>) -> Listener {
         let sum: usize = watcher.as_str().bytes().map(usize::from).sum();
         let share = sum % self.shares.len();
-        Listener { told: self.shares[share].clone(), is_our_share: share == self.place }
+        let (told, turns) = (self.shares[share].clone(), Arc::clone(&self.turns));
+        Listener { told, is_our_share: share == self.place, cluster, certified: 0, turns }
     }
 }
 
@@ -219,10 +274,12 @@ impl Publisher {
         // Only a process that ends stops its blocking reads.
         let fresh = read.unwrap_or(Err(LeavesError::Closed))?;
         if from > self.newest.size {
-            self.newest.recent.clear();
+            self.newest.skip_to(from);
         }
         for (index, bytes) in fresh {
-            self.newest.recent.push_back(Arc::new(leaves::leaf(index, &bytes, View::Full, 0)));
+            let leaf = leaves::leaf(index, &bytes, View::Full, 0);
+            self.newest.last_of.insert(leaf.cluster.clone(), index + 1);
+            self.newest.recent.push_back(Arc::new(leaf));
             self.newest.size = index + 1;
         }
         let over = self.newest.recent.len().saturating_sub(RECENT_MAX);
@@ -241,7 +298,9 @@ mod tests {
         tell.send_replace(Arc::default());
         let begun = Instant::now();
         let hears = async |is_our_share| {
-            Listener { told: told.clone(), is_our_share }.changed().await.unwrap();
+            let (told, turns) = (told.clone(), Turns::new());
+            let mut listener = Listener { told, is_our_share, cluster: None, certified: 0, turns };
+            listener.changed().await.unwrap();
             begun.elapsed().as_millis()
         };
         let after = futures::future::join_all((0..3_000).map(|nth| hears(nth >= 2_000))).await;
@@ -250,17 +309,48 @@ mod tests {
         assert_eq!(after.iter().max(), Some(&492));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn agents_of_other_clusters_take_turns_until_a_leaf_concerns_them() {
+        let (tell, hear) = watch::channel(Arc::default());
+        let feed = Feed { shares: [hear].into(), place: 0, turns: Turns::new() };
+        let mut newest = Newest::default();
+        let mut append = |cluster: &str| {
+            newest.size += 1;
+            newest.last_of.insert(cluster.to_owned(), newest.size);
+            tell.send_replace(Arc::new(Update {
+                newest: newest.clone().into(),
+                ..Update::default()
+            }));
+        };
+        append("a");
+        let begun = Instant::now();
+        let hears = async |cluster: &str| {
+            let name = "net/agent/n1".parse().unwrap();
+            feed.of(&name, Some(cluster.to_owned())).changed().await.unwrap();
+            begun.elapsed().as_millis()
+        };
+        let clusters = ["c"; 2_000].into_iter().chain(["a", "b"]);
+        let later = async {
+            sleep(Duration::from_millis(100)).await;
+            append("b");
+        };
+        let (after, ()) = tokio::join!(futures::future::join_all(clusters.map(hears)), later);
+        assert_eq!(after[2_000..], [0, 100]);
+        assert!((250..=252).contains(&after.iter().filter(|ms| **ms < 1_000).count()));
+        assert_eq!(after.iter().max(), Some(&5_000));
+    }
+
     #[test]
     fn leaves_are_read_only_while_somebody_watches() {
         let (tell, hear) = watch::channel(Arc::default());
-        let (tell, feed) = ([tell], Feed { shares: [hear].into(), place: 0 });
+        let (tell, feed) = ([tell], Feed { shares: [hear].into(), place: 0, turns: Turns::new() });
         let of_another_call = feed.clone();
         assert!(!is_watched(&tell));
-        let listener = of_another_call.of(&"net/agent/n1".parse().unwrap());
+        let listener = of_another_call.of(&"net/agent/n1".parse().unwrap(), None);
         assert!(is_watched(&tell));
         drop(listener);
         assert!(!is_watched(&tell));
-        let mut newest = Newest { size: 1, recent: [Arc::default()].into(), head: None };
+        let mut newest = Newest { size: 1, recent: [Arc::default()].into(), ..Newest::default() };
         newest.skip_to(5);
         assert_eq!([4, 5].map(|next| newest.since(next, View::Full)), [None, Some(Vec::new())]);
     }
@@ -272,6 +362,7 @@ mod tests {
             size: 9,
             recent: (5..9).map(leaf).collect(),
             head: Some(Arc::new(pb::Head { size: 8, ..Default::default() })),
+            ..Newest::default()
         };
         let told = |next, view| newest.since(next, view);
         let leaves = told(7, View::Full).unwrap();

@@ -46,7 +46,11 @@ impl LogWatch {
         view: View,
     ) -> Result<Self, Status> {
         let watching = context.watches.open(caller)?;
-        let feed = context.feed.of(&caller.key_name());
+        let name = caller.key_name();
+        let cluster = context.machine(|machine| {
+            Some(machine.state().ledger()?.charter().agent(&name)?.cluster.to_string())
+        });
+        let feed = context.feed.of(&name, cluster.ok().flatten());
         let (told, ready) = (None, VecDeque::new());
         Ok(Self { context, _watching: watching, feed, next, view, told, ready })
     }
