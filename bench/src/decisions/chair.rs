@@ -67,7 +67,12 @@ impl Chair {
     /// Connects to the current leader, and returns the size of the log.
     pub(super) async fn follow(&mut self, deployment: &Deployment) -> Result<u64> {
         self.votes = last_votes(deployment, &self.client).await?;
-        Ok(self.client.status_of(leader(&self.client).await?, false).await?.log_size)
+        // Under load a follower is behind, and refuses a watch beyond its log.
+        let mut size = u64::MAX;
+        for id in deployment.ids() {
+            size = size.min(self.client.status_of(id, false).await?.log_size);
+        }
+        Ok(size)
     }
 
     /// The bytes of a note with one vote.

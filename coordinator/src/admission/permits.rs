@@ -105,15 +105,26 @@ impl Limits {
         }
     }
 
+    /// Returns whether another flow is working on a decision.
+    fn must_yield(&self, flow: &Flow, now: Instant) -> bool {
+        self.deciding.iter().flatten().any(|(other, at)| other != flow && now < *at + YIELD_FOR)
+    }
+
+    /// Returns how many calls of `flow` get a permit from the reserve. A routine statement is a leaf, whose
+    /// cosignatures delay a decision's, so those go one at a time meanwhile.
+    fn share(&self, flow: &Flow, now: Instant) -> u32 {
+        let is_leaf = flow.lane == Lane::Texts && flow.priority == Priority::Routine;
+        if is_leaf && self.must_yield(flow, now) { 1 } else { SHARE }
+    }
+
     /// Returns the size of the pool up to which `flow`, with `own` calls under way, gets a permit.
     fn of(&self, flow: &Flow, own: u32, now: Instant) -> u32 {
         let max = if flow.lane == Lane::Questions { QUESTIONS_MAX } else { self.writes_max };
-        if own < SHARE {
+        if own < self.share(flow, now) {
             let is_first = flow.lane != Lane::Texts || flow.priority == Priority::Urgent;
             return if is_first { max } else { max - max / 8 };
         }
-        let mut deciding = self.deciding.iter().flatten();
-        if deciding.any(|(other, at)| other != flow && now < *at + YIELD_FOR) {
+        if self.must_yield(flow, now) {
             0
         } else if flow.lane == Lane::Texts {
             self.write_limit.limit()
@@ -203,9 +214,9 @@ impl Taken {
 
     fn overloaded(&mut self, flow: &Flow) -> Box<Problem> {
         counter!("quorate_calls_limited_total", "reason" => "OVERLOADED").increment(1);
-        let (pool, _) = self.of(flow.lane);
-        let limit = pool.under_way;
-        let is_flood = pool.flows.get(flow).is_some_and(|calls| calls.under_way >= SHARE);
+        let (pool, limits) = self.of(flow.lane);
+        let (limit, share) = (pool.under_way, limits.share(flow, Instant::now()));
+        let is_flood = pool.flows.get(flow).is_some_and(|calls| calls.under_way >= share);
         let write_limit = &self.limits.write_limit;
         // Only floods take turns, or their retries would postpone everybody's.
         let again = if is_flood && flow.lane == Lane::Texts {

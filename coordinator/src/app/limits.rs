@@ -296,7 +296,7 @@ fn work() -> Section {
                 "a caller's calls of one kind, for {} after another's proposal, vote, veto or claim",
                 time(YIELD_FOR)
             ),
-            SHARE,
+            format!("{SHARE}; 1 of the other signed statements"),
             "the call waits",
         ),
         row(
@@ -392,10 +392,7 @@ fn notifications() -> Section {
 fn files() -> Section {
     let file = |what, max| row(what, bytes(usize::try_from(max).unwrap()), "refused unread");
     let rows = vec![
-        file(
-            "a configuration, playbook, charter or signed statement",
-            quorate_proto::file::TEXT_BYTES_MAX,
-        ),
+        file("a configuration, charter or signed statement", quorate_proto::file::TEXT_BYTES_MAX),
         file(
             "PEM certificates; a guarded system's key, password or token",
             quorate_proto::file::PEM_BYTES_MAX,

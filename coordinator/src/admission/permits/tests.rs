@@ -79,6 +79,7 @@ async fn a_flood_keeps_to_its_share_while_another_caller_decides() {
     assert!(unhindered > SHARE as usize, "its own votes do not hold it back");
     drop(at_once(&places, flow("n2", Texts, Decision)));
     assert_eq!([held(Texts, Decision), held(Questions, Routine)], [SHARE as usize; 2]);
+    assert_eq!(held(Texts, Routine), 1);
     sleep(YIELD_FOR).await;
     assert_eq!(held(Texts, Decision), unhindered);
 }
