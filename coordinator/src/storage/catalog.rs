@@ -12,7 +12,7 @@ use std::path::Path;
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::charter::Charter;
-use quorate_attest::leaf::{Assembler, CharterPart, Leaf, LeafKind};
+use quorate_attest::leaf::{Assembler, CharterPart, LeafKind};
 use quorate_attest::signed::Signed;
 use quorate_proto::blocking;
 use quorate_store::{LeavesError, LeavesView};
@@ -280,9 +280,9 @@ fn scan(view: &LeavesView, from: u64) -> Option<Found> {
 
 /// Returns whether an outcome says that it worked, and names no record of it.
 fn is_unrecorded(text: &str) -> bool {
-    let Ok(Leaf::Outcome(outcome)) = Leaf::parse(text.as_bytes()) else { return false };
-    let report = &outcome.report.statement;
-    report.effect == Effect::Effective && !report.names_record()
+    // The first digest is the measurement's. Parsing every outcome would slow a join down.
+    let digests = text.lines().filter(|line| line.starts_with("evidence ")).count();
+    field(text, "effect") == Some(Effect::Effective.as_str()) && digests < 2
 }
 
 /// Returns the decision that an act acknowledges.

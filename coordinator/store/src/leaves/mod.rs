@@ -153,7 +153,10 @@ impl LeavesView {
             return Ok(None);
         }
         match self.leaf.get(index) {
-            Ok(Some(leaf)) => self.whole(index, leaf.value()).map(Some),
+            Ok(Some(leaf)) => {
+                let hash = self.node.get(place(0, index)).map_err(|source| self.failed(source))?;
+                self.whole(index, leaf.value(), hash.map(|hash| *hash.value())).map(Some)
+            }
             Ok(None) => Err(self.missing(index)),
             Err(source) => Err(self.failed(source)),
         }
@@ -176,6 +179,9 @@ impl LeavesView {
         let mut leaves: Vec<(u64, Vec<u8>)> = Vec::new();
         let mut bytes = 0_usize;
         let mut rows = self.leaf.range(range.clone()).map_err(|source| self.failed(source))?;
+        // The leaves' hashes lie in the same order, between the nodes above them.
+        let nodes = self.node.range(place(0, range.start)..place(0, range.end));
+        let mut nodes = nodes.map_err(|source| self.failed(source))?;
         for expected in range {
             let row = rows.next().ok_or_else(|| self.missing(expected))?;
             let (index, leaf) = row.map_err(|source| self.failed(source))?;
@@ -186,7 +192,11 @@ impl LeavesView {
             if !leaves.is_empty() && bytes > bytes_max {
                 break;
             }
-            leaves.push((expected, self.whole(expected, leaf.value())?));
+            let at = place(0, expected);
+            let node = nodes.find(|row| !row.as_ref().is_ok_and(|(key, _)| key.value() < at));
+            let node = node.transpose().map_err(|source| self.failed(source))?;
+            let hash = node.filter(|(key, _)| key.value() == at).map(|(_, hash)| *hash.value());
+            leaves.push((expected, self.whole(expected, leaf.value(), hash)?));
         }
         Ok(leaves)
     }
@@ -205,9 +215,13 @@ impl LeavesView {
     }
 
     /// Returns the leaf's bytes after checking them against its stored hash.
-    fn whole(&self, index: u64, leaf: &[u8]) -> Result<Vec<u8>, LeavesError> {
-        let hash = self.node.get(place(0, index)).map_err(|source| self.failed(source))?;
-        if hash.is_some_and(|hash| hash.value() == leaf_hash(leaf).as_bytes()) {
+    fn whole(
+        &self,
+        index: u64,
+        leaf: &[u8],
+        hash: Option<[u8; 32]>,
+    ) -> Result<Vec<u8>, LeavesError> {
+        if hash.as_ref() == Some(leaf_hash(leaf).as_bytes()) {
             return Ok(leaf.to_vec());
         }
         Err(self.fault.raise(Fault::LeafDamaged { index }).into())

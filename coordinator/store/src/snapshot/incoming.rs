@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::merkle::{Frontier, Hash, Head, leaf_hash};
 use quorate_core::Machine;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use super::{LeafSource, SnapshotChunk, SnapshotData, SnapshotHeader, StateSource, digest};
 use crate::fault::{Fault, FaultCell};
@@ -113,6 +113,7 @@ impl SnapshotReceiver {
             have,
             frontier,
             state: Vec::new(),
+            writing: None,
             turn,
             leaves: self.leaves.clone(),
             writer: self.writer.clone(),
@@ -127,6 +128,7 @@ pub struct Incoming {
     have: u64,
     frontier: Frontier,
     state: Vec<u8>,
+    writing: Option<oneshot::Receiver<Result<(), Arc<Fault>>>>,
     turn: OwnedSemaphorePermit,
     leaves: Leaves,
     writer: WriterHandle<LeafOperation>,
@@ -164,8 +166,14 @@ impl Incoming {
                 for leaf in &leaves {
                     self.frontier.append(leaf_hash(leaf));
                 }
-                self.writer.run(|ack| LeafOperation::Receive { first, leaves, ack }).await?;
-                Ok(())
+                // One chunk is written while the next arrives. A failed write stops the replica, so the last
+                // one need not be awaited.
+                let (ack, written) = oneshot::channel();
+                self.writer.submit(LeafOperation::Receive { first, leaves, ack });
+                if let Some(earlier) = self.writing.replace(written) {
+                    drop(earlier.await);
+                }
+                Ok(self.fault.check()?)
             }
         }
     }
