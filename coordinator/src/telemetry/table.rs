@@ -115,7 +115,7 @@ pub const METRICS: &[Metric] = &[
     row("quorate_records_bytes", Gauge, &[], Each, "Bytes of the records of executed decisions, beside the store."),
     row("quorate_slot_deadline_seconds", Gauge, &["cluster"], Replicated, "Seconds after which a held slot counts as stuck: the end of the start window, or the charter's rule `stuck`."),
     row("quorate_slot_held_seconds", Gauge, &["cluster"], Replicated, "How long the slot of a cluster has been held."),
-    row("quorate_store_bytes", Gauge, &[], Each, "Bytes of the data directory."),
+    row("quorate_store_bytes", Gauge, &[], Each, "Bytes of the store's three files."),
     row("quorate_store_fsync_seconds", Histogram, &[], Each, "Time of one durable commit of the Raft log."),
     row("quorate_store_quota_bytes", Gauge, &[], Each, "Bytes the data directory may use."),
     row("quorate_tls_certificate_not_after_timestamp_seconds", Gauge, &[], Each, "When this coordinator's TLS certificate expires."),
