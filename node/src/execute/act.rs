@@ -1,5 +1,6 @@
 //! The second half of step 12: `started`, execute, verify, `done`.
 
+use std::ops::Range;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -110,7 +111,7 @@ impl Executor {
             let mut acting = pin!(self.act(order, &prepared, stop.clone()));
             tokio::select! {
                 acted = &mut acting => Some(acted),
-                () = self.status_becomes(order, &[DecisionStatus::Ended]) => {
+                () = self.given_up(order) => {
                     stop.cancel();
                     // It may still answer; what it says does not matter any more.
                     let _late = tokio::time::timeout(REST, acting).await;
@@ -183,7 +184,7 @@ impl Executor {
                 return (Execution::new(Answer::RefusedPrecondition, refused.to_string()), None);
             }
         };
-        let copy = self.time_to_copy(order, self.clock.now());
+        let copy = self.time_to_copy(order, self.clock.now()..order.decision().expires);
         let under = action::Order {
             proposal: order.decision().proposal.id(),
             token: order.token(),
@@ -224,15 +225,15 @@ impl Executor {
     }
 
     /// Returns the time allowed for a copy. A single-node start must fall within the decision's window, so a copy gets
-    /// the rest of the window, and a rollback its full length.
-    pub(super) fn time_to_copy(&self, order: &Order, started: LogTime) -> Duration {
+    /// the `rest` of the window, and a rollback its full length.
+    pub(super) fn time_to_copy(&self, order: &Order, rest: Range<LogTime>) -> Duration {
         let kind = order.action.kind;
         if !self.adapters.of(kind).is_ok_and(|adapter| adapter.copies(kind)) {
             return Duration::ZERO;
         }
         let decision = order.decision();
         let left = match order.orders {
-            Orders::Action => decision.expires.since(started),
+            Orders::Action => rest.end.since(rest.start),
             Orders::Rollback => decision.expires.since(decision.not_before),
         };
         Duration::from_millis(left.get()).saturating_sub(self.deadlines.execute)
@@ -338,8 +339,8 @@ impl Executor {
         }
     }
 
-    /// Resolves when the verified log gives the decision one of the `wanted` statuses.
-    pub(super) async fn status_becomes(&self, order: &Order, wanted: &[DecisionStatus]) {
+    /// Resolves when the verified log shows that the decision no longer holds its slot.
+    async fn given_up(&self, order: &Order) {
         let mut view = self.view.clone();
         loop {
             let ordered = Ordered {
@@ -349,7 +350,7 @@ impl Executor {
                 leaf: order.certificate.leaf,
             };
             let held = view.borrow_and_update().held(&ordered, &self.name);
-            if wanted.contains(&held) {
+            if held == DecisionStatus::Ended {
                 return;
             }
             if view.changed().await.is_err() {

@@ -5,10 +5,9 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::time::Duration;
 
 use quorate_attest::id::Nonce;
-use quorate_attest::log_time::Span;
+use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::merkle::leaf_hash;
 use quorate_attest::mutant;
 
@@ -16,7 +15,6 @@ use super::act::REST;
 use super::{Executor, Order};
 use crate::host::Boot;
 use crate::journal::Entry;
-use crate::log::trust::DecisionStatus;
 
 /// The random bytes of a process's nonce. The others identify its boot and its journal file.
 const RANDOM_BYTES: usize = 10;
@@ -45,39 +43,37 @@ fn have_same_lock(one: &Nonce, other: &Nonce) -> bool {
 }
 
 impl Executor {
-    /// Waits until the process that claimed `entry` can no longer be acting. Returns `false` if the decision ended
-    /// meanwhile, or this agent's outcome reached the log.
-    pub(super) async fn outlast_original(&self, order: &Order, entry: &Entry) -> bool {
+    /// Says why `entry` cannot be probed yet: the process that claimed it may still be acting.
+    pub(super) fn original_may_act(&self, order: &Order, entry: &Entry) -> Option<String> {
         let mut claimants = entry.claim.iter().flat_map(|claim| &claim.by);
         // A report is written only after the action, or after this wait.
         let is_over = entry.report.is_some() || claimants.all(|it| have_same_lock(it, &self.nonce));
-        let left = self.time_left(order, entry);
-        if is_over || left == Span::ZERO || mutant::is("clone-reports-at-once") {
-            return true;
+        if is_over || mutant::is("clone-reports-at-once") {
+            return None;
         }
-        let why = format!(
-            "this host has rebooted or its disk was copied, so the original may still be acting; \
-             the outcome is probed in {}, or end the decision with `quorate action abandon`",
-            left.words()
-        );
-        tracing::warn!(token = %order.token(), why);
-        self.quorum.explain(order.token().number, &why);
-        let ended = self.status_becomes(order, &[DecisionStatus::Ended, DecisionStatus::Answered]);
-        tokio::time::timeout(Duration::from_millis(left.get()), ended).await.is_err()
-    }
-
-    /// Returns how long the original may still execute and verify, by this agent's deadlines.
-    fn time_left(&self, order: &Order, entry: &Entry) -> Span {
-        let started = entry.started.unwrap_or(order.decision().expires);
-        let acting = self.deadlines.execute + self.time_to_copy(order, started) + REST;
-        let limit = (acting + self.deadlines.verify + REST).as_millis();
-        let limit = Span::from_millis(u64::try_from(limit).unwrap_or(u64::MAX));
         let view = self.view.borrow();
         let skew = view.history().map_or(Span::ZERO, |history| history.charter().skew);
+        let end = self.latest_end(order, entry).saturating_add(skew);
         // A clock that is ahead must not shorten the wait.
         let now = self.clock.now();
         let now = view.head().map_or(now, |head| now.min(head.as_of().to_log_time()));
-        started.saturating_add(limit).saturating_add(skew).since(now)
+        (now < end).then(|| {
+            format!(
+                "this host has rebooted or its disk was copied, so the original may still be \
+                 acting; this agent probes the outcome by itself after {}",
+                end.utc()
+            )
+        })
+    }
+
+    /// Returns when the original has executed and verified at the latest, by this agent's deadlines.
+    fn latest_end(&self, order: &Order, entry: &Entry) -> LogTime {
+        // A continuation has a later window than the entry that it continues.
+        let expires = order.decision().expires.min(entry.forget_after);
+        let started = entry.started.unwrap_or(expires);
+        let acting = self.deadlines.execute + self.time_to_copy(order, started..expires) + REST;
+        let limit = (acting + self.deadlines.verify + REST).as_millis();
+        started.saturating_add(Span::from_millis(u64::try_from(limit).unwrap_or(u64::MAX)))
     }
 }
 

@@ -33,8 +33,8 @@ impl Executor {
     /// `started` without `done`: kill what is left of it, probe, never repeat. `begun` is the entry under
     /// whose token it was started.
     async fn probe(&self, order: &Order, entry: &Entry, begun: &Entry) -> Result<Settled, Halt> {
-        if !self.outlast_original(order, begun).await {
-            return Ok(Settled::NotTaken("the decision has ended without this process".into()));
+        if let Some(why) = self.original_may_act(order, begun) {
+            return Ok(Settled::Waits(why));
         }
         let (cluster, token) = (self.cluster.clone(), order.token());
         if entry.phase != Phase::Unknown {

@@ -31,7 +31,7 @@ use crate::sim::guarded::Guarded;
 /// The agent, and the member beside which it runs.
 const LABEL: &str = "n1";
 /// Longer than anything that it does.
-const FOR_GOOD: Duration = Duration::from_secs(120);
+const FOR_GOOD: Duration = Duration::from_secs(60);
 
 /// The state that outlives the agent's process.
 pub struct Crew {

@@ -40,7 +40,7 @@ pub(super) fn side_by_side(chance: Seed) -> Vec<String> {
         while !copy.folder.exists() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
-        copy.work().await
+        tokio::time::timeout(Duration::from_secs(10), copy.work()).await
     };
     let (was_free, _) = runtime().block_on(futures::future::join(original, clone));
     drop(copy);
