@@ -7,7 +7,7 @@
 //! one cluster's recovery does not wait for a whole fleet to be told of another's.
 
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     sync::{
         Arc,
         atomic::{AtomicU32, AtomicU64, Ordering},
@@ -15,7 +15,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_attest::id::KeyName;
+use quorate_attest::{id::KeyName, leaf::Leaf};
 use quorate_proto::{
     blocking,
     pb::v1::{self as pb, View},
@@ -57,6 +57,8 @@ pub(super) struct Newest {
     recent: VecDeque<Arc<pb::Leaf>>,
     /// The log's size after each cluster's last leaf. The empty name stands for leaves that may concern all.
     last_of: BTreeMap<String, u64>,
+    /// The executors that have not reported. To start, they need every leaf below their certificate's head.
+    executors: BTreeSet<KeyName>,
     /// The newest certified head.
     pub(super) head: Option<Arc<pb::Head>>,
 }
@@ -69,10 +71,26 @@ impl Newest {
         self.last_of.insert(String::new(), size);
     }
 
-    /// Returns whether there are leaves from `from` on, and all of them concern other clusters than `cluster`.
-    fn is_about_others(&self, cluster: &str, from: u64) -> bool {
-        let has_leaves = |name| self.last_of.get(name).is_some_and(|size| *size > from);
-        self.size > from && !has_leaves(cluster) && !has_leaves("")
+    /// Keeps the next leaf.
+    fn push(&mut self, index: u64, bytes: &[u8]) {
+        match Leaf::parse(bytes) {
+            Ok(Leaf::Decision(decision)) => self.executors.extend(decision.proposal.executor),
+            Ok(Leaf::Outcome(outcome)) => drop(self.executors.remove(&outcome.agent)),
+            Ok(_) | Err(_) => {}
+        }
+        let leaf = leaves::leaf(index, bytes, View::Full, 0);
+        self.size = index + 1;
+        self.last_of.insert(leaf.cluster.clone(), self.size);
+        self.recent.push_back(Arc::new(leaf));
+    }
+
+    /// Returns whether there are leaves from `from` on, and an agent of `cluster` needs none of them at once.
+    fn is_about_others(&self, (agent, cluster): &(KeyName, String), from: u64) -> bool {
+        let has_leaves = |name: &str| self.last_of.get(name).is_some_and(|size| *size > from);
+        self.size > from
+            && !has_leaves(cluster)
+            && !has_leaves("")
+            && !self.executors.contains(agent)
     }
 
     /// Returns the leaves from `next` on in the given `view`, or `None` if some are not kept.
@@ -138,8 +156,8 @@ struct Update {
 pub(super) struct Listener {
     told: watch::Receiver<Arc<Update>>,
     is_our_share: bool,
-    /// The cluster of an agent. Other watchers are concerned with every leaf.
-    cluster: Option<String>,
+    /// An agent and its cluster. Other watchers are concerned with every leaf.
+    agent: Option<(KeyName, String)>,
     /// The size of the last certified head that it has read.
     certified: u64,
     turns: Arc<Turns>,
@@ -148,15 +166,15 @@ pub(super) struct Listener {
 impl Listener {
     pub(super) fn newest(&mut self) -> Arc<Newest> {
         let newest = Arc::clone(&self.told.borrow_and_update().newest);
-        self.certified = newest.head.as_ref().map_or(0, |head| head.size);
+        self.certified = newest.head.as_ref().map_or(0, |head| head.size.min(newest.size));
         newest
     }
 
     /// Waits for an update and for this watcher's turn or wave. Returns `None` once the feed has ended.
     pub(super) async fn changed(&mut self) -> Option<()> {
         self.told.changed().await.ok()?;
-        if let Some(cluster) = &self.cluster {
-            let is_urgent = |it: &Arc<Update>| !it.newest.is_about_others(cluster, self.certified);
+        if let Some(agent) = &self.agent {
+            let is_urgent = |it: &Arc<Update>| !it.newest.is_about_others(agent, self.certified);
             let may_wait = !is_urgent(&self.told.borrow());
             if may_wait && timeout(self.turns.take(), self.told.wait_for(is_urgent)).await.is_err()
             {
@@ -205,7 +223,8 @@ impl Feed {
         let sum: usize = watcher.as_str().bytes().map(usize::from).sum();
         let share = sum % self.shares.len();
         let (told, turns) = (self.shares[share].clone(), Arc::clone(&self.turns));
-        Listener { told, is_our_share: share == self.place, cluster, certified: 0, turns }
+        let agent = cluster.map(|cluster| (watcher.clone(), cluster));
+        Listener { told, is_our_share: share == self.place, agent, certified: 0, turns }
     }
 }
 
@@ -277,10 +296,7 @@ impl Publisher {
             self.newest.skip_to(from);
         }
         for (index, bytes) in fresh {
-            let leaf = leaves::leaf(index, &bytes, View::Full, 0);
-            self.newest.last_of.insert(leaf.cluster.clone(), index + 1);
-            self.newest.recent.push_back(Arc::new(leaf));
-            self.newest.size = index + 1;
+            self.newest.push(index, &bytes);
         }
         let over = self.newest.recent.len().saturating_sub(RECENT_MAX);
         self.newest.recent.drain(..over);
@@ -299,7 +315,7 @@ mod tests {
         let begun = Instant::now();
         let hears = async |is_our_share| {
             let (told, turns) = (told.clone(), Turns::new());
-            let mut listener = Listener { told, is_our_share, cluster: None, certified: 0, turns };
+            let mut listener = Listener { told, is_our_share, agent: None, certified: 0, turns };
             listener.changed().await.unwrap();
             begun.elapsed().as_millis()
         };
@@ -313,7 +329,8 @@ mod tests {
     async fn agents_of_other_clusters_take_turns_until_a_leaf_concerns_them() {
         let (tell, hear) = watch::channel(Arc::default());
         let feed = Feed { shares: [hear].into(), place: 0, turns: Turns::new() };
-        let mut newest = Newest::default();
+        let executors = ["net/agent/executor".parse().unwrap()].into();
+        let mut newest = Newest { executors, ..Newest::default() };
         let mut append = |cluster: &str| {
             newest.size += 1;
             newest.last_of.insert(cluster.to_owned(), newest.size);
@@ -325,18 +342,18 @@ mod tests {
         append("a");
         let begun = Instant::now();
         let hears = async |cluster: &str| {
-            let name = "net/agent/n1".parse().unwrap();
+            let name = format!("net/agent/{cluster}").parse().unwrap();
             feed.of(&name, Some(cluster.to_owned())).changed().await.unwrap();
             begun.elapsed().as_millis()
         };
-        let clusters = ["c"; 2_000].into_iter().chain(["a", "b"]);
+        let clusters = ["c"; 2_000].into_iter().chain(["a", "b", "executor"]);
         let later = async {
             sleep(Duration::from_millis(100)).await;
             append("b");
         };
         let (after, ()) = tokio::join!(futures::future::join_all(clusters.map(hears)), later);
-        assert_eq!(after[2_000..], [0, 100]);
-        assert!((250..=252).contains(&after.iter().filter(|ms| **ms < 1_000).count()));
+        assert_eq!(after[2_000..], [0, 100, 0]);
+        assert!((250..=253).contains(&after.iter().filter(|ms| **ms < 1_000).count()));
         assert_eq!(after.iter().max(), Some(&5_000));
     }
 
