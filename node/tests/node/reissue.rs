@@ -12,7 +12,8 @@ use quorate_attest::id::Nonce;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_node::execute::Settled;
+use quorate_node::clock::Clock;
+use quorate_node::execute::{Settled, process_nonce};
 use quorate_node::journal::Phase;
 
 #[tokio::test]
@@ -198,8 +199,24 @@ impl Stageplay {
     /// The same, and the process dies before it knows.
     async fn cut_off_after_claim(&mut self, number: u64) {
         self.unheard_after_claim(number).await;
-        self.stage.executor.nonce = Nonce::from_bytes([u8::try_from(number).expect("small"); 16]);
+        let journal = self.directory.path().join("journal.redb");
+        self.stage.executor.nonce = process_nonce(&journal).expect("randomness");
     }
+}
+
+#[tokio::test]
+async fn after_a_reboot_the_outcome_is_probed_once_a_head_shows_that_the_deadlines_have_passed() {
+    let mut play = Stageplay::new(Play::Works);
+    play.cut_off_after_start().await;
+    fs::write(&play.stage.target.effects, "one line\n").expect("write");
+    play.stage.executor.nonce = Nonce::from_bytes([9; 16]);
+    assert!(matches!(play.carry_out().await, Settled::Waits(_)));
+    let later = play.world.now.saturating_add(Span::from_secs(30));
+    play.stage.executor.clock = Clock::new(move || later);
+    assert!(matches!(play.carry_out().await, Settled::Waits(_)), "only its own clock says so");
+    play.world.now = later;
+    play.learn();
+    assert_eq!(outcome(play.carry_out().await), (Answer::AlreadyApplied, Effect::Effective));
 }
 
 /// Nobody but this process has claimed it, and it knows what it has done.
