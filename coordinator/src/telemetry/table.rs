@@ -117,7 +117,7 @@ pub const METRICS: &[Metric] = &[
     row("quorate_slot_held_seconds", Gauge, &["cluster"], Replicated, "How long the slot of a cluster has been held."),
     row("quorate_store_bytes", Gauge, &[], Each, "Bytes of the store's three files."),
     row("quorate_store_fsync_seconds", Histogram, &[], Each, "Time of one durable commit of the Raft log."),
-    row("quorate_store_quota_bytes", Gauge, &[], Each, "Bytes the data directory may use."),
+    row("quorate_store_quota_bytes", Gauge, &[], Each, "Bytes the store may use."),
     row("quorate_tls_certificate_not_after_timestamp_seconds", Gauge, &[], Each, "When this coordinator's TLS certificate expires."),
     row("quorate_tls_handshake_failures_total", Counter, &[], Each, "TLS handshakes that failed or took longer than 5 s."),
     row("quorate_votes_verified_total", Counter, &["answer"], Each, "Signed statements verified on arrival, by answer: good or refused."),
