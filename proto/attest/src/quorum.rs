@@ -239,9 +239,10 @@ impl Electorate {
 
     /// Returns the tally if all voters approved. A class is reachable if that tally is won.
     pub fn everybody(&self) -> Tally {
-        let mut all = self.operators.clone();
-        all.extend(self.observers.values().flatten().cloned());
-        self.tally(&all, &BTreeSet::new(), &BTreeSet::new())
+        self.tally_by(|names| VoteCount {
+            approving: u32::try_from(names.len()).unwrap_or(u32::MAX),
+            open: 0,
+        })
     }
 
     /// Returns whether a key has a voice here, alone or in its domain.

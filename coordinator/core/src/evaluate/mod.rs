@@ -216,12 +216,21 @@ pub(crate) fn is_new_approval(state: &State, signed: &Signed<Vote>) -> bool {
             electorate.has(name) && open.struck(name).is_none() && open.votes().of(name).is_none()
         })
     };
+    let is_lost = || {
+        let is_unopposed = open.number_of(Verdict::Reject) == 0
+            && ledger.history().equivocators(&open.id()).is_empty();
+        if is_unopposed {
+            electorate.everybody().is_lost()
+        } else {
+            Count::of(ledger, open, &electorate).tally.is_lost()
+        }
+    };
     *vote == open.vote(Verdict::Approve)
         && !lines.is_empty()
         && open.number_of(Verdict::Approve) + lines.len() <= ledger.charter().version().limits().votes
         && lines.iter().all(is_first_vote)
         // A lost tally needs a leaf, which the ledger may refuse. No approval loses one.
-        && !Count::of(ledger, open, &electorate).tally.is_lost()
+        && !is_lost()
 }
 
 /// Returns the rejection that would have prevented decision `number`, given only the validly signed

@@ -1,5 +1,7 @@
 //! Validated string types, which are safe to put into any statement.
 
+use std::cmp::Ordering;
+use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
 use super::IdError;
@@ -57,6 +59,39 @@ fn check(
     }
 }
 
+/// Shared text that compares and hashes like `str`. Charters are searched by name, so most comparisons
+/// end early: equal names are usually copies, and numbered names differ in their last byte.
+#[derive(Clone, Eq)]
+struct Text(Arc<str>);
+
+impl PartialEq for Text {
+    #[inline]
+    fn eq(&self, other: &Self) -> bool {
+        let (own, others) = (self.0.as_bytes(), other.0.as_bytes());
+        Arc::ptr_eq(&self.0, &other.0) || (own.last() == others.last() && own == others)
+    }
+}
+
+impl Ord for Text {
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        if Arc::ptr_eq(&self.0, &other.0) { Ordering::Equal } else { self.0.cmp(&other.0) }
+    }
+}
+
+impl PartialOrd for Text {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl Hash for Text {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.0.hash(state);
+    }
+}
+
 macro_rules! text_type {
     ($(#[$doc:meta])* $name:ident, $what:literal, $check:expr) => {
         text_type!($(#[$doc])* $name, $what, $check, str::parse);
@@ -67,7 +102,7 @@ macro_rules! text_type {
         ///
         /// A copy shares the text: the state names the same few keys and clusters everywhere.
         #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        pub struct $name(Arc<str>);
+        pub struct $name(Text);
 
         impl $name {
             /// Validates the text.
@@ -81,31 +116,31 @@ macro_rules! text_type {
             /// Returns the text as it was given.
             #[must_use]
             pub fn as_str(&self) -> &str {
-                &self.0
+                &self.0.0
             }
         }
 
         impl std::fmt::Display for $name {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.pad(&self.0)
+                f.pad(self.as_str())
             }
         }
 
         impl std::fmt::Debug for $name {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                write!(f, "{}({})", stringify!($name), self.0)
+                write!(f, "{}({})", stringify!($name), self.as_str())
             }
         }
 
         impl AsRef<str> for $name {
             fn as_ref(&self) -> &str {
-                &self.0
+                self.as_str()
             }
         }
 
         impl std::borrow::Borrow<str> for $name {
             fn borrow(&self) -> &str {
-                &self.0
+                self.as_str()
             }
         }
 
@@ -115,7 +150,7 @@ macro_rules! text_type {
             fn from_str(text: &str) -> Result<Self, IdError> {
                 let check: fn(&'static str, &str) -> Result<(), IdError> = $check;
                 check($what, text)?;
-                Ok(Self(text.into()))
+                Ok(Self(Text(text.into())))
             }
         }
 
@@ -222,13 +257,13 @@ impl Sentence {
     /// As [`Sentence::new`], with a limit of [`Sentence::REASON_BYTES_MAX`].
     pub fn parse_reason(signed: &str) -> Result<Self, IdError> {
         check_sentence("reason", signed, Self::REASON_BYTES_MAX)?;
-        Ok(Self(signed.into()))
+        Ok(Self(Text(signed.into())))
     }
 
     /// Returns the empty sentence, `-`.
     #[must_use]
     pub fn none() -> Self {
-        Self("-".into())
+        Self(Text("-".into()))
     }
 }
 
