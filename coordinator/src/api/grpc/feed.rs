@@ -73,12 +73,16 @@ impl Newest {
 
     /// Keeps the next leaf.
     fn push(&mut self, index: u64, bytes: &[u8]) {
-        match Leaf::parse(bytes) {
-            Ok(Leaf::Decision(decision)) => self.executors.extend(decision.proposal.executor),
-            Ok(Leaf::Outcome(outcome)) => drop(self.executors.remove(&outcome.agent)),
-            Ok(_) | Err(_) => {}
+        let parsed = Leaf::parse(bytes).ok();
+        let leaf = leaves::parsed_leaf(index, (bytes, parsed.as_ref()), View::Full, 0);
+        match parsed {
+            Some(Leaf::Decision(decision)) => self.executors.extend(decision.proposal.executor),
+            Some(Leaf::Outcome(outcome)) => drop(self.executors.remove(&outcome.agent)),
+            Some(Leaf::Void(void)) if void.decision().is_some() => {
+                self.executors.retain(|agent| !void.proposal.executor.contains(agent));
+            }
+            Some(_) | None => {}
         }
-        let leaf = leaves::leaf(index, bytes, View::Full, 0);
         self.size = index + 1;
         self.last_of.insert(leaf.cluster.clone(), self.size);
         self.recent.push_back(Arc::new(leaf));

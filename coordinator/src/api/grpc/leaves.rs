@@ -42,17 +42,26 @@ pub(crate) fn kind(kind: Kind) -> LeafKind {
 
 /// Converts a leaf to the detail that `view` requests.
 pub(crate) fn leaf(index: u64, bytes: &[u8], view: pb::View, certified: u64) -> pb::Leaf {
-    let parsed = Leaf::parse(bytes).ok();
+    parsed_leaf(index, (bytes, Leaf::parse(bytes).ok().as_ref()), view, certified)
+}
+
+/// Like [`leaf`], for a caller that has parsed the bytes. A part of a charter does not parse.
+pub(super) fn parsed_leaf(
+    index: u64,
+    (bytes, parsed): (&[u8], Option<&Leaf>),
+    view: pb::View,
+    certified: u64,
+) -> pb::Leaf {
     let full = matches!(view, pb::View::Full | pb::View::WithProof);
     let of_part = |CharterPart { epoch, number, count, .. }| {
         format!("charter of epoch {epoch}, part {number} of {count}")
     };
-    let summary = parsed.as_ref().map(summary).or_else(|| CharterPart::of(bytes).map(of_part));
+    let summary = parsed.map(summary).or_else(|| CharterPart::of(bytes).map(of_part));
     pb::Leaf {
         index,
         kind: Kind::of_entry(bytes).map_or(LeafKind::Unspecified, kind).into(),
-        cluster: parsed.as_ref().and_then(cluster).unwrap_or_default(),
-        time: parsed.as_ref().and_then(Leaf::time).map(Into::into),
+        cluster: parsed.and_then(cluster).unwrap_or_default(),
+        time: parsed.and_then(Leaf::time).map(Into::into),
         hash: leaf_hash(bytes).as_bytes().to_vec(),
         summary: summary.unwrap_or_default(),
         certified: index < certified,
