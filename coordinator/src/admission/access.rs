@@ -177,7 +177,8 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
 /// Returns the row of a path. A row that ends in `/` covers everything below it, except the root.
 fn row(path: &str) -> Option<&'static (&'static str, Admits, Lane)> {
     let covers = |known: &str| known != "/" && known.ends_with('/') && path.starts_with(known);
-    PATHS.iter().find(|(known, _, _)| *known == path || covers(known))
+    let exact = PATHS.iter().find(|(known, _, _)| *known == path);
+    exact.or_else(|| PATHS.iter().find(|(known, _, _)| covers(known)))
 }
 
 /// Returns the table's path for use as a metric label, so that callers cannot create label values.

@@ -62,6 +62,10 @@ pub(crate) fn check_caller(
     cluster: Option<&ClusterId>,
 ) -> Result<(), Box<Problem>> {
     let in_force = handle.in_force().ok_or_else(no_charter)?;
+    // Every check-in passes here, and the charter finds an agent only by a scan.
+    if cluster.is_none() && in_force.signers.has_name(caller.as_str()) {
+        return Ok(());
+    }
     check_name(&in_force.charter, caller, cluster)
         .map_err(|refused| Box::new(unless_behind(handle, *refused)))
 }

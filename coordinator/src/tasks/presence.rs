@@ -148,13 +148,10 @@ impl Presence {
     ) {
         let at = Instant::now();
         self.memory.send_modify(|memory| {
-            let (old_position, old_progress) = memory
-                .agents
-                .remove(&agent)
-                .map_or((None, None), |old| (old.position, old.progress));
-            let position = position.map(|position| (position, at)).or(old_position);
-            let progress = progress.or(old_progress);
-            memory.agents.insert(agent, CheckIn { at, time, position, progress });
+            let first = CheckIn { at, time, position: None, progress: None };
+            let last = memory.agents.entry(agent).or_insert(first);
+            let position = position.map(|position| (position, at)).or(last.position.take());
+            *last = CheckIn { at, time, position, progress: progress.or(last.progress.take()) };
         });
     }
 

@@ -190,7 +190,7 @@ impl Handle {
     pub fn age(&self) -> Duration {
         let heard = self.inner.heard.borrow().map(|(_, at)| at.elapsed());
         let heard = heard.map(|age| age.max(self.inner.commit_lag.age(self.applied_index())));
-        self.raft_view().quorum_age.or(heard).unwrap_or(Duration::MAX)
+        self.quorum_age().or(heard).unwrap_or(Duration::MAX)
     }
 
     /// Notes the leader's commit index.

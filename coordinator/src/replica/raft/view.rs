@@ -48,8 +48,8 @@ pub struct RaftView {
 impl Handle {
     /// Raft as this replica sees it now.
     pub fn raft_view(&self) -> RaftView {
-        // Before the metrics are borrowed: it borrows them too.
-        let leader = self.leader();
+        // Before the metrics are borrowed: these borrow them too.
+        let (leader, quorum_age) = (self.leader(), self.quorum_age());
         let metrics = self.raft().metrics();
         let metrics = metrics.borrow_watched();
         let replication = metrics.replication.clone().unwrap_or_default();
@@ -59,10 +59,6 @@ impl Handle {
             (id, (log_id.map(|log_id| log_id.index), age))
         });
         let membership = &metrics.membership_config;
-        // A leader that is the only voter is its own quorum, and never gets an acknowledgement.
-        let is_sole_voter = metrics.state == ServerState::Leader
-            && membership.get_joint_config().iter().flatten().all(|id| *id == metrics.id);
-        let quorum_age = metrics.last_quorum_acked.map(|at| at.elapsed());
         RaftView {
             role: match metrics.state {
                 ServerState::Leader => RaftRole::Leader,
@@ -82,8 +78,20 @@ impl Handle {
                 .collect(),
             nodes: membership.nodes().map(|(id, node)| (*id, node.name.clone())).collect(),
             matched: matched.collect(),
-            quorum_age: if is_sole_voter { Some(Duration::ZERO) } else { quorum_age },
+            quorum_age,
         }
+    }
+
+    /// Returns how long ago a quorum last confirmed this replica as leader.
+    pub(crate) fn quorum_age(&self) -> Option<Duration> {
+        let metrics = self.raft().metrics();
+        let metrics = metrics.borrow_watched();
+        let mut voters = metrics.membership_config.get_joint_config().iter().flatten();
+        // A leader that is the only voter is its own quorum, and never gets an acknowledgement.
+        if metrics.state == ServerState::Leader && voters.all(|id| *id == metrics.id) {
+            return Some(Duration::ZERO);
+        }
+        metrics.last_quorum_acked.map(|at| at.elapsed())
     }
 
     /// Sets the gauges that are read from Raft.

@@ -43,6 +43,12 @@ impl KeyRing {
         Ok(ring)
     }
 
+    /// Returns whether a key has this name.
+    #[must_use]
+    pub fn has_name(&self, name: &str) -> bool {
+        self.0.contains_key(name)
+    }
+
     /// Returns the key with this name and id.
     #[must_use]
     pub fn lookup(&self, name: &str, key_id: KeyId) -> Option<&VerifierKey> {
