@@ -15,7 +15,7 @@ use quorate_attest::agent_statement::{Fact, Observe};
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
-use quorate_attest::shared::Shared;
+use quorate_attest::shared::{Shared, SharedMap};
 use quorate_attest::signed::Signed;
 
 use crate::message::outcome::Novelty;
@@ -79,14 +79,18 @@ impl Health {
     }
 }
 
-/// The newest observation of every agent, and what follows from older ones.
+/// A time for each member.
+type MemberTimes = SharedMap<(ClusterId, MemberId), LogTime>;
+
+/// The newest observation of every agent, and what follows from older ones. Readers share the state,
+/// so the maps are of a kind in which one agent's report does not copy a whole fleet's.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Observations {
-    latest: Shared<BTreeMap<KeyName, Signed<Observe>>>,
+    latest: SharedMap<KeyName, Shared<Signed<Observe>>>,
     /// The last time each member was seen alive, or else the start of its monitoring.
-    alive: Shared<BTreeMap<(ClusterId, MemberId), LogTime>>,
+    alive: MemberTimes,
     /// The log time until which some agent reported each member as up.
-    up_until: Shared<BTreeMap<(ClusterId, MemberId), LogTime>>,
+    up_until: MemberTimes,
     /// The last time each cluster was in a storm.
     stormy: Shared<BTreeMap<ClusterId, LogTime>>,
 }
@@ -142,7 +146,7 @@ impl Observations {
         for (member, _) in members(&observe).filter(|(_, seen)| *seen == Seen::Up) {
             self.was_up(&observe.cluster, member, now);
         }
-        let before = self.latest.insert(observe.agent.clone(), signed);
+        let before = self.latest.insert(observe.agent.clone(), signed.into());
         if let Some(before) = before {
             self.note_lost(&before.statement, Some(&observe), now);
         }
@@ -152,7 +156,10 @@ impl Observations {
     /// Starts counting silence for members that were never seen.
     pub(crate) fn watch(&mut self, charter: &Charter, now: LogTime) {
         for line in &charter.member {
-            self.alive.entry((line.cluster.clone(), line.member.clone())).or_insert(now);
+            let key = (line.cluster.clone(), line.member.clone());
+            if !self.alive.contains_key(&key) {
+                self.alive.insert(key, now);
+            }
         }
         let known =
             |cluster: &ClusterId, member: &MemberId| charter.member(cluster, member).is_some();
@@ -189,8 +196,8 @@ impl Observations {
     fn was_up(&mut self, cluster: &ClusterId, member: MemberId, now: LogTime) {
         let key = (cluster.clone(), member);
         if self.alive.contains_key(&key) {
-            let since = self.up_until.entry(key).or_insert(now);
-            *since = (*since).max(now);
+            let until = self.up_until.get(&key).map_or(now, |before| now.max(*before));
+            self.up_until.insert(key, until);
         }
     }
 
@@ -205,10 +212,9 @@ impl Observations {
     /// back. Silence counts anew from there: nothing is known of the time in between (*floor*).
     pub(crate) fn reset_time(&mut self, now: LogTime) {
         self.latest.keep(|_, signed| signed_at(&signed.statement) <= now);
-        self.alive.values_mut().for_each(|since| *since = now);
-        for time in self.up_until.values_mut().chain(self.stormy.values_mut()) {
-            *time = now.min(*time);
-        }
+        self.alive = self.alive.keys().map(|key| (key.clone(), now)).collect();
+        self.up_until = self.up_until.iter().map(|(key, at)| (key.clone(), now.min(*at))).collect();
+        self.stormy.values_mut().for_each(|time| *time = now.min(*time));
     }
 
     /// Notes that `cluster` is in a storm now.
@@ -246,7 +252,7 @@ impl Observations {
     /// Returns the newest observation of every agent, as it was signed. `apply` verified none of
     /// them.
     pub fn signed(&self) -> impl Iterator<Item = &Signed<Observe>> {
-        self.latest.values()
+        self.latest.values().map(|signed| &**signed)
     }
 
     /// Drops observations that are not `genuine`.
@@ -257,12 +263,15 @@ impl Observations {
     /// Returns a copy restricted to one cluster.
     #[must_use]
     pub(crate) fn of(&self, cluster: &ClusterId) -> Self {
-        let mut known = self.clone();
-        known.latest.keep(|_, signed| signed.statement.cluster == *cluster);
-        known.alive.keep(|(of, _), _| of == cluster);
-        known.up_until.keep(|(of, _), _| of == cluster);
-        known.stormy.keep(|of, _| of == cluster);
-        known
+        let times = |all: &MemberTimes| {
+            let own = all.iter().filter(|((of, _), _)| of == cluster);
+            own.map(|(key, time)| (key.clone(), *time)).collect()
+        };
+        let own = self.latest.iter().filter(|(_, signed)| signed.statement.cluster == *cluster);
+        let latest = own.map(|(agent, signed)| (agent.clone(), signed.clone())).collect();
+        let mut stormy = self.stormy.clone();
+        stormy.keep(|of, _| of == cluster);
+        Self { latest, alive: times(&self.alive), up_until: times(&self.up_until), stormy }
     }
 
     /// Returns the newest observations about a cluster that are not older than `window`.
@@ -284,7 +293,7 @@ impl Observations {
         let (mut believed, when) = (self.clone(), signed_at(fresher));
         believed.note_signs_of_life(fresher, when);
         let hypothetical = Signed::new(fresher.clone(), Vec::new());
-        match believed.latest.insert(fresher.agent.clone(), hypothetical) {
+        match believed.latest.insert(fresher.agent.clone(), hypothetical.into()) {
             Some(before) => {
                 believed.note_lost(&before.statement, Some(fresher), when);
             }

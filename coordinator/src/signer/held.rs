@@ -146,12 +146,16 @@ impl Held {
     /// Returns each agent's newest observation, preceded by older ones with signs of life that it
     /// lacks.
     pub fn observations(&self) -> impl Iterator<Item = &Signed<Observe>> {
-        self.shared_observations().map(|held| &**held)
+        self.observations_if(|_| true).map(|held| &**held)
     }
 
-    /// The same observations, which are cheap to hand out.
-    pub(super) fn shared_observations(&self) -> impl Iterator<Item = &Arc<Signed<Observe>>> {
-        self.observations.iter().flat_map(|(agent, newest)| {
+    /// Returns those of the agents whose newest observation `is_wanted`. They are cheap to hand out.
+    pub(super) fn observations_if(
+        &self,
+        is_wanted: impl Fn(&Observe) -> bool,
+    ) -> impl Iterator<Item = &Arc<Signed<Observe>>> {
+        let wanted = self.observations.iter().filter(move |(_, it)| is_wanted(&it.statement));
+        wanted.flat_map(|(agent, newest)| {
             let older = self.alive.get(agent).into_iter().flat_map(BTreeMap::values);
             let mut all = vec![newest];
             all.extend(older.filter(|held| !Arc::ptr_eq(held, newest)));

@@ -85,11 +85,14 @@ enum Message {
     NewestOf(u64, oneshot::Sender<Option<CosignedHead>>),
     /// Requests this coordinator's log line for a certified checkpoint.
     LogLine(Checkpoint, oneshot::Sender<SignatureLine>),
-    /// Requests the held statements, for the leader to propose.
+    /// Requests the held statements.
     Held(oneshot::Sender<HeldCopy>),
-    /// Requests the held observations.
-    Observations(oneshot::Sender<Vec<Arc<Signed<Observe>>>>),
+    /// Requests held observations.
+    Observations(Wanted, oneshot::Sender<Vec<Arc<Signed<Observe>>>>),
 }
+
+/// Selects agents by their newest held observation.
+type Wanted = Box<dyn Fn(&Observe) -> bool + Send>;
 
 /// A copy of the held vetoes and observations.
 #[derive(Debug, Clone, Default)]
@@ -214,14 +217,19 @@ impl SignerHandle {
         self.ask(|answer| Message::NewestOf(id, answer)).await.flatten()
     }
 
-    /// Returns the held statements, for the leader to propose.
+    /// Returns a copy of the held statements.
     pub async fn held(&self) -> HeldCopy {
         self.ask(Message::Held).await.unwrap_or_default()
     }
 
-    /// Returns the held observations without copying them: a fleet has thousands.
-    pub(crate) async fn observations(&self) -> Vec<Arc<Signed<Observe>>> {
-        self.ask(Message::Observations).await.unwrap_or_default()
+    /// Returns the held observations of the agents whose newest one `is_wanted`, without copying them:
+    /// a fleet has thousands.
+    pub(crate) async fn observations(
+        &self,
+        is_wanted: impl Fn(&Observe) -> bool + Send + 'static,
+    ) -> Vec<Arc<Signed<Observe>>> {
+        let message = |answer| Message::Observations(Box::new(is_wanted), answer);
+        self.ask(message).await.unwrap_or_default()
     }
 
     /// Returns the known refusals, without waiting for the signer's task.

@@ -1,6 +1,6 @@
 //! Verifies new leaves, and refuses decisions that a held veto or observation contradicts.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use metrics::counter;
 use quorate_attest::{
@@ -199,14 +199,13 @@ impl Task {
         }
         // An agent may have been removed, or moved to another cluster, since it was heard.
         let charter = super::held::charter_of(history, decision);
+        let agents: BTreeSet<_> =
+            charter.agents(&decision.cluster).map(|line| line.key.name()).collect();
         let observations: Vec<_> = self
             .held
-            .observations()
+            .observations_if(|newest| agents.contains(&newest.agent))
             .map(|observe| &observe.statement)
             .filter(|observe| observe.cluster == decision.cluster)
-            .filter(|observe| {
-                charter.agent(&observe.agent).is_some_and(|line| line.cluster == decision.cluster)
-            })
             .cloned()
             .collect();
         let (cluster, number) = (decision.cluster.clone(), decision.number);

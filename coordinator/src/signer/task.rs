@@ -369,8 +369,8 @@ impl Task {
                     }
                 });
             }
-            Message::Observations(answer) => {
-                drop(answer.send(self.held.shared_observations().cloned().collect()));
+            Message::Observations(is_wanted, answer) => {
+                drop(answer.send(self.held.observations_if(is_wanted).cloned().collect()));
             }
             Message::Held(answer) => drop(answer.send(HeldCopy {
                 vetoes: self.held.vetoes().cloned().collect(),

@@ -1,6 +1,6 @@
 //! The `Executors` service: check-ins, positions and preflights.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use quorate_attest::{
     agent_statement::Observe,
@@ -159,8 +159,8 @@ fn awaiting_preflight(machine: &Machine, agent: &KeyName) -> Vec<Proposal> {
             signed.statement.agent == *agent
                 && signed.statement.permits(AcceptedLoss::of(proposal)).is_ok()
         };
-        preflight::is_required(ledger.charter(), proposal)
-            && proposal.executor.contains(agent)
+        proposal.executor.contains(agent)
+            && preflight::is_required(ledger.charter(), proposal)
             && !state.preflights(&open.id()).iter().any(passes)
     });
     waiting.map(|open| open.proposal().clone()).collect()
@@ -179,7 +179,7 @@ impl Context {
         &self,
         clusters: &mut [pb::ClusterStatus],
     ) -> Result<(), Status> {
-        let held = self.signer.held().await.observations;
+        let held = self.signer.observations(|_| true).await;
         self.machine(|machine| {
             for status in clusters {
                 if let Ok(cluster) = status.name.parse() {
@@ -192,9 +192,8 @@ impl Context {
     /// Counts the members that are up by the newest observations of live agents; `None` under
     /// version 1. The replicated facts cannot tell: they go stale while no proposal is open.
     pub(super) async fn answering(&self, cluster: &ClusterId) -> Result<Option<u32>, Status> {
-        let held = self.signer.observations().await;
-        let own = held.iter().filter(|held| held.statement.cluster == *cluster);
-        let held: Vec<Signed<Observe>> = own.map(|held| Signed::clone(held)).collect();
+        let wanted = cluster.clone();
+        let held = self.signer.observations(move |newest| newest.cluster == wanted).await;
         self.machine(|machine| {
             let charter = machine.state().ledger()?.charter();
             if !charter.is_v2() {
@@ -216,7 +215,7 @@ impl Context {
     fn add_members(
         &self,
         machine: &Machine,
-        held: &[Signed<Observe>],
+        held: &[Arc<Signed<Observe>>],
         cluster: &ClusterId,
         members: &mut [pb::MemberStatus],
     ) {

@@ -37,7 +37,11 @@ impl Context {
         // Only what says something new is replicated. Agents that must agree on a member that stays
         // dead need the newest observations, and those are held here.
         let held = match read.consistency() {
-            pb::Consistency::Stale => self.signer.observations().await,
+            pb::Consistency::Stale => {
+                let cluster = cluster.clone();
+                let is_asked = move |it: &Observe| cluster.iter().all(|of| it.cluster == *of);
+                self.signer.observations(is_asked).await
+            }
             pb::Consistency::Linearizable | pb::Consistency::Unspecified => Vec::new(),
         };
         let (now, machine) = (self.now(), self.machine(Machine::clone)?);

@@ -23,7 +23,7 @@ use quorate_attest::{
     number::Sequence,
     signed::Signed,
 };
-use quorate_core::{Body, Cancellable, Machine, MachineVersion};
+use quorate_core::{Body, Cancellable, Machine, MachineVersion, Observations};
 use tokio::{
     sync::Notify,
     time::{Instant, sleep, sleep_until},
@@ -142,7 +142,8 @@ struct Due {
 impl Parts {
     /// Does what is due, and returns when to check again.
     async fn tend(&self, guard: &ClockGuard, memory: &mut Memory) -> Option<Instant> {
-        let held = self.signer.observations().await;
+        let known = self.handle.machine(|machine| machine.state().observations().clone()).ok()?;
+        let held = self.signer.observations(move |newest| !is_replicated(&known, newest)).await;
         let clock = self.handle.clock().now();
         let due = self.handle.machine(move |machine| {
             let time = machine.state().time();
@@ -253,15 +254,18 @@ impl Parts {
     }
 }
 
+/// Returns whether the log has this observation, or a newer one of its agent.
+fn is_replicated(known: &Observations, observe: &Observe) -> bool {
+    known.latest(&observe.agent).is_some_and(|known| observe.sequence <= known.sequence)
+}
+
 /// Returns whether an observation must be replicated: it differs from the recorded one, or that has
 /// used half of its freshness while a proposal is open or a claim awaited. `stamp` is the time it
 /// would get.
 fn is_due(machine: &Machine, held: &Signed<Observe>, stamp: LogTime) -> bool {
     let Some(ledger) = machine.state().ledger() else { return false };
     let observe = &held.statement;
-    let known = machine.state().observations().latest(&observe.agent);
-    // First, because it holds for nearly all agents of a fleet.
-    if known.is_some_and(|known| observe.sequence <= known.sequence) {
+    if is_replicated(machine.state().observations(), observe) {
         return false;
     }
     let window = ledger.charter().freshness(&observe.cluster);
@@ -274,7 +278,7 @@ fn is_due(machine: &Machine, held: &Signed<Observe>, stamp: LogTime) -> bool {
     {
         return false;
     }
-    let Some(known) = known else { return true };
+    let Some(known) = machine.state().observations().latest(&observe.agent) else { return true };
     if observe.fact != known.fact {
         return true;
     }

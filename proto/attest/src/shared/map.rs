@@ -147,6 +147,14 @@ impl<K: Ord + Clone, V: Clone> SharedMap<K, V> {
         self.take(at, place.ok()?).map(|(_, value)| value)
     }
 
+    /// Keeps the entries for which `stays` returns true. Copies only the pieces that change.
+    pub fn keep(&mut self, mut stays: impl FnMut(&K, &V) -> bool) {
+        let leaving = self.iter().filter(|(key, value)| !stays(key, value));
+        for key in leaving.map(|(key, _)| key.clone()).collect::<Vec<_>>() {
+            self.remove(&key);
+        }
+    }
+
     /// Removes and returns the entry with the smallest key.
     pub fn pop_first(&mut self) -> Option<(K, V)> {
         if self.is_empty() { None } else { self.take(0, 0) }
@@ -268,6 +276,9 @@ mod tests {
                     *plain.get_mut(&(key / 2)).unwrap() ^= value;
                 }
             }
+            copies.push((map.clone(), plain.clone()));
+            map.keep(|_, value| value % 3 == 0);
+            plain.retain(|_, value| *value % 3 == 0);
             copies.push((map, plain));
             for (map, plain) in &copies {
                 same(map, plain);
