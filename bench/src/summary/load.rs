@@ -10,6 +10,8 @@ use crate::report::{mib, short};
 const DECISIONS: u64 = 100;
 /// The clusters of the fleet that the target names.
 const CLUSTERS: usize = 100;
+/// The longest recovery alone on a host with spare CPU time, in milliseconds: agents poll once a second.
+const ALONE_MS_MAX: f64 = 1_500.0;
 
 /// Compares a run of `priority` with its targets.
 #[must_use]
@@ -42,11 +44,38 @@ pub fn priority_bars(report: &priority::Report) -> Vec<Bar> {
 pub fn fleet_bars(report: &fleet::Report) -> Vec<Bar> {
     let fleet::Report { clusters, agents, alone_ms, together_ms, peak_bytes, .. } = report;
     let [alone, together] = [alone_ms, together_ms].map(|all| Middle::of(all.iter().copied()));
+    // If the idle fleet already saturates the host, both times are long and their ratio is small.
+    let is_saturated = alone_ms.iter().any(|ms| *ms > ALONE_MS_MAX);
     let seen = alone.zip(together).and_then(|(alone, together)| {
         let (ratio, raw) = times(together.high, alone.median)?;
         let size = format!("{clusters} clusters, {agents} agents, {} MiB", mib(*peak_bytes));
-        Some((ratio, format!("{raw}; {size}")))
+        let warning = if is_saturated { "; the idle fleet saturates this host" } else { "" };
+        Some((ratio, format!("{raw}; {size}{warning}")))
     });
     let name = format!("slowest of {} simultaneous recoveries ÷ one alone", together_ms.len());
-    vec![Bar::new(name, Bound::AtMost(2.0)).less(*clusters < CLUSTERS).seen(seen)]
+    vec![Bar::new(name, Bound::AtMost(2.0)).less(*clusters < CLUSTERS || is_saturated).seen(seen)]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::report::Machine;
+
+    #[test]
+    fn a_saturated_host_cannot_show_that_the_fleet_meets_its_target() {
+        let holds = |alone, together| {
+            let report = fleet::Report {
+                clusters: CLUSTERS,
+                agents: 1_000,
+                alone_ms: vec![alone; 3],
+                together_ms: vec![together; 20],
+                peak_bytes: 0,
+                machine: Machine::now(),
+            };
+            fleet_bars(&report)[0].holds()
+        };
+        assert_eq!(holds(400.0, 700.0), Some(true));
+        assert_eq!(holds(7_000.0, 13_000.0), None);
+        assert_eq!(holds(7_000.0, 15_000.0), Some(false));
+    }
 }
