@@ -157,6 +157,7 @@ impl Expect {
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Confirmation {
     /// Skip the prompt; an irreversible action needs the cluster's name: --confirm=CLUSTER
+    /// (the network's for a charter or a recovery plan)
     #[arg(long, num_args = 0..=1, require_equals = true, value_name = "CLUSTER")]
     pub confirm: Option<Option<String>>,
 }

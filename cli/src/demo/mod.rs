@@ -40,8 +40,8 @@ Examples:
   quorate demo --coordinators 4 --duration 60s --assert
 
 Quorate guards a toy blockchain, with shortened timers. It bans a member that double-signs, forces a
-view change, rate-limits a second ban, loses its leader, restarts the only survivor with --single and
-refuses an old member. Everything runs on this host and is deleted at the end."
+view change, rate-limits a second ban, loses its leader, restarts the only survivor with --single
+and refuses an old member. Everything runs on this host and is deleted at the end."
 )]
 pub(crate) struct DemoArgs {
     #[command(subcommand)]

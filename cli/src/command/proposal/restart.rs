@@ -29,7 +29,7 @@ Examples:
   quorate restart n2 --reason 'new certificate'
   quorate restart --all --reason 'upgrade to 3.5.17' --confirm
 
-Each member is restarted by its own decision, and must pass its stability window before the next one.
+Each member is restarted by its own decision, and must pass its stability window before the next.
 The command stops at the first member that is refused or fails, and prints how to continue.")]
 pub(crate) struct RestartArgs {
     /// Members to restart, in this order
