@@ -79,7 +79,7 @@ pub const METRICS: &[Metric] = &[
     row("quorate_connections_refused_total", Counter, &[], Each, "Connections closed at once because a cap was reached."),
     row("quorate_cosign_refusals_total", Counter, &["cause"], Each, "Leaves this coordinator refused to cosign: vetoed, contradicted, clock, votes."),
     row("quorate_cosignatures_total", Counter, &[], Each, "Cosignatures this coordinator made, refreshes included."),
-    row("quorate_cosigner_ready", Gauge, &[], Each, "1 while this coordinator would cosign a new leaf, as in `/readyz?certify`."),
+    row("quorate_cosigner_ready", Gauge, &[], Each, "1 while this coordinator would cosign a new leaf. It does not show a lost quorum."),
     row("quorate_decisions_total", Counter, &["cluster"], Replicated, "Decisions in the log, from the last number of each cluster."),
     row("quorate_decisions_unacknowledged", Gauge, &["cluster"], Replicated, "Decisions no operator has acknowledged, of the newest 1,000."),
     row("quorate_drafts_open", Gauge, &[], Replicated, "Drafts that alerts have opened."),

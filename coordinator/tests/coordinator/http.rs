@@ -91,6 +91,36 @@ async fn three_of_five_serve_but_cannot_certify_if_four_must_cosign() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_that_has_lost_its_majority_cannot_certify() {
+    let deployment = Deployment::new(3, 0);
+    let running = deployment.start_all().await;
+    let nobody = http1(&deployment, None);
+    let ask = |id: u64, path| get(deployment.clients[&id], id, nobody.clone(), path);
+    let leader = until("a leader can certify", || async {
+        for id in 1..=3 {
+            if ask(id, "/leaderz").await.0 == 200 && ask(id, "/readyz?certify").await.0 == 200 {
+                return Some(id);
+            }
+        }
+        None
+    })
+    .await;
+    let (alone, others): (Vec<_>, Vec<_>) = running.into_iter().partition(|(id, _)| *id == leader);
+    for (_, follower) in others {
+        follower.shutdown().await;
+    }
+    until("it says that it has no majority", || async {
+        let (status, _, page) = ask(leader, "/readyz?certify").await;
+        let page = String::from_utf8(page).unwrap();
+        (status == 503 && page.contains("not in contact with a majority")).then_some(())
+    })
+    .await;
+    for (_, leader) in alone {
+        leader.shutdown().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn health_is_anyones_and_the_rest_needs_a_certificate() {
     let deployment = Deployment::new(3, 0);
     let running = deployment.start_all().await;

@@ -37,7 +37,7 @@ pub(super) async fn leaderz(State(state): State<HttpState>) -> Answer {
 /// 200 when a leader is known, this replica is current, and it waits for no shared host.
 /// `?verbose` lists the checks,
 /// `?exclude=NAME` drops one, `?noleader` drops the leader's. `?certify` adds that this
-/// coordinator can cosign, which it may need longer for than for serving.
+/// coordinator has a majority and can cosign, which it may need longer for than for serving.
 pub(super) async fn readyz(State(state): State<HttpState>, RawQuery(query): RawQuery) -> Answer {
     let query = query.unwrap_or_default();
     let words: Vec<&str> = query.split('&').collect();
@@ -55,7 +55,10 @@ pub(super) async fn readyz(State(state): State<HttpState>, RawQuery(query): RawQ
     ];
     let shared = (hosts != WaitStatus::NotShared).then_some(("hosts", hosts.is_open()));
     let progress = state.signer.progress();
-    let certify = words.contains(&"certify").then_some(("certify", progress.can_cosign));
+    // A leader that has lost its majority still passes the check `leader`.
+    let is_cut_off = state.handle.may_be_behind();
+    let certify =
+        words.contains(&"certify").then_some(("certify", progress.can_cosign && !is_cut_off));
     let mut page = String::new();
     let mut ready = true;
     for (name, good) in checks.into_iter().chain(shared).chain(certify) {
@@ -73,6 +76,9 @@ pub(super) async fn readyz(State(state): State<HttpState>, RawQuery(query): RawQ
         }
         if let ("certify", Some(percent)) = (name, progress.verifying) {
             page += &format!("    verifying the log, {percent}%\n");
+        }
+        if name == "certify" && is_cut_off {
+            page += "    not in contact with a majority; run `quorate quorum list`\n";
         }
     }
     let code = if ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
