@@ -79,6 +79,7 @@ pub async fn offer_to(
 ) {
     let mut backoff = BACKOFF_MIN;
     let mut is_new = false;
+    let (mut trailing, mut since) = (None, Instant::now());
     loop {
         let news = outbox.borrow_and_update().clone();
         let asked = Instant::now();
@@ -90,8 +91,13 @@ pub async fn offer_to(
                 if let Ok(head) = CosignedHead::parse(&answer.head) {
                     signer.offer_head(head).await;
                 }
-                // A peer that is cosigning sends updates anyway.
-                if !is_new && trails(&signer) {
+                let size = trailing_size(&signer);
+                if size != trailing {
+                    (trailing, since) = (size, Instant::now());
+                }
+                // Offers normally complete a head, but never carry the line of a peer that is down.
+                if trailing.is_some() && (!is_new || since.elapsed() >= REPEAT) {
+                    since = Instant::now();
                     catch_up(peer, &peers, &signer).await;
                 }
                 REPEAT
@@ -132,14 +138,15 @@ async fn offer(peer: u64, peers: &Peers, news: Outbox) -> Result<OfferResponse, 
         .map(Response::into_inner)
 }
 
-/// Returns whether verified leaves are not known to be certified.
-fn trails(signer: &SignerHandle) -> bool {
+/// Returns the certified size if later leaves are verified.
+fn trailing_size(signer: &SignerHandle) -> Option<u64> {
     let certified = signer.certified().borrow().as_ref().map_or(0, |certified| certified.size);
-    signer.state().borrow().judged > certified
+    (signer.state().borrow().judged > certified).then_some(certified)
 }
 
-/// Fetches the head that `peer` has certified. A new coordinator may need it: refusals are dropped
-/// once a head is certified over them, and a void cannot be verified without them.
+/// Fetches the head that `peer` has certified. A coordinator that refused a decision needs it to
+/// cosign again. So may a new one: refusals are dropped once a head is certified over them, and a
+/// void cannot be verified without them.
 async fn catch_up(peer: u64, peers: &Peers, signer: &SignerHandle) {
     let Ok(mut client) = peers.exchange(peer) else { return };
     let newest = FetchRequest { envelope: Some(peers.desk().envelope(peer)), size: 0 };

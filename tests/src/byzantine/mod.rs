@@ -166,10 +166,15 @@ impl Byzantine {
 
     /// Cosigns a head regardless of its earlier signatures, and sends the cosignature to all peers.
     pub async fn cosigns(&mut self, checkpoint: &Checkpoint) {
+        self.cosigns_for(&self.honest().collect::<Vec<_>>(), checkpoint).await;
+    }
+
+    /// Cosigns a head, and sends the cosignature only to `peers`.
+    pub async fn cosigns_for(&mut self, peers: &[u64], checkpoint: &Checkpoint) {
         let line = self.signer.cosign(checkpoint, now().to_cosign_time()).to_line();
         let head = CosignedHead { checkpoint: checkpoint.clone(), lines: vec![line] };
-        for to in self.peers.keys().copied().collect::<Vec<_>>() {
-            self.offers(to, &head).await;
+        for to in peers {
+            self.offers(*to, &head).await;
         }
         self.own.push(head);
     }

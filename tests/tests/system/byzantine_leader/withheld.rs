@@ -8,6 +8,7 @@ use quorate_attest::vote::Verdict;
 use quorate_core::Body;
 use quorate_proto::pb::v1::VetoProposalRequest;
 use quorate_tests::byzantine::branch::Branch;
+use quorate_tests::byzantine::cosigners;
 use quorate_tests::client::{Party, vote_note};
 use quorate_tests::wait;
 
@@ -88,6 +89,30 @@ async fn a_forged_fact_hides_no_real_one() {
     stage.refused(index, Cause::Contradicted, &HONEST).await;
     stage.only(&head, &[1]).await;
     stage.is_not_certified(&branch, index).await;
+}
+
+/// The leader withholds its cosignature from the only coordinator that refused. That one must fetch
+/// the certified head although it always has news to offer, or one fault stops certification.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_busy_coordinator_cosigns_again_once_others_certified_what_it_refused() {
+    let mut stage = Stage::begin().await;
+    let mut branch = stage.base.clone();
+    let index = restart_of_n3(&stage, &mut branch);
+    stage.tells(&[4], "n3", 2, &[("n3", "up")]).await;
+    stage.faulty.feed(&HONEST, &branch).await;
+    let head = branch.checkpoint(branch.size());
+    stage.refused(index, Cause::Contradicted, &[4]).await;
+    stage.faulty.cosigns_for(&[2], &head).await;
+
+    let client = stage.operators[2].client.clone().with_deadline(CALL_WITHIN);
+    let signed = wait::until_or(WITHIN, || async {
+        // Coordinators offer each new veto to their peers.
+        let note = stage.veto(&stage.operators[2], &stage.halt("service:a")).to_bytes();
+        drop(client.veto_everywhere(VetoProposalRequest { note, ..Default::default() }).await);
+        cosigners(&stage.faulty.gathers(&head).await).contains(&stage.name(4)).then_some(())
+    })
+    .await;
+    assert!(signed.is_some(), "coordinator 4 does not cosign\n{}", stage.deployment.logs());
 }
 
 /// All three operators approve. One then vetoes, and only the honest coordinators receive that.
