@@ -69,10 +69,16 @@ async fn run(machine: Machine, stage: Rc<Stage>) -> turmoil::Result {
         None => environment,
     };
     let config = stage.founding.config(id);
+    let refusals = machine.disk.refusals();
     let running = match Coordinator::start_on(config, environment).await {
         Ok(running) => running,
         Err(refused) if machine.mouth.is_some() => {
             stage.note(&name, format_args!("has lied, and does not start: {refused}"));
+            return Ok(());
+        }
+        // An injected fault hit this start. The next one, on the mended disk, must succeed.
+        Err(refused) if machine.disk.is_dead() || machine.disk.refusals() > refusals => {
+            stage.note(&name, format_args!("does not start on its failing disk: {refused}"));
             return Ok(());
         }
         Err(refused) => {

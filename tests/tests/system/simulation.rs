@@ -22,9 +22,17 @@ const HONEST: [u64; 10] =
 /// accepted no earlier void and cosigned nothing (60000); a leader that was briefly an hour ahead kept
 /// an entry that all others refused (1976941947); a removed coordinator kept answering agents
 /// (2164086867); one that had refused a decision never fetched the head that certified it (227041371).
-/// The other three found bugs in the simulator's own checks.
-const KEPT: [u64; 7] =
-    [50_013, 60_000, 1_817_624_466, 1_185_698_328, 1_976_941_947, 2_164_086_867, 227_041_371];
+/// The other four found bugs in the simulator's own checks.
+const KEPT: [u64; 8] = [
+    50_013,
+    60_000,
+    1_817_624_466,
+    1_185_698_328,
+    1_976_941_947,
+    2_164_086_867,
+    227_041_371,
+    57_276_204,
+];
 
 #[test]
 #[ignore = "minutes: whole courses of events"]
