@@ -117,15 +117,24 @@ impl Namespaces {
 
     /// Loses everything on its way from one end to the other, until [`Self::heal`].
     pub fn lose(&self, from: End, to: End) -> Result<(), String> {
+        self.lose_all(&[(from, to)])
+    }
+
+    /// Applies [`Self::lose`] to several links in one transaction.
+    pub fn lose_all(&self, links: &[(End, End)]) -> Result<(), String> {
         let port = |end| match end {
             End::Machine(at) => format!("port{at}"),
             End::Here => "host0".to_owned(),
         };
-        self.nft("add table bridge lost")?;
-        self.nft("add chain bridge lost way { type filter hook forward priority 0; }")?;
-        let (from, to) = (port(from), port(to));
-        let rule = format!("add rule bridge lost way iifname {from} oifname {to} counter drop");
-        self.nft(&rule).map(drop)
+        let mut commands = vec![
+            "add table bridge lost".to_owned(),
+            "add chain bridge lost way { type filter hook forward priority 0; }".to_owned(),
+        ];
+        commands.extend(links.iter().map(|&(from, to)| {
+            let (from, to) = (port(from), port(to));
+            format!("add rule bridge lost way iifname {from} oifname {to} counter drop")
+        }));
+        self.nft(&commands.join("; ")).map(drop)
     }
 
     /// How many frames were lost since the last [`Self::heal`].

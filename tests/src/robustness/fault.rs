@@ -208,14 +208,17 @@ fn write_to(stage: &Stage, id: u64) -> JoinSet<()> {
 fn cut(stage: &Stage, alone: u64, way: Way, beside: &[End]) {
     let machine = |id: u64| End::Machine(u8::try_from(id - 1).expect("few coordinators"));
     let others = stage.deployment.coordinators.keys().filter(|id| **id != alone);
+    let mut links = Vec::new();
     for other in others.map(|id| machine(*id)).chain(beside.iter().copied()) {
         if way != Way::Out {
-            stage.machines.lose(other, machine(alone)).expect("nftables for bridges");
+            links.push((other, machine(alone)));
         }
         if way != Way::In {
-            stage.machines.lose(machine(alone), other).expect("nftables for bridges");
+            links.push((machine(alone), other));
         }
     }
+    // All at once: a leader whose lease ends during the cut appends nothing that must be truncated.
+    stage.machines.lose_all(&links).expect("nftables for bridges");
 }
 
 /// kill -9 of a follower, which comes back when the others have no entries for it any more. Answers
