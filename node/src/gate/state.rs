@@ -7,6 +7,7 @@
 use std::path::{Path, PathBuf};
 
 use borsh::{BorshDeserialize, BorshSerialize};
+use quorate_attest::charter::Version;
 use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::mutant;
@@ -17,12 +18,11 @@ use crate::host::{Boot, durable};
 use crate::journal::Pinned;
 use crate::log::trust::{Anchor, Trust, TrustRefused, View};
 
-/// First line of the file; the digest of the rest is the second.
-const HEADER: &str = "quorate-gate-state/v1\n";
-/// First line of a file whose history is of version 2. The rest has the same structure.
-const HEADER_V2: &str = "quorate-gate-state/v2\n";
+/// The start of the first line, which ends with the version of the history's layout. The digest of
+/// the rest is the second line.
+const HEADER: &str = "quorate-gate-state/v";
 /// The newest format that is read.
-const VERSION_MAX: u32 = 2;
+const VERSION_MAX: u32 = Version::LATEST.number();
 /// The largest file that is written or read.
 const BYTES_MAX: u64 = 64 << 20;
 
@@ -107,7 +107,7 @@ pub struct Known {
 
 /// Returns the format in the first line, if a newer program wrote the file.
 fn newer_version(bytes: &[u8]) -> Option<u32> {
-    let line = bytes.strip_prefix(b"quorate-gate-state/v")?.split(|byte| *byte == b'\n').next()?;
+    let line = bytes.strip_prefix(HEADER.as_bytes())?.split(|byte| *byte == b'\n').next()?;
     std::str::from_utf8(line).ok()?.parse().ok().filter(|version| *version > VERSION_MAX)
 }
 
@@ -124,8 +124,7 @@ impl GateState {
     /// The disk fails, or it exceeds the size limit for reading.
     pub fn write(&self, path: &Path) -> std::io::Result<()> {
         let body = borsh::to_vec(self)?;
-        let header = if self.pinned.is_v2() { HEADER_V2 } else { HEADER };
-        let mut bytes = header.as_bytes().to_vec();
+        let mut bytes = format!("{HEADER}{}\n", self.pinned.version()).into_bytes();
         bytes.extend(format!("{}\n", Digest::of(&body)).as_bytes());
         bytes.extend(body);
         if bytes.len() as u64 > BYTES_MAX {
@@ -168,8 +167,8 @@ impl GateState {
             return Err(NotKnown::Unreadable { path: file(), source });
         }
         let damaged = || NotKnown::Damaged { path: file() };
-        let after = |header: &str| bytes.strip_prefix(header.as_bytes());
-        let rest = after(HEADER).or_else(|| after(HEADER_V2)).ok_or_else(damaged)?;
+        let after = |version| bytes.strip_prefix(format!("{HEADER}{version}\n").as_bytes());
+        let rest = (1..=VERSION_MAX).find_map(after).ok_or_else(damaged)?;
         let end = rest.iter().position(|byte| *byte == b'\n').ok_or_else(damaged)?;
         let (digest, body) = (&rest[..end], &rest[end + 1..]);
         if digest != Digest::of(body).to_string().as_bytes() {

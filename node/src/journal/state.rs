@@ -6,6 +6,7 @@ use std::path::Path;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::charter::AgentLine;
+use quorate_attest::charter::Version;
 use quorate_attest::id::{ClusterId, Digest, JournalInstance, KeyName, MemberId, ProposalId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::{FencingToken, Sequence};
@@ -19,8 +20,8 @@ use crate::host::hold::Hold;
 
 /// The format of a new journal.
 const FORMAT: u32 = 2;
-/// The format of a journal that holds a history of version 2. Older programs refuse it by name.
-const FORMAT_WITH_V2: u32 = 3;
+/// The newest format that is read.
+const FORMAT_MAX: u32 = format_with(Version::LATEST);
 
 const OWNER: &[u8] = b"owner";
 const INSTANCE: &[u8] = b"instance";
@@ -33,12 +34,17 @@ pub(super) const ALARM: &[u8] = b"alarm";
 pub(super) const DOUBT: &[u8] = b"doubt";
 pub(super) const HOLD: &[u8] = b"hold";
 
+/// Returns the format of a journal that holds a history of `version`. Older programs refuse it by name.
+const fn format_with(version: Version) -> u32 {
+    version.number() + 1
+}
+
 /// Refuses a journal whose row `format` names a format that this program does not read.
 pub(super) fn check_format(row: &[u8], path: &Path) -> Result<(), JournalFault> {
     let path = path.to_owned();
     match decode(Table::Meta, row) {
-        Ok(FORMAT..=FORMAT_WITH_V2) => Ok(()),
-        Ok(found) => Err(JournalFault::Format { path, found, known: FORMAT_WITH_V2 }),
+        Ok(FORMAT..=FORMAT_MAX) => Ok(()),
+        Ok(found) => Err(JournalFault::Format { path, found, known: FORMAT_MAX }),
         Err(_) => Err(JournalFault::Damaged { path, what: "its format".into() }),
     }
 }
@@ -115,14 +121,14 @@ pub struct Pinned {
 }
 
 impl Pinned {
-    /// Returns whether the history is stored in the layout of version 2.
-    pub(crate) fn is_v2(&self) -> bool {
-        self.history.starts_with(&quorate_attest::history::History::V2_MARKER)
+    /// Returns the version of the layout in which the history is stored.
+    pub(crate) fn version(&self) -> Version {
+        quorate_attest::history::History::stored_version(&self.history)
     }
 
     /// Returns the rows that store it, with the journal format that its layout needs.
     pub(super) fn rows(&self) -> Vec<Row> {
-        let format = if self.is_v2() { FORMAT_WITH_V2 } else { FORMAT };
+        let format = format_with(self.version());
         vec![
             Row::put(Table::Meta, PINNED, encode(self)),
             Row::put(Table::Meta, FORMAT_KEY, encode(&format)),

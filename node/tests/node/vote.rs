@@ -344,7 +344,7 @@ async fn a_reading_that_was_long_on_its_way_is_old() {
             Some(facts.collect::<Vec<_>>())
         })
         .await;
-    assert_eq!(facts, ["member n3 up", "version 2"]);
+    assert_eq!(facts, ["member n3 up", "version 3"]);
     watch.end().await;
 }
 

@@ -124,7 +124,7 @@ impl Part {
     /// Returns whether this charter selects the rules of version 2.
     #[must_use]
     pub fn is_version_2(&self) -> bool {
-        self.words("rule").any(|rule| rule == "* version 2")
+        self.words("rule").any(|rule| rule == "* version 2" || rule == "* version 3")
     }
 
     /// Returns the first value of each of this proposal's parameters with that key.

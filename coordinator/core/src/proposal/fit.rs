@@ -35,7 +35,7 @@ fn line_bytes(name: &KeyName) -> usize {
 /// in a leaf.
 pub(crate) fn check(charter: &Charter, proposal: &Proposal) -> Result<(), Rejection> {
     let version = charter.version();
-    let remedy = if version < Version::LATEST {
+    let remedy = if version.limits() != Version::LATEST.limits() {
         "raise the version with `quorate charter next --upgrade`"
     } else {
         "shorten the reason, the attestations or the other parameters"

@@ -1,16 +1,17 @@
 //! The snapshot encoding of the state.
 
 use borsh::BorshDeserialize;
+use quorate_attest::charter::Version;
 use quorate_attest::mutant;
 
 use crate::encoding::encode;
 use crate::message::command::MachineVersion;
 use crate::state::{InvariantBroken, State};
 
-/// The first byte of a snapshot under the rules of version 1.
-const FORMAT_V1: u8 = 1;
-/// The first byte of a snapshot under the rules of version 2, which keep more state.
-const FORMAT_V2: u8 = 2;
+/// Returns the first byte of a snapshot. Each version of the rules keeps more state than the last.
+const fn format_of(version: Version) -> u8 {
+    version as u8
+}
 
 /// An error from decoding a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -49,15 +50,16 @@ pub enum SnapshotError {
 }
 
 pub(crate) fn write(state: &State) -> Vec<u8> {
-    let mut bytes = vec![if state.is_v2() { FORMAT_V2 } else { FORMAT_V1 }];
+    let version = state.ledger.as_ref().map_or(Version::V1, |ledger| ledger.charter().version());
+    let mut bytes = vec![format_of(version)];
     encode(state, &mut bytes);
     bytes
 }
 
 pub(crate) fn read(bytes: &[u8]) -> Result<State, SnapshotError> {
     let (&format, rest) = bytes.split_first().ok_or(SnapshotError::Empty)?;
-    if !(FORMAT_V1..=FORMAT_V2).contains(&format) {
-        return Err(SnapshotError::Format { have: format, want: FORMAT_V2 });
+    if Version::from_number(format.into()).is_none() {
+        return Err(SnapshotError::Format { have: format, want: format_of(Version::LATEST) });
     }
     let mut state = State::try_from_slice(rest)
         .map_err(|error| SnapshotError::NotCanonical { why: error.to_string() })?;

@@ -41,13 +41,13 @@ impl Limit {
         Some(match (self, version) {
             (Self::MembersPerCluster, _) => version.limits().members,
             (Self::Members | Self::Clusters | Self::Operators, Version::V1) => return None,
-            (Self::Members, Version::V2) => 2_000,
-            (Self::Clusters, Version::V2) => 200,
-            (Self::Operators, Version::V2) => 64,
+            (Self::Members, Version::V2 | Version::V3) => 2_000,
+            (Self::Clusters, Version::V2 | Version::V3) => 200,
+            (Self::Operators, Version::V2 | Version::V3) => 64,
             (Self::Rules, Version::V1) => 256,
-            (Self::Rules, Version::V2) => 2_000,
+            (Self::Rules, Version::V2 | Version::V3) => 2_000,
             (Self::Bytes, Version::V1) => CHARTER_BYTES_MAX,
-            (Self::Bytes, Version::V2) => 960 << 10,
+            (Self::Bytes, Version::V2 | Version::V3) => 960 << 10,
         })
     }
 
@@ -88,7 +88,7 @@ impl Display for Excess {
         let unit = limit.unit();
         write!(out, " has {found} {unit}, and the limit `{limit}` is {max} ")?;
         write!(out, "under rules version {version}; ")?;
-        let latest = limit.max(Version::LATEST).filter(|_| *version < Version::LATEST);
+        let latest = limit.max(Version::LATEST).filter(|latest| latest > max);
         if latest.is_none_or(|latest| *found > latest) {
             out.write_str(match limit {
                 Limit::MembersPerCluster => "remove members or split the cluster",

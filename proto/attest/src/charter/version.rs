@@ -20,16 +20,18 @@ pub enum Version {
     V1 = 1,
     /// Adds cancellation, preflights, rejoining, peer statements and shorter waits.
     V2 = 2,
+    /// Binds hosts to their keys, settles restores, and allows a second choice of survivor.
+    V3 = 3,
 }
 
 impl Version {
     /// The newest version that this build implements.
-    pub const LATEST: Self = Self::V2;
+    pub const LATEST: Self = Self::V3;
 
     /// Returns the version with this number, if this build implements it.
     #[must_use]
     pub fn from_number(number: u32) -> Option<Self> {
-        [Self::V1, Self::V2].into_iter().find(|version| version.number() == number)
+        [Self::V1, Self::V2, Self::V3].into_iter().find(|version| version.number() == number)
     }
 
     /// Returns the limits under this version.
@@ -37,7 +39,7 @@ impl Version {
     pub const fn limits(self) -> ClusterLimits {
         match self {
             Self::V1 => ClusterLimits::V1,
-            Self::V2 => ClusterLimits::V2,
+            Self::V2 | Self::V3 => ClusterLimits::V2,
         }
     }
 

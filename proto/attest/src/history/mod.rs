@@ -33,6 +33,7 @@ mod stored;
 mod supersede;
 mod texts;
 mod v2;
+mod v3;
 mod void;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -116,6 +117,7 @@ pub struct History {
     /// An incarnation whose charter must come next.
     incarnation: Option<Signed<IncarnationStatement>>,
     v2: v2::V2,
+    v3: v3::V3,
 }
 
 /// A leaf that was appended.
@@ -194,6 +196,7 @@ impl History {
             incidents: Incidents::default(),
             incarnation: None,
             v2: v2::V2::default(),
+            v3: v3::V3::default(),
         };
         Ok((history, Recorded { index, hash, nodes, freed: None }))
     }

@@ -233,7 +233,7 @@ async fn version_1_opens_no_declaration_of_a_member_that_a_released_agent_leaves
     let refused = declare(&site.deployment, attested).expect_err("the last one is not observed");
     assert!(refused.contains(&qualified(17)), "{refused}");
     assert!(refused.contains("replace the program of"), "{refused}");
-    site.submit(&site.agents[0], unreachable(17).chain(["version 2".to_owned()])).await;
+    site.submit(&site.agents[0], unreachable(17).chain(["version 3".to_owned()])).await;
     site.replicated(&qualified(17), "unreachable", 1).await;
     declare(&site.deployment, attested).expect("every member is observed");
 }

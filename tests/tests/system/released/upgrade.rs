@@ -104,15 +104,15 @@ async fn a_released_deployment_decides_on_and_is_upgraded_by_amendment() {
     let n1 = copy.start(binary::quorate(), "agent", "n1");
     wait::until_true("the amendment", WITHIN, || amend(&copy, &note).is_ok()).await;
     let state = copy.path("agent-n2/data/gate.state");
-    let is_v2 =
-        || fs::read(&state).is_ok_and(|bytes| bytes.starts_with(b"quorate-gate-state/v2\n"));
-    wait::until_true("a gate state of version 2", WITHIN, is_v2).await;
+    let is_v3 =
+        || fs::read(&state).is_ok_and(|bytes| bytes.starts_with(b"quorate-gate-state/v3\n"));
+    wait::until_true("a gate state of version 3", WITHIN, is_v3).await;
 
     drop((coordinators, n1, n2));
     fs::remove_file(&state).expect("the gate state");
     let _coordinators = start_coordinators(&copy).await;
     let _n2 = copy.start(binary::quorate(), "agent", "n2");
-    wait::until_true("the agent resumes from its upgraded journal", WITHIN, is_v2).await;
+    wait::until_true("the agent resumes from its upgraded journal", WITHIN, is_v3).await;
     replays_equal(&copy).await;
 }
 
@@ -124,7 +124,7 @@ async fn released_agents_work_with_these_coordinators() {
     let _coordinators = start_coordinators(&copy).await;
     let mut n1 = copy.start(released.clone(), "agent", "n1");
     let _n2 = readmit_n2(&copy, released).await;
-    let refusal = amend(&copy, &signed_upgrade(&copy)).expect_err("released agents lack version 2");
+    let refusal = amend(&copy, &signed_upgrade(&copy)).expect_err("released agents lack version 3");
     assert!(refusal.contains("agent/n1") && refusal.contains("agent/n2"), "{refusal}");
     replays_equal(&copy).await;
     assert!(n1.is_running(), "{}", n1.log_tail());
