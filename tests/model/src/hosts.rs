@@ -15,6 +15,8 @@ pub enum Guard {
     AwaitEveryHost,
     /// A confirmation counts only for the nonce of the current wait.
     Nonce,
+    /// A confirmation counts only from the key that the charter lists, not from a replaced host of that name.
+    ConfirmationByKey,
     /// A suspended or retired host confirms nothing.
     Suspend,
     /// Operators sign only while every other host is off or suspended; stopped members are not enough.
@@ -99,6 +101,8 @@ pub enum Action {
     Confirm(usize, usize),
     /// The first gets a confirmation that the second gave before the first's break.
     Replay(usize, usize),
+    /// It gets a confirmation from the old disk of the host that the survivor once replaced.
+    ConfirmByFormerHost(usize),
     /// The first learns from the second that a newer incarnation was applied.
     Retire(usize, usize),
     /// Two operators end its wait.
@@ -195,6 +199,9 @@ impl SharedHosts {
                 state.is_active(at) && gives
             }
             Action::Replay(at, _) => state.is_active(at) && !self.has(Guard::Nonce),
+            Action::ConfirmByFormerHost(at) => {
+                state.is_active(at) && !self.has(Guard::ConfirmationByKey)
+            }
             Action::Retire(at, peer) => {
                 state.is_up(at) && state.is_up(peer) && state.hosts[peer].record == Record::Retired
             }
@@ -226,6 +233,7 @@ impl Model for SharedHosts {
         for at in 0..HOSTS {
             let own = [PowerOff, Boot, Restart, StopMember, StartMember, Permit, Collect, Abort];
             all.extend(own.map(|action| action(at)));
+            all.push(ConfirmByFormerHost(at));
             for peer in (0..HOSTS).filter(|peer| *peer != at) {
                 all.extend([Confirm(at, peer), Replay(at, peer), Retire(at, peer)]);
             }
@@ -249,6 +257,7 @@ impl Model for SharedHosts {
             }
             Action::Confirm(at, peer) => state.hosts[at].holds |= last.hosts[peer].holds,
             Action::Replay(at, peer) => state.hosts[at].holds |= 1 << peer,
+            Action::ConfirmByFormerHost(at) => state.hosts[at].holds |= 1 << SURVIVOR,
             Action::Retire(at, _) => state.interrupt(at).record = Record::Retired,
             Action::Permit(at) => state.hosts[at].holds = ALL,
             Action::Collect(at) => {

@@ -5,11 +5,13 @@
 //! * [`declaration`]: a single survivor, dead members that return, and readmission.
 //! * [`recovery`]: the rules of version 2 in combination: waits, cancellation, starts without coordinators.
 //! * [`hosts`]: coordinators on the members' hosts, and the return of the old majority after a recovery.
+//! * [`lifecycle`]: the rules of version 3: replaced hosts, changed keys, restores, and a second choice of survivor.
 //!
 //! A model shares no code with the product. It specifies the protocol, and the other tests check the code.
 //! `docs/explanation/model.md` lists what it omits.
 
 pub mod declaration;
 pub mod hosts;
+pub mod lifecycle;
 pub mod recovery;
 pub mod remediation;

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use quorate_model::declaration::{self, Declaration};
 use quorate_model::hosts::{self, SharedHosts};
+use quorate_model::lifecycle::{self, Lifecycle};
 use quorate_model::recovery::{self, Recovery};
 use quorate_model::remediation::{self, Agents, Remediation};
 use stateright::{Checker, HasDiscoveries, Model};
@@ -143,6 +144,7 @@ fn removing_any_rule_for_shared_hosts_forms_a_second_cluster() {
         Guard::Wait,
         Guard::AwaitEveryHost,
         Guard::Nonce,
+        Guard::ConfirmationByKey,
         Guard::Suspend,
         Guard::HostsOffAtSigning,
         Guard::AbortBinds,
@@ -151,4 +153,46 @@ fn removing_any_rule_for_shared_hosts_forms_a_second_cluster() {
         let model = SharedHosts { without: Some(guard) };
         assert!(breaks(model, "one-survivor"), "without {guard:?} one-survivor still holds");
     }
+}
+
+const fn lifecycle(leaves: u8, recoveries: u8) -> Lifecycle {
+    Lifecycle { leaves, recoveries, without: None }
+}
+
+#[test]
+fn a_deployment_with_a_past_keeps_its_guarantees_in_every_order_of_events() {
+    explore("lifecycle", lifecycle(3, 1)).assert_properties();
+}
+
+#[test]
+#[ignore = "a few minutes"]
+fn a_longer_past_keeps_its_guarantees_in_every_order_of_events() {
+    explore("lifecycle-longer", lifecycle(4, 1)).assert_properties();
+    explore("lifecycle-second-recovery", lifecycle(2, 2)).assert_properties();
+}
+
+#[test]
+fn removing_any_lifecycle_rule_breaks_a_guarantee() {
+    use lifecycle::Guard;
+    for (guard, broken) in [
+        (Guard::GateByKey, "one-writer"),
+        (Guard::Pin, "one-writer"),
+        (Guard::FormerHosts, "one-writer"),
+        (Guard::FormerHostsOfWriter, "one-writer"),
+        (Guard::RotationCarriesOver, "progress"),
+        (Guard::Memory, "no-forgetting"),
+        (Guard::Settlement, "no-forgetting"),
+        (Guard::UnsettledGateCloses, "one-writer"),
+        (Guard::UnsettledSparesMember, "no-harm"),
+        (Guard::SilentMembersAreStopped, "one-writer"),
+        (Guard::LateSettlementFences, "one-writer"),
+        (Guard::SecondChoice, "progress"),
+        (Guard::RecoveryEndsAction, "progress"),
+        (Guard::RecoveryCarriesRoster, "progress"),
+    ] {
+        let model = Lifecycle { without: Some(guard), ..lifecycle(3, 1) };
+        assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
+    }
+    let twice = Lifecycle { without: Some(Guard::NumberAboveSigners), ..lifecycle(2, 2) };
+    assert!(breaks(twice, "token-monotone"));
 }
