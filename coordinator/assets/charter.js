@@ -47,7 +47,9 @@ export class Charter {
     const { origin, epoch, previous, threshold, skew } = fields;
     Object.assign(charter, { origin, epoch, previous, threshold, skew, fields }, splitOrigin(origin));
     charter.id = await digestOf(charter.note.text);
-    charter.isV2 = charter.rule("*", "version") === "2";
+    const version = charter.rule("*", "version");
+    charter.isV2 = version === "2" || version === "3";
+    charter.allowsSettlement = version === "3";
     const keysOf = async (lines) => {
       const keys = [];
       for (const words of lines) keys.push(await loadKey(words.at(-1)));
@@ -210,7 +212,8 @@ export class Chain {
       demand(charter.isV2 || !old.isV2, "an amendment lowers the rules version");
     }
     if (incarnation !== undefined) {
-      const isNext = charter.network === old?.network && charter.incarnation === old.incarnation + 1n;
+      const step = charter.network === old?.network ? charter.incarnation - old.incarnation : 0n;
+      const isNext = step === 1n || (step > 1n && charter.allowsSettlement);
       const namesBoth = incarnation["old-origin"] === old?.origin && incarnation.origin === charter.origin;
       const namesCharter = incarnation.epoch === charter.epoch && incarnation.charter === charter.id;
       demand(isNext && charter.salt !== old.salt && namesBoth && namesCharter, "the recovery does not fit its charters");

@@ -50,7 +50,7 @@ const LAYERS: &[(&str, &str)] = &[
     ("cli/src", "exit failpoint output view args confirm env service demo command"),
     (
         "cli/ops/src",
-        "failure names clock files tls session signing amendment audit evidence checklist deployment join proposal \
+        "failure names clock files tls session signing amendment audit settle evidence checklist deployment join proposal \
          recovery draft recover hosts upgrade backup doctor",
     ),
     (

@@ -4,7 +4,7 @@
 //! line, prompts or prints; an operation that reports progress takes a callback.
 //!
 //! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`], [`tls`],
-//! [`session`], [`signing`], [`amendment`], [`audit`], [`evidence`], [`checklist`], [`deployment`], [`join`], [`proposal`],
+//! [`session`], [`signing`], [`amendment`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`deployment`], [`join`], [`proposal`],
 //! [`recovery`], [`doctor`], [`recover`], [`hosts`], [`upgrade`], [`backup`]. Start with [`Session::open`].
 
 pub mod amendment;
@@ -25,6 +25,7 @@ pub mod proposal;
 pub mod recover;
 pub mod recovery;
 pub mod session;
+pub mod settle;
 pub mod signing;
 pub mod tls;
 pub mod upgrade;

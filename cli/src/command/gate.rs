@@ -292,6 +292,9 @@ fn isolated(config: &Config, decision: DecisionNumber) -> Failure {
         .help(format!("keep its agent running, then: {back}"))
 }
 
+/// The next step while a settlement is open.
+const SETTLE: &str = "operators run `quorate recover settle`";
+
 /// Converts a refusal to a failure with its reason, metadata and next step.
 pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
     let member = &config.member;
@@ -302,6 +305,11 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
     let is_isolated =
         || Gate::of(config, Clock::system()).is_ok_and(|gate| gate.isolated_by().is_some());
     let failure = match refusal {
+        unsettled if unsettled.is_unsettled() => closed("unsettled", &words).help(SETTLE),
+        Refusal::NoFreshHead { cause, .. } if cause.is_unsettled() => {
+            let permit = permit::next_step(config);
+            closed("unsettled", &words).help(format!("{SETTLE}. Or, for one start: {permit}"))
+        }
         Refusal::DeclaredDead { decision, .. } if is_isolated() => isolated(config, *decision),
         Refusal::DeclaredDead { decision, dead_since, .. } => {
             let mut failure =

@@ -33,6 +33,7 @@ mod proposal;
 mod quorum;
 mod recover;
 mod recover_declaration;
+mod recover_settlement;
 mod restore;
 mod status;
 mod tls;

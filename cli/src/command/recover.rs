@@ -12,6 +12,7 @@ use quorate_proto::file::{self, Replace};
 use quorate_proto::shell;
 
 use super::recover_declaration::{self, DeclarationArgs};
+use super::recover_settlement::{self, SettleArgs, SettlementArgs};
 use crate::args::{Confirmation, Wait};
 use crate::confirm::{Danger, Question};
 use crate::env::{Env, block_on};
@@ -67,6 +68,15 @@ Examples:
 If the plan has a declaration, the operator who made the plan runs this command. It then opens the
 declaration with the signed votes, and --wait follows it to its outcome.")]
     Verify(VerifyArgs),
+    /// List what agents have verified and a restored log lacks, and put it back into the log
+    #[command(after_help = "\
+Examples:
+  quorate recover settle
+  quorate recover settle --key ana.pem --key ben.pem --confirm=example.org/prod
+
+A plan settles what the agents that it reached had verified. Run this when another agent returns with
+a difference. It submits an amendment, which ends all open proposals.")]
+    Settle(SettleArgs),
     /// End a host's suspension without a recovery, and sign a proof of that
     #[command(after_help = "\
 Examples:
@@ -111,6 +121,8 @@ pub(crate) struct PlanArgs {
     signing: Signing,
     #[command(flatten)]
     declaration: DeclarationArgs,
+    #[command(flatten)]
+    settlement: SettlementArgs,
 }
 
 /// Arguments of `recover sign`.
@@ -183,6 +195,7 @@ pub(crate) fn run(verb: Verb, env: &Env) -> Done {
         }
         Verb::Apply(args) => apply(&args, env),
         Verb::Verify(args) => block_on(verify(&args, env)),
+        Verb::Settle(args) => block_on(recover_settlement::settle(&args, env)),
         Verb::Abort(args) => abort(&args, env),
     }
 }
@@ -201,8 +214,11 @@ fn collect(args: CollectArgs, env: &Env) -> Done {
 }
 
 fn plan(args: &PlanArgs, env: &Env) -> Done {
-    let pinned = env.context()?.charter.as_deref().map(files::read_charter).transpose()?;
+    let pinned = args.settlement.trusted(env)?;
     let mut plan = recover::plan(&args.collections, &args.reason, pinned.as_ref())?;
+    let Signing { key, abort, survivor_destroyed, .. } = &args.signing;
+    let release = recover::release(abort, *survivor_destroyed, plan.previous_charter())?;
+    args.settlement.add_to(&mut plan, &args.collections, (key.as_deref(), &release), env)?;
     args.declaration.add_to(&mut plan, &args.reason, args.signing.key.as_deref(), env)?;
     if args.sign {
         // Before the guard records a signature that could not be saved.
@@ -219,6 +235,10 @@ fn sign(plan: &mut Plan, args: &Signing, env: &Env) -> Result<(), Failure> {
     // Not the new charter: its keys come from the collections, which nobody has signed.
     let release = recover::release(&args.abort, args.survivor_destroyed, plan.previous_charter())?;
     let guard = env.guard(&signer)?;
+    recover_settlement::pinned(env)?.map_or(Ok(()), |pinned| plan.check_pinned(&pinned))?;
+    for warning in plan.doubtful_declarations(&guard)? {
+        env.printer.explain(format!("warning: {warning}"));
+    }
     let view = PlanView::of(plan);
     if args.confirmation.confirm.is_none() {
         let mut paper = env.printer.aside();
@@ -275,7 +295,9 @@ async fn verify(args: &VerifyArgs, env: &Env) -> Done {
         }
         tokio::time::sleep(VERIFY_AGAIN).await;
     };
-    let next_steps = result.open_slots.iter().map(|slot| slot.abandon.clone()).collect();
+    let settle = result.agents_unsettled.first().map(|_| quorate_ops::settle::COMMAND.to_owned());
+    let abandons = result.open_slots.iter().map(|slot| slot.abandon.clone());
+    let next_steps = settle.into_iter().chain(abandons).collect();
     env.printer.print(&Step { result, next_steps })?;
     match plan.filter(|plan| !plan.declarations().is_empty()) {
         Some(plan) => recover_declaration::open(&plan, &session, args.wait.span(), env).await,

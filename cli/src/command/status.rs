@@ -6,12 +6,14 @@ use clap::Args;
 use quorate_ops::failure::Failure;
 use quorate_ops::recovery::{Action, Recovery, advise, restrictions};
 use quorate_ops::session::Session;
+use quorate_ops::settle;
 use quorate_proto::pb::v1::{GetStatusRequest, GetStatusResponse};
 
 use crate::env::Env;
 use crate::exit::{Done, Exit};
 use crate::output::time::parse_span;
 use crate::output::{self, View};
+use crate::view::settlement::OpenSettlement;
 use crate::view::status::StatusPage;
 
 /// Arguments of `status`.
@@ -125,7 +127,17 @@ async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> Status
         ));
         Vec::new()
     });
-    let mut recovery = recovery(session, &status, env).await;
+    let unsettled = settle::open(session, &status).await.unwrap_or_else(|failure| {
+        env.printer.say(format!(
+            "warning: an open settlement is not shown: {}; run `quorate status` again",
+            failure.message
+        ));
+        Vec::new()
+    });
+    let settlement = OpenSettlement::of(unsettled);
+    // Advice would rest on tombstones that may have been lifted, or lack some.
+    let mut recovery =
+        if settlement.is_some() { Vec::new() } else { recovery(session, &status, env).await };
     for one in restrictions.iter().filter(|one| one.state == "isolated") {
         // The gate would refuse the start.
         let member = one.target.strip_prefix("member:");
@@ -135,7 +147,7 @@ async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> Status
                 .retain(|it| it.action != Action::StartMember || it.member.as_deref() != member);
         }
     }
-    StatusPage { status, recovery, restrictions }
+    StatusPage { status, recovery, restrictions, settlement }
 }
 
 /// Returns advice for every cluster that needs it. A failed call is a warning: the status page is

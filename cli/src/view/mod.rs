@@ -17,6 +17,7 @@ pub(crate) mod proposal;
 mod quorum;
 pub(crate) mod recover;
 mod recovery;
+pub(crate) mod settlement;
 pub(crate) mod status;
 mod tally;
 pub(crate) mod tls;

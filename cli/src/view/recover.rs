@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::bundle::BundleView;
 use super::last;
+use super::settlement::OpenSettlement;
 use crate::output::{Paper, Tone, View};
 
 /// The duty of operators whose old hosts do not wait for a suspended survivor.
@@ -88,6 +89,8 @@ pub(crate) struct PlanView {
     signed_by: Vec<String>,
     missing_signatures: u32,
     report: Report,
+    /// The registers that the new charter sets.
+    settles: Vec<String>,
     declarations: Vec<BundleView>,
 }
 
@@ -113,6 +116,7 @@ impl PlanView {
             signed_by: plan.signers().iter().map(ToString::to_string).collect(),
             missing_signatures: plan.missing_signatures(),
             report: plan.report().clone(),
+            settles: quorate_ops::settle::describe(new),
             declarations: plan
                 .declarations()
                 .iter()
@@ -131,6 +135,7 @@ impl PlanView {
             "or suspended by `recover collect`. Disconnected or paused is not enough.".to_owned(),
         ];
         lines.extend(self.wipe_old_hosts.then(|| WIPE.to_owned()));
+        lines.extend(self.settles.iter().map(|line| format!("You settle {line}")));
         lines.extend(self.declarations.iter().flat_map(BundleView::attestation));
         lines
     }
@@ -161,6 +166,8 @@ impl View for PlanView {
         }
         warn(paper, &report.warnings);
         warn(paper, self.wipe_old_hosts.then(|| WIPE.to_owned()).as_slice());
+        report.settlement.iter().for_each(|listing| listing.draw(paper));
+        self.settles.iter().for_each(|line| paper.line(format_args!("The plan sets {line}")));
         self.declarations.iter().for_each(|declaration| declaration.draw(paper));
         if self.missing_signatures > 0 {
             let removed = list(&self.removed_coordinators);
@@ -199,6 +206,8 @@ impl View for Verified {
             ("tombstones", list(&self.tombstones)),
             ("open slots", slots(&self.open_slots)),
         ]);
+        let unsettled = self.agents_unsettled.iter().map(|agent| last(agent).to_owned());
+        OpenSettlement::of(unsettled.collect()).iter().for_each(|open| open.draw(paper));
         if self.coordinators.len() < 3 {
             let advice = "these coordinators tolerate no failure; add more with `quorate join`";
             warn(paper, &[advice.to_owned()]);

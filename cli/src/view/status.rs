@@ -7,6 +7,7 @@ use quorate_proto::pb::v1::{
 use serde::Serialize;
 
 use super::leaf::head_facts;
+use super::settlement::OpenSettlement;
 use super::{automation, decision, last, read_line, short, word};
 use crate::output::{Paper, Tone, View};
 
@@ -149,6 +150,9 @@ pub(crate) struct StatusPage {
     /// The halts and isolations in force.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restrictions: Vec<Restriction>,
+    /// The settlement of a restore, while it is open.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub settlement: Option<OpenSettlement>,
 }
 
 impl View for StatusPage {
@@ -158,5 +162,6 @@ impl View for StatusPage {
         for recovery in &self.recovery {
             super::recovery::draw(recovery, paper);
         }
+        self.settlement.iter().for_each(|open| open.draw(paper));
     }
 }

@@ -2,8 +2,10 @@
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::number::Incarnation;
 use quorate_proto::client::{
     ADDED_MAX, BadAddress, Client, ClientOptions, Directory, Endpoint, Transport,
 };
@@ -13,8 +15,12 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::parts::endpoints;
 use crate::config::Config;
+use crate::host::clock::Clock;
 use crate::log::tail::{TrustInbox, tail};
 use crate::log::trust::View;
+
+/// The interval at which an agent checks whether its head has become too old.
+const LOOK_AGAIN: Duration = Duration::from_secs(2);
 
 /// The agent's connections to the coordinators.
 pub(super) struct Coordinators {
@@ -23,6 +29,7 @@ pub(super) struct Coordinators {
     transport: Transport,
     /// The pinned charter's coordinators. The verified log may not have reached that charter yet.
     pinned: Directory,
+    incarnation: Incarnation,
 }
 
 impl Coordinators {
@@ -33,7 +40,8 @@ impl Coordinators {
         transport: Transport,
     ) -> Result<Self, BadAddress> {
         let client = Client::new(endpoints(config), &transport, ClientOptions::default())?;
-        let coordinators = Self { client, transport, pinned: Directory::of(pinned) };
+        let incarnation = pinned.origin.incarnation;
+        let coordinators = Self { client, transport, pinned: Directory::of(pinned), incarnation };
         coordinators.add(&coordinators.pinned);
         Ok(coordinators)
     }
@@ -53,21 +61,26 @@ impl Coordinators {
         let mut tails = JoinSet::new();
         let mut running: BTreeMap<u64, DropGuard> = BTreeMap::new();
         let mut known = self.pinned.clone();
-        // A removed coordinator's log never grows again.
+        let (mut incarnation, clock) = (self.incarnation, Clock::system());
+        // A removed coordinator's log never grows again, unless a backup is restored on its host.
         let mut removed: BTreeSet<u64> = BTreeSet::new();
         loop {
             let verified = view.borrow_and_update().history().and_then(|history| {
                 let charter = history.charter();
-                (charter.epoch.get() > known.epoch).then(|| Directory::of(charter))
+                let age = (charter.origin.incarnation, charter.epoch.get());
+                (age > (incarnation, known.epoch)).then(|| (age.0, Directory::of(charter)))
             });
-            if let Some(directory) = verified {
+            if let Some((newest, directory)) = verified {
+                incarnation = newest;
                 self.add(&directory);
                 removed.extend(known.coordinators.keys());
                 removed.retain(|id| !directory.coordinators.contains_key(id));
                 known = directory;
             }
-            running.retain(|id, _| !removed.contains(id));
-            for endpoint in self.client.endpoints().filter(|one| !removed.contains(&one.id)) {
+            let is_fresh = view.borrow().is_fresh(clock.now());
+            let is_followed = |id: &u64| !(is_fresh && removed.contains(id));
+            running.retain(|id, _| is_followed(id));
+            for endpoint in self.client.endpoints().filter(|one| is_followed(&one.id)) {
                 if let Entry::Vacant(entry) = running.entry(endpoint.id) {
                     let end = stop.child_token();
                     let client = self.single(endpoint).map_err(|error| error.to_string())?;
@@ -77,6 +90,7 @@ impl Coordinators {
             }
             tokio::select! {
                 () = stop.cancelled() => return Ok(()),
+                () = tokio::time::sleep(LOOK_AGAIN), if !removed.is_empty() => {}
                 changed = view.changed() => if changed.is_err() { return Ok(()) },
                 Some(ended) = tails.join_next() => ended.map_err(|error| error.to_string())?,
             }

@@ -194,7 +194,7 @@ impl Agent {
         checks::data_directory(&config)?;
         let journal = Journal::open(&config.journal(), &owner)?;
         let nonce = process_nonce(&config.journal()).map_err(AgentError::Random)?;
-        let trust = kept_trust(&journal, &charter, &clock)?;
+        let trust = kept_trust(&journal, &charter, &config, &clock)?;
         let transport = Transport::tls(&tls)?;
         let permits = Permits::default();
         let adapters = config.adapters(&permits)?;

@@ -69,6 +69,7 @@ impl OfflineTasks {
         telemetry: Telemetry,
     ) {
         let Self { server, statements, permits, client, place, confirmer } = self;
+        let peers = confirmer.peers.clone();
         let (stop, wait, view) = (running.stopper(), confirmer.wait.clone(), shared.view.clone());
         running.spawn("hosts", async move {
             stop.run_until_cancelled(Box::pin(confirmer.run(view))).await;
@@ -81,6 +82,7 @@ impl OfflineTasks {
         });
         let Some(server) = server else { return };
         let giver = Giver::new(Arc::clone(&shared.signer), statements, shared.view.clone(), fenced);
+        let giver = giver.among(peers);
         let stop = running.stopper();
         running.spawn("statements", async move {
             stop.run_until_cancelled(server.run(giver.on_host(place), wait, telemetry)).await;

@@ -19,6 +19,7 @@ use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::execute::record::Records;
 use crate::execute::{Deadlines, Executor};
+use crate::gate::GateState;
 use crate::host::clock::Clock;
 use crate::host::hold::{Standstill, Told};
 use crate::journal::{Journal, JournalHandle};
@@ -122,16 +123,21 @@ impl Shared {
     }
 }
 
-/// Restores the verified state from the journal, with any alarm or doubted head.
+/// Restores the verified state from the journal, with any alarm or doubted head. A new journal
+/// remembers what the former one left in `gate.state`.
 pub(super) fn kept_trust(
     journal: &Journal,
     charter: &Signed<Charter>,
+    config: &Config,
     clock: &Clock,
 ) -> Result<Trust, AgentError> {
     let anchor = Anchor::of(charter);
     let mut trust = match journal.pinned() {
         Some(pinned) => Trust::resume(anchor, pinned).map_err(Box::new)?,
-        None => Trust::new(anchor),
+        None => match GateState::read_any(&GateState::path(&config.data_dir)) {
+            Ok(former) => Trust::new(anchor).remembering(&former.pinned),
+            Err(_) => Trust::new(anchor),
+        },
     };
     if let Some(heads) = journal.alarm() {
         trust = trust.alarmed(heads.clone());

@@ -95,7 +95,9 @@ fn to_enforce<'a>(
 ) -> Option<Vec<&'a BanDecision>> {
     let (history, cluster) = (view.history()?, &executor.cluster);
     let is_busy = history.cluster(cluster).and_then(ClusterHistory::slot).is_some();
-    if is_busy || view.alarm().is_some() || !view.is_fresh(now) {
+    // A restored log may hold a ban that was lifted.
+    let is_in_doubt = view.alarm().is_some() || !view.differences().is_empty();
+    if is_busy || is_in_doubt || !view.is_fresh(now) {
         return None;
     }
     let own = &history.charter().agent(&executor.name)?.member;

@@ -21,8 +21,8 @@ use super::judge::{Who, judge_alone, judge_start};
 use super::offline::{Authorization, Offline, Outdated, draw_nonce};
 use super::refusal::{AloneRefused, Refusal};
 use super::state::{GateState, Known, NotKnown};
-use super::used;
 use super::wire::Answer;
+use super::{unsettled, used};
 use crate::config::Config;
 use crate::host::clock::Clock;
 use crate::host::held::{self, HeldFile, Starting};
@@ -159,7 +159,8 @@ impl Gate {
         let place = Place::look(&self.place).map_err(|source| Refusal::Place { source })?;
         place.check_whole().map_err(|source| Refusal::Place { source })?;
         let now = self.clock.now();
-        let (view, warning, outdated) = self.judged(&place, now, asked.is_ok())?;
+        let (view, warning, outdated) =
+            self.judged(&place, now, asked.is_ok()).map_err(|why| self.explained(why))?;
         self.not_held(&asked)?;
         let mut warnings: Vec<String> = warning.iter().map(ToString::to_string).collect();
         warnings.extend(place.marker_damage());
@@ -192,6 +193,10 @@ impl Gate {
         };
         let authorization =
             outdated.map(|outdated| self.authorization(outdated, &view)).transpose()?;
+        let authorization = match start {
+            Start::Ordinary => self.unless_unsettled(authorization, &view, &place)?,
+            Start::Alone(_) => authorization,
+        };
         let readmission = self.readmission(&view);
         match place.mark(readmission) {
             Ok(()) => {}
@@ -263,6 +268,30 @@ impl Gate {
         match self.offline.authorization(&self.who, history)? {
             Ok(authorization) => Ok((authorization, outdated)),
             Err(missing) => Err(outdated.refusal(missing)),
+        }
+    }
+
+    /// Returns the `grounds` of a start, which must be a permit while a settlement is open.
+    fn unless_unsettled(
+        &self,
+        grounds: Option<(Authorization, Outdated)>,
+        view: &View,
+        place: &Place,
+    ) -> Result<Option<(Authorization, Outdated)>, Refusal> {
+        let cause = unsettled::judge(&self.who, view, place, self.offline.peers.as_deref())?;
+        let (Some(cause), Some(history)) = (cause, view.history()) else { return Ok(grounds) };
+        let open = Outdated { cause, is_heard: true };
+        match self.offline.permit(history) {
+            Ok(Some(permit)) => Ok(Some((permit, open))),
+            Ok(None) => Err(open.refusal(vec!["until then, a start needs a permit".to_owned()])),
+            Err(why) => Err(open.refusal(vec![format!("the permit is refused: {why}")])),
+        }
+    }
+
+    fn explained(&self, refused: Refusal) -> Refusal {
+        match self.known(LogTime::MAX) {
+            Ok(known) => unsettled::explain(&self.who, &known.view, refused),
+            Err(_) => refused,
         }
     }
 

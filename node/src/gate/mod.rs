@@ -23,6 +23,7 @@ mod offline;
 mod refusal;
 mod state;
 pub mod stopper;
+mod unsettled;
 pub(crate) mod used;
 mod wire;
 

@@ -142,7 +142,7 @@ impl Offline {
         Ok(if missing.is_empty() { Ok(authorization) } else { Err(missing) })
     }
 
-    fn permit(&self, history: &History) -> Result<Option<Authorization>, String> {
+    pub(super) fn permit(&self, history: &History) -> Result<Option<Authorization>, String> {
         let Some(request) = &self.request else { return Ok(None) };
         let offered = self.permits.offered(request.nonce).map_err(|why| why.to_string())?;
         let Some(permit) = offered else { return Ok(None) };

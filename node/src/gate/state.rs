@@ -16,7 +16,7 @@ use thiserror::Error;
 
 use crate::host::{Boot, durable};
 use crate::journal::Pinned;
-use crate::log::trust::{Anchor, Trust, TrustRefused, View};
+use crate::log::trust::{Anchor, Testimony, Trust, TrustRefused, View};
 
 /// The start of the first line, which ends with the version of the history's layout. The digest of
 /// the rest is the second line.
@@ -131,6 +131,27 @@ impl GateState {
             return Err(std::io::Error::other(format!("it has {} bytes", bytes.len())));
         }
         durable::replace(path, &bytes)
+    }
+
+    /// Leaves what a journal has `pinned` in the file at `path`, unless that holds as much. Call it
+    /// before the journal is replaced: the new one remembers what it finds there.
+    ///
+    /// # Errors
+    /// The disk fails.
+    pub fn keep(
+        path: &Path,
+        cluster: &ClusterId,
+        member: &MemberId,
+        pinned: &Pinned,
+    ) -> std::io::Result<()> {
+        let newest = |pinned: &Pinned| Testimony::of_stored(pinned).ok().map(|it| it.newest());
+        let before = Self::read(path, cluster, member).ok();
+        if before.as_ref().and_then(|state| newest(&state.pinned)) >= newest(pinned) {
+            return Ok(());
+        }
+        let (cluster, member, pinned) = (cluster.clone(), member.clone(), pinned.clone());
+        let (alarm, dead_since) = before.map(|it| (it.alarm, it.dead_since)).unwrap_or_default();
+        Self { cluster, member, pinned, alarm, dead_since, heard: None }.write(path)
     }
 
     /// Reads the state of `member` as it was written.

@@ -1,6 +1,7 @@
 //! Verified log state, made durable before the rest of the agent uses it.
 
-use quorate_attest::id::Digest;
+use quorate_attest::id::{ClusterId, Digest};
+use quorate_attest::number::FencingToken;
 
 use super::file::{JournalFault, Row};
 use super::state;
@@ -14,6 +15,23 @@ impl Journal {
     /// [`JournalFault`] if the disk fails.
     pub fn pin(&mut self, pinned: &Pinned) -> Result<(), JournalFault> {
         self.write(pinned.rows())
+    }
+
+    /// Refuses from now on every token up to `token`, which a former journal may have accepted.
+    pub(crate) fn fence_off(
+        &mut self,
+        cluster: &ClusterId,
+        token: FencingToken,
+    ) -> Result<(), JournalFault> {
+        if self.highest(cluster) >= Some(token) {
+            return Ok(());
+        }
+        tracing::error!(
+            %token,
+            "this log's incarnation is not above that of a log which this agent has verified, so it \
+             refuses decisions up to that token; recover again with `--incarnation`"
+        );
+        self.write(vec![Row::put(Table::Fence, cluster.as_str().as_bytes(), encode(&token))])
     }
 
     /// Keeps two heads that contradict each other. The alarm outlives every restart: only a new

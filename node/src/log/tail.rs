@@ -117,7 +117,6 @@ impl TrustKeeper {
         let mut tick = tokio::time::interval(LOOK);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut steps = Steps::default();
-        let mut recovered = Recovered::default();
         loop {
             let said = tokio::select! {
                 said = self.said.recv() => said,
@@ -133,9 +132,6 @@ impl TrustKeeper {
             let Some(Said { source, heard, reply }) = said else { return Ok(()) };
             let now = self.clock.now();
             self.trust.follow_clock(now, steps.next(&self.clock));
-            if let Heard::Head { note } = &heard {
-                recovered.note(source, self.trust.is_later_incarnation(note));
-            }
             let judged = match heard {
                 Heard::Begin => {
                     self.trust.begin(source);
@@ -148,10 +144,7 @@ impl TrustKeeper {
                     Ok(Advance::default())
                 }
             };
-            if judged.is_err() {
-                recovered.explain_refusal(source);
-            }
-            let size = self.show(judged).await?.map(|()| self.trust.size().get());
+            let size = self.show(judged).await?.map(|()| self.trust.next_index(source));
             let _gone = reply.send(Judged { size, doubted: self.trust.doubted() });
         }
     }
@@ -215,39 +208,33 @@ impl TrustKeeper {
         {
             let tombstones = tombstones(&self.cluster, history);
             let evidence = against_members(history.charter(), advance);
+            if let Some(token) = view.former_token(&self.cluster) {
+                let cluster = self.cluster.clone();
+                self.journal.with(move |journal| journal.fence_off(&cluster, token)).await??;
+            }
             self.journal
                 .with(move |journal| write(journal, &pinned, &tombstones, &evidence))
                 .await??;
+            if view.differences() != self.view.borrow().differences() {
+                tell_differences(&view);
+            }
         }
         let _before = self.view.send_replace(view);
         Ok(())
     }
 }
 
-/// The coordinators whose newest head is of a later incarnation than the verified log.
-#[derive(Default)]
-struct Recovered(BTreeSet<u64>);
-
-impl Recovered {
-    fn note(&mut self, source: u64, is_later: bool) {
-        if is_later {
-            self.0.insert(source);
-        } else {
-            self.0.remove(&source);
-        }
+/// Logs that the settlement is open, or no longer.
+fn tell_differences(view: &View) {
+    for difference in view.differences() {
+        tracing::warn!(
+            %difference,
+            "the log lacks a change that this agent has verified; automation is paused and the gate \
+             is closed until operators run `quorate recover settle`"
+        );
     }
-
-    /// Logs the remedy if `source`, whose update was refused, is one of them.
-    fn explain_refusal(&self, source: u64) {
-        if self.0.contains(&source) {
-            tracing::error!(
-                coordinator = source,
-                "the coordinator's new incarnation does not continue the log that this agent has \
-                 verified, so the agent does not follow it. If operators recovered the log and \
-                 accept the loss, stop this agent and run `quorate agent enrol NAME --new-journal \
-                 CONFIG --replace --reason TEXT`"
-            );
-        }
+    if view.differences().is_empty() {
+        tracing::info!("the log has settled all that this agent remembers");
     }
 }
 

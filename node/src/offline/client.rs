@@ -27,10 +27,12 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
 
-use super::wire::{EXCHANGE, HostsRequest, LINE_BYTES_MAX};
+use super::recall::{RecallRequest, Recalled};
+use super::wire::{EXCHANGE, HostsRequest, REPLY_BYTES_MAX};
 use super::{StatementReply, StatementRequest};
 use crate::config::peer_statements::agent_id;
 use crate::config::{Config, PeerAgent, PeerStatementsConfig, TlsFiles};
+use crate::log::trust::Testimony;
 
 /// A way to reach the other members' agents.
 pub trait PeerAgents: fmt::Debug + Send + Sync {
@@ -49,6 +51,11 @@ pub trait PeerAgents: fmt::Debug + Send + Sync {
         request: &StatementRequest,
     ) -> Vec<Result<StatementReply, String>> {
         self.ask(agents, request)
+    }
+
+    /// Asks each of `agents` what it has verified. Returns `None` for a silent one.
+    fn recall(&self, _charter: &Charter, agents: &[KeyName]) -> Vec<Option<Testimony>> {
+        vec![None; agents.len()]
     }
 }
 
@@ -76,6 +83,11 @@ impl PeerAgents for TlsPeers {
     ) -> Vec<Result<StatementReply, String>> {
         self.under(charter).ask_each(agents, request)
     }
+
+    fn recall(&self, charter: &Charter, agents: &[KeyName]) -> Vec<Option<Testimony>> {
+        let replies = self.under(charter).ask_each::<Recalled>(agents, &RecallRequest::V1);
+        replies.into_iter().map(|reply| reply.ok()?.testimony).collect()
+    }
 }
 
 impl TlsPeers {
@@ -102,7 +114,7 @@ impl TlsPeers {
     }
 
     /// Returns these peers with the agents that `charter` records as added or moved.
-    fn under(&self, charter: &Charter) -> Self {
+    pub(super) fn under(&self, charter: &Charter) -> Self {
         let mut config = self.config.clone();
         for cluster in charter.cluster.iter().map(|line| &line.name) {
             for (member, address) in charter.member_addresses(cluster) {
@@ -117,7 +129,7 @@ impl TlsPeers {
         Self { config, files: self.files.clone() }
     }
 
-    fn ask_each<R: DeserializeOwned + Send + 'static>(
+    pub(super) fn ask_each<R: DeserializeOwned + Send + 'static>(
         &self,
         agents: &[KeyName],
         request: &impl Serialize,
@@ -205,7 +217,7 @@ fn exchange<R: DeserializeOwned>(
     stream.write_all(&line)?;
     stream.flush()?;
     line.clear();
-    BufReader::new(stream.take(LINE_BYTES_MAX)).read_until(b'\n', &mut line)?;
+    BufReader::new(stream.take(REPLY_BYTES_MAX)).read_until(b'\n', &mut line)?;
     Ok(serde_json::from_slice(&line)?)
 }
 

@@ -11,7 +11,7 @@ use quorate_attest::offline_start::PeerStatement;
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 
-use super::{StatementReply, StatementRequest, Statements};
+use super::{Recalled, StatementReply, StatementRequest, Statements, TlsPeers};
 use crate::host::{GateConfig, Place};
 use crate::log::trust::View;
 
@@ -23,6 +23,7 @@ pub struct Giver {
     view: watch::Receiver<View>,
     fenced: watch::Receiver<BTreeMap<MemberId, Digest>>,
     place: Option<GateConfig>,
+    peers: Option<Arc<TlsPeers>>,
 }
 
 impl Giver {
@@ -34,13 +35,24 @@ impl Giver {
         view: watch::Receiver<View>,
         fenced: watch::Receiver<BTreeMap<MemberId, Digest>>,
     ) -> Self {
-        Self { signer, statements, view, fenced, place: None }
+        Self { signer, statements, view, fenced, place: None, peers: None }
     }
 
     /// Names this agent's host. It gives no statements once its member is readmitted on another.
     #[must_use]
     pub fn on_host(self, place: GateConfig) -> Self {
         Self { place: Some(place), ..self }
+    }
+
+    /// Names the other agents, whose addresses it passes on with its testimony.
+    pub(crate) fn among(self, peers: Option<Arc<TlsPeers>>) -> Self {
+        Self { peers, ..self }
+    }
+
+    /// Returns this agent's testimony.
+    pub(super) fn recall(&self) -> Recalled {
+        let view = self.view.borrow().clone();
+        Recalled::of(&view, self.peers.as_deref())
     }
 
     /// Answers the gate that authenticated as the agent `caller`. Blocks on the disk.
@@ -65,6 +77,9 @@ impl Giver {
         if self.fenced.borrow().contains_key(member) {
             let why = format!("its fencing device reports that {member} is fenced");
             return Ok(StatementReply::Dead { why });
+        }
+        if !view.differences().is_empty() {
+            return Err("it remembers what the log lacks; run `quorate recover settle`".to_owned());
         }
         let cluster = history.cluster(&own.cluster);
         if let Some(refusal) = cluster.and_then(|known| by_log(known, member, request.decision)) {
@@ -116,7 +131,9 @@ fn by_log(cluster: &ClusterHistory, member: &MemberId, known: u64) -> Option<Sta
         });
     }
     let readmission = standing.readmitted.get(member).map(|readmitted| readmitted.token.number);
-    if let Some(decision) = readmission.filter(|decision| decision.get() > known) {
+    // A settled readmission may have a higher number than the log has reached.
+    let newest = cluster.number.map_or(0, |number| number.get());
+    if let Some(decision) = readmission.filter(|decision| decision.get().min(newest) > known) {
         let why = format!("decision {decision} readmitted {member}, and this host has not seen it");
         return Some(StatementReply::Dead { why });
     }

@@ -9,12 +9,13 @@
 //!   carry it to the gate and from there to the agent, which submits it to the log.
 //!
 //! The gate's side of both is in `gate/offline.rs`. The same listener carries the confirmations of
-//! shared hosts (`hosts`).
+//! shared hosts (`hosts`), and agents' testimonies after a restore (`recall`).
 
 mod client;
 mod giver;
 mod hosts;
 mod permit;
+mod recall;
 mod roster;
 mod server;
 mod statements;
@@ -28,6 +29,7 @@ pub use self::giver::Giver;
 pub(crate) use self::hosts::Confirmer;
 pub use self::permit::PermitFiles;
 pub(crate) use self::permit::log_permits;
+pub use self::recall::{Recalled, recall};
 pub use self::roster::report_roster;
 pub(crate) use self::server::Server;
 pub use self::statements::Statements;

@@ -18,6 +18,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_rustls::TlsAcceptor;
 
+use super::recall::RecallRequest;
 use super::wire::{EXCHANGE, HostsRequest, LINE_BYTES_MAX};
 use super::{Giver, StatementReply, StatementRequest};
 use crate::telemetry::Telemetry;
@@ -121,6 +122,9 @@ async fn exchange(
     (&mut stream).take(LINE_BYTES_MAX).read_until(b'\n', &mut line).await?;
     let mut line = match serde_json::from_slice(&line) {
         Ok(HostsRequest { hosts }) => serde_json::to_vec(&wait.answer(&caller, &hosts))?,
+        Err(_) if serde_json::from_slice::<RecallRequest>(&line).is_ok() => {
+            serde_json::to_vec(&giver.recall())?
+        }
         Err(_) => {
             serde_json::to_vec(&statement(giver, caller, serde_json::from_slice(&line)?).await?)?
         }

@@ -7,6 +7,8 @@
 //!        {"reply":"withheld","why":"…"}        it cannot say now
 //! peer   {"hosts":{…}}                          a `HostReport` of an agent or gate
 //! agent  {…}                                    its own, in answer
+//! anyone {"recall":1}                           a gate or an operator, after a restore
+//! agent  {"testimony":{…},"peers":{…}}          what it has verified
 //! ```
 
 use std::time::Duration;
@@ -14,8 +16,10 @@ use std::time::Duration;
 use quorate_proto::pb::v1::HostReport;
 use serde::{Deserialize, Serialize};
 
-/// The longest line in either direction.
+/// The longest request.
 pub(super) const LINE_BYTES_MAX: u64 = 64 << 10;
+/// The longest reply. A testimony grows with the charter and the bans.
+pub(super) const REPLY_BYTES_MAX: u64 = 16 << 20;
 /// The time limit of one exchange, on either side.
 pub(super) const EXCHANGE: Duration = Duration::from_secs(5);
 

@@ -37,6 +37,7 @@ mod record;
 mod reissue;
 mod reseat;
 mod resume;
+mod settle;
 mod supervise;
 mod trust;
 mod vote;

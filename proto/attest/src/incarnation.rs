@@ -5,16 +5,21 @@
 
 use std::collections::BTreeSet;
 
+use crate::charter::Charter;
 use crate::cosignature::Cosignature;
 use crate::id::{IdError, Nonce, Origin, Sentence};
 use crate::key::{CosignSigner, VerifierKey};
 use crate::log_time::CosignTime;
 use crate::operator_statement::IncarnationStatement;
+use crate::quorum::Electorate;
 use crate::signed::Signed;
 use crate::text::{Statement, TextError, TextReader, TextWriter};
 
 /// The start of the list of suspensions in a reason.
 const SUSPENDED: &str = " [suspended ";
+
+/// The mark in a reason by which an incarnation of an older log announces rules version 3.
+const RAISES: &str = " [rules 3]";
 
 /// A coordinator's id, and the nonce of its host's suspension.
 pub type Suspension = (u64, Nonce);
@@ -30,6 +35,23 @@ impl IncarnationStatement {
     ) -> Result<Sentence, IdError> {
         let list: Vec<_> = suspensions.iter().map(|(id, nonce)| format!("{id}:{nonce}")).collect();
         Sentence::new(format!("{}{SUSPENDED}{}]", reason.as_str(), list.join(" ")))
+    }
+
+    /// Puts ` [rules 3]` before the suspensions in the reason. Under older rules, only such an
+    /// incarnation may skip numbers, and its charter must then be of version 3.
+    ///
+    /// # Errors
+    /// The result is longer than [`Sentence::BYTES_MAX`].
+    pub fn raise_version(&mut self) -> Result<(), IdError> {
+        let reason = self.reason.as_str();
+        let (text, list) = reason.split_at(reason.rfind(SUSPENDED).unwrap_or(reason.len()));
+        self.reason = Sentence::new(format!("{text}{RAISES}{list}"))?;
+        Ok(())
+    }
+
+    /// Returns whether the reason has the mark of [`Self::raise_version`].
+    pub(crate) fn raises_version(&self) -> bool {
+        self.reason.as_str().contains(RAISES)
     }
 
     /// Returns the suspensions that the reason names; none if the list is missing or malformed.
@@ -50,6 +72,21 @@ impl IncarnationStatement {
     pub fn may_apply(&self, coordinator: u64, suspension: Option<Nonce>) -> bool {
         suspension.is_some_and(|nonce| self.suspensions().contains(&(coordinator, nonce)))
             || crate::mutant::is("apply-ignores-suspension")
+    }
+}
+
+impl Signed<IncarnationStatement> {
+    /// Returns whether the operators' threshold of `charter` signed it, and it is newer than that
+    /// charter's incarnation. It may continue an older state of the log.
+    #[must_use]
+    pub fn is_approved_by(&self, charter: &Charter) -> bool {
+        let (new, old) = (&self.statement.origin, &charter.origin);
+        let ring = charter.operator_ring();
+        let signers = self.verify(&ring).unwrap_or_default();
+        let signers = signers.into_iter().map(|key| key.name().clone()).collect();
+        let nobody = BTreeSet::new();
+        let tally = Electorate::of_charter(charter).map(|it| it.tally(&signers, &nobody, &nobody));
+        new != old && new.continues(old) && tally.is_some_and(|tally| tally.is_won())
     }
 }
 

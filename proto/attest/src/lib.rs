@@ -19,7 +19,7 @@
 //!
 //! # Reading order
 //!
-//! 1. Basic types: [`number`], [`log_time`], [`id`], [`key`], [`note`].
+//! 1. Basic types: [`number`], [`log_time`], [`id`], [`key`], [`note`], [`memory`].
 //! 2. The Merkle log: [`merkle`], [`checkpoint`], [`cosignature`], [`head`], [`proof`]; for other
 //!    tools, [`tiles`] and [`policy`].
 //! 3. Statements: [`text`], [`signed`], [`charter`], [`proposal`], [`vote`], [`agent_statement`],
@@ -55,6 +55,7 @@ pub mod key;
 pub mod ladder;
 pub mod leaf;
 pub mod log_time;
+pub mod memory;
 pub mod merkle;
 pub mod mutant;
 pub mod note;

@@ -151,7 +151,7 @@ u63_type! {
     Epoch, "epoch", 1
 }
 u63_type! {
-    /// The log's incarnation, from 1; `recover` adds one. It is the `counter` of an origin.
+    /// The log's incarnation, from 1; `recover` raises it. It is the `counter` of an origin.
     Incarnation, "incarnation", 1
 }
 u63_type! {

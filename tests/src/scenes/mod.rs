@@ -45,6 +45,7 @@ mod rehearsal;
 mod relapse;
 mod removed;
 mod replacement;
+mod restored;
 mod returning;
 mod rush;
 mod second_thoughts;
@@ -206,6 +207,7 @@ pub const ALL: &[Scene] = &[
     scene("wiped-disk", "a coordinator's disk is wiped, and its key survives", joining::wiped_disk),
     scene("false-successor", "coordinators show `join` forged charters", joining::false_successor),
     scene("old-majority", "two of three shared hosts return after a recovery", old_majority::play),
+    scene("restored", "a backup lacks a failover, new keys or an incarnation", restored::play),
     scene("two-recoveries", "two survivors plan a recovery each", two_recoveries::play),
     scene("second-thoughts", "a validator changes its mind after a restart", second_thoughts::play),
 ];

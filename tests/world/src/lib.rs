@@ -1,5 +1,7 @@
 //! A small deployment with real keys: a charter, and a log whose leaves are all validated and cosigned.
 
+mod restore;
+
 use quorate_attest::agent_statement::Report;
 use quorate_attest::charter::{Charter, Version};
 use quorate_attest::checkpoint::Checkpoint;

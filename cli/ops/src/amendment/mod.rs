@@ -32,7 +32,7 @@ pub async fn current(session: &Session) -> Result<Charter, Failure> {
     session.charter().await
 }
 
-/// Returns the same charter for the next epoch.
+/// Returns the same charter for the next epoch, without a settlement that has taken effect.
 ///
 /// # Errors
 /// The epoch is the highest possible one.
@@ -40,7 +40,11 @@ pub fn next(charter: &Charter) -> Result<Charter, Failure> {
     let epoch = charter.epoch.next();
     let epoch =
         epoch.ok_or_else(|| Failure::usage("the charter has the highest possible epoch"))?;
-    Ok(Charter { epoch, previous: Some(charter.id()), ..charter.clone() })
+    let mut next = Charter { epoch, previous: Some(charter.id()), ..charter.clone() };
+    if next.allows_settlement() {
+        next.drop_settlement();
+    }
+    Ok(next)
 }
 
 /// Returns an edited draft in canonical order, with the cosignature threshold that its

@@ -169,7 +169,8 @@ fn foreign(path: &Path, last: &Charter, pinned: &Charter) -> Failure {
         );
         return refused(path, why).help(
             "use a newer backup, or accept the loss of the later amendments and trust an earlier \
-             charter: with --charter, and for a restore also in the coordinator's charter file",
+             charter: with --charter, and for a restore also in the coordinator's charter file \
+             and with `recover plan --charter`",
         );
     }
     let why = format!(

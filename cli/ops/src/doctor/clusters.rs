@@ -12,6 +12,7 @@ use super::report::{Findings, Outcome};
 use super::survey::{INSPECTION_MAX, Survey, members};
 use crate::names::last;
 use crate::recovery::advise;
+use crate::settle;
 
 /// `inspected` holds the key names of the agents that were inspected from this host.
 pub(super) async fn check(
@@ -43,6 +44,22 @@ pub(super) async fn check(
         }
     }
     budgets(survey, findings);
+    settlement(survey, status, findings).await;
+}
+
+async fn settlement(survey: &Survey, status: &GetStatusResponse, findings: &mut Findings) {
+    let Some(session) = &survey.session else { return };
+    let fix = format!("run `{}`", settle::COMMAND);
+    match settle::open(session, status).await {
+        Ok(agents) => {
+            for agent in agents {
+                let message = "it has verified changes that the restored log lacks, so automation \
+                               is paused and stopped members do not start";
+                findings.add(Outcome::Failed, "settlement", &agent, message, &fix);
+            }
+        }
+        Err(why) => findings.add(Outcome::Unknown, "settlement", "log", why.message.clone(), fix),
+    }
 }
 
 fn is_in_service(member: &MemberStatus) -> bool {

@@ -2,7 +2,8 @@
 //!
 //! [`collect`] suspends a surviving host and copies its certified log. [`plan`] chooses the longest
 //! one, the operators [sign](Plan::sign) the plan, and [`apply`] replaces each survivor's store.
-//! Until then [`abort`] returns a host to the old incarnation. Only [`verify`] uses the network.
+//! Until then [`abort`] returns a host to the old incarnation. Only [`verify`] needs a coordinator.
+//! [`Plan::settle`] adds what agents have verified beyond the kept log.
 //! On shared hosts, [`declare`] adds the declaration of the lost members to the plan.
 //!
 //! For advice on recovering a guarded cluster, see [`crate::recovery`].
@@ -16,6 +17,7 @@ mod host;
 mod plan;
 mod plan_file;
 mod report;
+mod settled;
 mod verify;
 
 pub use self::abort::{abort, release};
@@ -27,4 +29,5 @@ pub use self::host::is_suspended;
 pub use self::plan::{history, plan};
 pub use self::plan_file::Plan;
 pub use self::report::{OpenSlot, Report};
+pub use self::settled::Known;
 pub use self::verify::{Verified, verify};

@@ -64,8 +64,8 @@ pub fn plan(files: &[PathBuf], reason: &str, pinned: Option<&Charter>) -> Result
     let mut report = Report::of(source, kept, &collections);
     if let Some(pinned) = pinned.filter(|pinned| pinned.epoch > history.epoch()) {
         report.warnings.push(format!(
-            "the amendment to epoch {} and any later ones are lost, so keys that they revoked are \
-             valid again; repeat them after the recovery",
+            "the amendment to epoch {} and any later ones are lost; the settlement restores keys and \
+             members, so repeat their other changes after the recovery",
             pinned.epoch
         ));
     }
@@ -134,7 +134,9 @@ pub fn history(plan: &Plan, log: &Path) -> Result<History, Failure> {
         let (name, key_id) = (operator.key.name().to_string(), operator.key.id());
         quorate_attest::note::SignatureLine { name, key_id, payload: vec![0; 64] }
     };
-    let lines: Vec<_> = plan.charter().operator.iter().map(placeholder).collect();
+    let (new, old) = (&plan.charter().operator, &plan.previous_charter().operator);
+    let former = old.iter().filter(|line| new.iter().all(|it| it.key != line.key));
+    let lines: Vec<_> = new.iter().chain(former).map(placeholder).collect();
     let incarnation = Leaf::Incarnation(Signed::new(plan.incarnation().clone(), lines.clone()));
     for leaf in [incarnation, Leaf::Charter(Signed::new(plan.charter().clone(), lines))] {
         let appended = history.append(&leaf, Signatures::Trust);

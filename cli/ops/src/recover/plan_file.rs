@@ -7,6 +7,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{KeyName, Origin};
 use quorate_attest::incarnation::Release;
 use quorate_attest::key::VerifierKey;
+use quorate_attest::note::SignatureLine;
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::quorum::{Electorate, coordinator_threshold};
 use quorate_attest::signed::{Signatures, Signed};
@@ -17,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use super::host::refused;
 use super::report::Report;
+use super::settled::is_derived;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::proposal::bundle::Bundle;
 use crate::signing::Signer;
@@ -25,14 +27,14 @@ const FORMAT: &str = "quorate-recovery-plan/v1";
 /// The largest plan: it holds two charters of up to a mebibyte each.
 const BYTES_MAX: u64 = 16 << 20;
 
-/// A plan whose charter differs from the previous one only as `successor` allows, and whose
+/// A plan whose charter differs from the previous one only as `successor` and its settlement allow, and whose
 /// signatures are valid. It may have too few.
 #[derive(Debug, Clone)]
 pub struct Plan {
-    incarnation: Signed<IncarnationStatement>,
-    charter: Signed<Charter>,
+    pub(super) incarnation: Signed<IncarnationStatement>,
+    pub(super) charter: Signed<Charter>,
     previous: Charter,
-    report: Report,
+    pub(super) report: Report,
     pub(super) declarations: Vec<Bundle>,
     /// The collections' unverified positions, for new declarations. They are not stored.
     pub(super) positions: Vec<String>,
@@ -107,9 +109,12 @@ impl Plan {
         }
         let stored: Stored = serde_json::from_value(value).map_err(|why| why.to_string())?;
         let previous = Charter::parse(&stored.previous_charter).map_err(|why| chain(&why))?;
+        // A settlement may bring operators that the kept charter lacks.
+        let end = stored.charter.find("\n\n").map_or(stored.charter.len(), |at| at + 1);
+        let next = Charter::parse(&stored.charter[..end]).map_err(|why| chain(&why))?;
         let plan = Self {
-            incarnation: from_text(&stored.incarnation, &previous)?,
-            charter: from_text(&stored.charter, &previous)?,
+            incarnation: from_text(&stored.incarnation, [&previous, &next])?,
+            charter: from_text(&stored.charter, [&previous, &next])?,
             previous,
             report: stored.report,
             declarations: stored.declarations,
@@ -122,7 +127,7 @@ impl Plan {
         let derived =
             successor(&plan.previous, statement.origin.clone(), charter.coordinator.clone());
         let suspended: BTreeSet<u64> = statement.suspensions().iter().map(|(id, _)| *id).collect();
-        let is_consistent = derived.is_ok_and(|derived| derived == *charter)
+        let is_consistent = derived.is_ok_and(|derived| is_derived(&derived, charter))
             && (statement.charter, statement.epoch) == (charter.id(), charter.epoch)
             && statement.old_origin == plan.previous.origin
             && suspended == charter.node_ids().collect();
@@ -192,7 +197,8 @@ impl Plan {
     /// # Errors
     /// It is not.
     pub fn check_signer(&self, signer: &Signer) -> Result<(), Failure> {
-        if self.previous.operator.iter().any(|line| line.key == *signer.inner().vkey()) {
+        let mut operators = self.previous.operator.iter().chain(&self.charter().operator);
+        if operators.any(|line| line.key == *signer.inner().vkey()) {
             return Ok(());
         }
         let message = format!("{} is not an operator's key in the kept charter", signer.name());
@@ -211,22 +217,15 @@ impl Plan {
         release: &Release,
     ) -> Result<(), Failure> {
         self.check_signer(signer)?;
+        self.check_number(guard, release)?;
         let signed =
             guard.sign_incarnation_after(signer.inner(), self.incarnation().clone(), release);
-        let signed = signed.map_err(|error| {
-            let is_conflict = matches!(error, GuardError::SignedOtherwise { .. });
-            let failure = Failure::from(error);
-            if !is_conflict {
-                return failure;
-            }
-            failure.help(
-                "apply that plan instead. To give it up, run `quorate recover abort --out FILE` on \
-                 each of its survivors, collect and plan again, and sign with `--abort FILE`; if \
-                 they are destroyed, sign with `--survivor-destroyed`",
-            )
-        })?;
+        let signed = signed.map_err(conflict)?;
         self.add(&signed, &signer.sign(self.charter().clone()));
-        self.declarations.iter_mut().try_for_each(|bundle| bundle.approve(signer, guard))
+        // A key that the settlement replaces only counts for the kept charter.
+        let votes = self.charter().operator.iter().any(|it| it.key == *signer.inner().vkey());
+        let mut declarations = self.declarations.iter_mut().filter(|_| votes);
+        declarations.try_for_each(|bundle| bundle.approve(signer, guard))
     }
 
     /// Adds signatures until there are enough. They are part of the two leaves, so a further one
@@ -240,29 +239,33 @@ impl Plan {
 
     /// Returns the operators who have signed.
     pub fn signers(&self) -> BTreeSet<KeyName> {
-        let both = self
-            .incarnation
-            .lines
-            .iter()
-            .filter(|line| self.charter.lines.iter().any(|other| other.name == line.name));
-        let keys = both.filter_map(|line| self.previous.operator_of_line(line));
+        &self.signers_in(&self.previous) | &self.signers_in(self.charter())
+    }
+
+    fn signers_in(&self, charter: &Charter) -> BTreeSet<KeyName> {
+        let lines = self.incarnation.lines.iter();
+        let both = lines.filter(|line| self.charter.lines.iter().any(|it| is_same_key(it, line)));
+        let keys = both.filter_map(|line| charter.operator_of_line(line));
         keys.map(|key| key.name().clone()).collect()
     }
 
-    /// Returns the number of operators who still have to sign.
+    /// Returns the number of operators who still have to sign, for the kept charter and the new one.
     pub fn missing_signatures(&self) -> u32 {
         let none = BTreeSet::new();
-        Electorate::of_charter(&self.previous).map_or(u32::MAX, |electorate| {
-            let tally = electorate.tally(&self.signers(), &none, &none);
-            let operators = tally.operators_need.saturating_sub(tally.operators_have);
-            tally.need.saturating_sub(tally.have).max(operators)
-        })
+        let missing = |charter: &Charter| {
+            Electorate::of_charter(charter).map_or(u32::MAX, |electorate| {
+                let tally = electorate.tally(&self.signers_in(charter), &none, &none);
+                let operators = tally.operators_need.saturating_sub(tally.operators_have);
+                tally.need.saturating_sub(tally.have).max(operators)
+            })
+        };
+        missing(&self.previous).max(missing(self.charter()))
     }
 
     /// Returns whether a further operator should sign: the incarnation, or a declaration that was
     /// planned again after the incarnation had been signed.
     pub fn needs_signature(&self) -> bool {
-        let lags = |bundle: &Bundle| bundle.approvals() < self.signers().len();
+        let lags = |bundle: &Bundle| bundle.approvals() < self.signers_in(self.charter()).len();
         self.missing_signatures() > 0 || self.declarations.iter().any(lags)
     }
 
@@ -297,11 +300,29 @@ impl Plan {
     }
 }
 
+/// Names the ways on after a guard has refused a second incarnation.
+pub(super) fn conflict(error: GuardError) -> Failure {
+    let is_conflict = matches!(error, GuardError::SignedOtherwise { .. });
+    let failure = Failure::from(error);
+    if !is_conflict {
+        return failure;
+    }
+    failure.help(
+        "apply that plan instead. To give it up, run `quorate recover abort --out FILE` on each of \
+         its survivors, collect and plan again, and sign with `--abort FILE`; if they are \
+         destroyed, sign with `--survivor-destroyed`",
+    )
+}
+
 /// Adds the signatures of keys that have not signed `own`.
 fn join<S: Statement + Clone>(own: &mut Signed<S>, other: &Signed<S>) {
-    let new = other.lines.iter().filter(|line| own.lines.iter().all(|it| it.name != line.name));
+    let new = other.lines.iter().filter(|line| !own.lines.iter().any(|it| is_same_key(it, line)));
     let lines = own.lines.iter().chain(new).cloned().collect();
     *own = Signed::new(own.statement.clone(), lines);
+}
+
+fn is_same_key(one: &SignatureLine, other: &SignatureLine) -> bool {
+    (&one.name, one.key_id) == (&other.name, other.key_id)
 }
 
 fn to_text<S: Statement>(signed: &Signed<S>) -> String {
@@ -311,13 +332,15 @@ fn to_text<S: Statement>(signed: &Signed<S>) -> String {
     String::from_utf8_lossy(&signed.to_bytes()).into_owned()
 }
 
-/// Parses a statement, and verifies that each signature is by an operator of `charter`.
-fn from_text<S: Statement>(text: &str, charter: &Charter) -> Result<Signed<S>, String> {
+/// Parses a statement, and verifies that each signature is by an operator of one of `charters`.
+fn from_text<S: Statement>(text: &str, charters: [&Charter; 2]) -> Result<Signed<S>, String> {
     if !text.contains("\n\n") {
         return S::parse(text).map(|it| Signed::new(it, Vec::new())).map_err(|why| chain(&why));
     }
     let signed = Signed::<S>::parse(text.as_bytes()).map_err(|why| chain(&why))?;
-    let verified = signed.verify_strict(Signatures::Verify, |line| charter.operator_of_line(line));
+    let verified = signed.verify_strict(Signatures::Verify, |line| {
+        charters.into_iter().find_map(|charter| charter.operator_of_line(line))
+    });
     verified.map_err(|why| chain(&why))?;
     Ok(signed)
 }

@@ -8,6 +8,7 @@ use quorate_proto::shell;
 use serde::{Deserialize, Serialize};
 
 use super::collection::{Collection, Log, LostLeaf};
+use crate::settle::Listing;
 
 /// The consequences of a plan. It is not signed; `recover plan` on the same files reproduces it.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -30,6 +31,12 @@ pub struct Report {
     pub open_slots: Vec<OpenSlot>,
     /// Further risks, each with its remedy.
     pub warnings: Vec<String>,
+    /// Whether a survivor's log comes from a backup instead of its store.
+    #[serde(default)]
+    pub restored: bool,
+    /// The comparison with what agents and operators have verified, if it was made.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settlement: Option<Listing>,
 }
 
 /// A decision of an earlier incarnation that holds its cluster's slot. It can no longer start.
@@ -87,8 +94,8 @@ impl Report {
         if certified > size {
             warnings.push(format!(
                 "{certified} entries were certified, but only {size} survive here. Agents may have \
-                 acted on the others, and one that verified them needs `quorate agent enrol`. Add \
-                 a newer collection or export if there is one"
+                 acted on the others; the settlement lists what they remember, and one that does \
+                 not follow needs `quorate agent enrol`. Add a newer collection or export if there is one"
             ));
         }
         if !history.charter().is_v2() {
@@ -112,6 +119,8 @@ impl Report {
             tombstones: tombstones(history),
             open_slots: OpenSlot::all(history, history.origin().incarnation.get()),
             warnings,
+            restored: survivors.iter().any(|one| one.restored),
+            settlement: None,
         }
     }
 }

@@ -3,6 +3,7 @@
 use quorate_attest::certificate::judge_freshness;
 use quorate_attest::export::Root;
 use quorate_attest::leaf::Leaf;
+use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_coordinator::replay::Replay;
 use serde::Serialize;
 
@@ -33,6 +34,8 @@ pub struct Verified {
     pub agents_following: Vec<String>,
     /// The other agents.
     pub agents_silent: Vec<String>,
+    /// The agents that have verified changes which the log lacks.
+    pub agents_unsettled: Vec<String>,
     /// The tombstoned members, as `CLUSTER/MEMBER`.
     pub tombstones: Vec<String>,
     /// The slots that decisions of earlier incarnations still hold.
@@ -92,6 +95,11 @@ pub async fn verify(session: &Session, plan: Option<&Plan>) -> Result<Verified, 
         coordinators: charter.node_ids().collect(),
         agents_following,
         agents_silent,
+        agents_unsettled: heard
+            .iter()
+            .filter(|fact| fact.key == UNSETTLED_FACT && fact.fresh)
+            .map(|fact| fact.agent.clone())
+            .collect(),
         tombstones: tombstones(history),
         open_slots: OpenSlot::all(history, incarnation.old_origin.incarnation.get()),
     })

@@ -16,6 +16,7 @@ use crate::clock::now_ms;
 use crate::failure::Failure;
 use crate::names::last;
 use crate::session::Session;
+use crate::settle;
 
 /// The number of decisions that are searched.
 const DECISIONS_MAX: usize = 500;
@@ -45,10 +46,8 @@ pub async fn restrictions(
     status: &GetStatusResponse,
     context: Option<&str>,
 ) -> Result<Vec<Restriction>, Failure> {
-    if status.clusters.iter().all(|cluster| cluster.token.is_empty()) {
-        return Ok(Vec::new());
-    }
-    let decisions = newest(session).await?;
+    let has_none = status.clusters.iter().all(|cluster| cluster.token.is_empty());
+    let decisions = if has_none { Vec::new() } else { newest(session).await? };
     let mut standing = Standing::default();
     for decision in decisions.iter().rev() {
         if let Ok(Leaf::Decision(leaf)) = Leaf::parse(&decision.leaf) {
@@ -56,14 +55,37 @@ pub async fn restrictions(
         }
     }
     let mut found = Vec::new();
-    for one in standing.0 {
-        let mut command = one.ending();
+    let complete = |mut command: shell::Command, cluster: &str| {
         if status.clusters.len() > 1 {
-            command = command.option("--cluster", &one.decision.cluster);
+            command = command.option("--cluster", cluster);
         }
-        if let Some(context) = context {
-            command = command.option("--context", context);
+        context.into_iter().fold(command, |it, context| it.option("--context", context))
+    };
+    for (subject, (decided, is_closed)) in settle::isolations(session, status).await? {
+        let cluster = subject.cluster().map(|name| name.to_string()).unwrap_or_default();
+        let target = format!("member:{}", subject.name());
+        let is_on_it = |it: &Decision| it.cluster == cluster && it.target == target;
+        let has_returned = decisions.iter().filter(|it| is_on_it(it)).any(|it| {
+            it.number > decided
+                && it.kind == Kind::UnisolateMember.as_str()
+                && it.state() == DecisionState::Effective
+        });
+        let is_entry = |it: &Entry<'_>| {
+            it.halt.is_none() && it.decision.cluster == cluster && it.target == target
+        };
+        standing.0.retain(|it| !is_entry(it) || it.decision.number > decided);
+        if is_closed && !has_returned && !standing.0.iter().any(is_entry) {
+            found.push(Restriction {
+                state: "isolated",
+                summary: format!("{target} is isolated by the settlement of a restore"),
+                command: complete(unisolate(&target), &cluster).into(),
+                cluster,
+                target,
+            });
         }
+    }
+    for one in standing.0 {
+        let command = complete(one.ending(), &one.decision.cluster);
         found.push(Restriction {
             cluster: one.decision.cluster.clone(),
             state: if one.halt.is_some() { "halted" } else { "isolated" },
@@ -73,6 +95,11 @@ pub async fn restrictions(
         });
     }
     Ok(found)
+}
+
+fn unisolate(target: &str) -> shell::Command {
+    let command = shell::quorate("proposal create unisolate-member").argument(target);
+    command.option("--reason", "repaired").flag("--approve")
 }
 
 async fn newest(session: &Session) -> Result<Vec<Decision>, Failure> {
@@ -118,10 +145,7 @@ impl Entry<'_> {
     }
 
     fn ending(&self) -> shell::Command {
-        let Some(halt) = &self.halt else {
-            let command = shell::quorate("proposal create unisolate-member").argument(&self.target);
-            return command.option("--reason", "repaired").flag("--approve");
-        };
+        let Some(halt) = &self.halt else { return unisolate(&self.target) };
         let mut command = shell::quorate("proposal create resume").argument(&self.target);
         if let Some(mode) = &halt.mode {
             command = command.option("--param", format_args!("mode={mode}"));

@@ -6,6 +6,7 @@ use clap::Args;
 use quorate_attest::id::{JournalInstance, KeyName};
 use quorate_attest::operator_statement::ActKind;
 use quorate_node::config::Config;
+use quorate_node::gate::GateState;
 use quorate_node::journal::{Journal, JournalFault, Owner};
 use quorate_ops::deployment;
 use quorate_ops::failure::{Failure, LocalReason, chain};
@@ -132,7 +133,8 @@ fn create_only(config: &Config, args: &EnrolArgs, env: &Env) -> Done {
 }
 
 /// Creates the data directory and a journal in it. A journal that no agent has used, such as the one
-/// from `init`, is replaced; any other is moved aside, and only with `--replace`.
+/// from `init`, is replaced; any other is moved aside, and only with `--replace`. What it had verified
+/// stays in `gate.state`, where the new one finds it.
 fn create(config: &Config, args: &EnrolArgs) -> Result<JournalInstance, Failure> {
     key_file::create_directory(&config.data_dir)?;
     let path = config.journal();
@@ -146,7 +148,15 @@ fn create(config: &Config, args: &EnrolArgs) -> Result<JournalInstance, Failure>
         Ok(journal) if journal.pinned().is_none() && journal.entries().next().is_none() => {
             std::fs::remove_file(&path).map_err(|error| Failure::file(&path, error))?;
         }
-        Ok(_) | Err(_) if args.replace => move_aside(&path)?,
+        Ok(journal) if args.replace => {
+            if let Some(pinned) = journal.pinned() {
+                let state = GateState::path(&config.data_dir);
+                GateState::keep(&state, &config.cluster, &config.member, pinned)
+                    .map_err(|error| Failure::file(&state, error))?;
+            }
+            move_aside(&path)?;
+        }
+        Err(_) if args.replace => move_aside(&path)?,
         Err(other @ JournalFault::OtherOwner { .. }) => {
             return Err(Failure::local(LocalReason::FileFailed, chain(&other))
                 .with("path", path.display())

@@ -139,7 +139,7 @@ pub enum NumberRefused {
 /// # Errors
 /// The first invalid value.
 pub fn check_numbers(charter: &Charter) -> Result<(), NumberRefused> {
-    if let Some(line) = charter.invalid_reset_time() {
+    if let Some(line) = charter.invalid_reset_time().or_else(|| charter.invalid_settlement()) {
         let (rule, word) = (line.rule.to_string(), line.value.to_string());
         return Err(NumberRefused::Rule { rule, word });
     }

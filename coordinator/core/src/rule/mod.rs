@@ -30,6 +30,7 @@
 //! | `quorum` | `majority` or `bft` | (how the guarded system forms its quorum; version 2) |
 //! | `quorum-floor` | | leaving fewer live members than that quorum |
 //! | `retry-cap` | `<kind>/<target>/<ms>` | more attempts than that; then the breaker is open |
+//! | `settlement` | | automation, while an agent remembers what a restore lost (version 3) |
 //! | `starting` | | restarting a member whose agent reports that it is still starting |
 //! | `stop-proven` | | a stop or a proof of a dead or fenced member that no agent signs |
 //! | `stuck` | `<ms>` | (when a held slot raises an alarm; the decision's expiry where missing) |
@@ -62,6 +63,7 @@ mod pause;
 mod quorum_floor;
 mod replacement;
 mod restart;
+mod settlement;
 mod stop_proven;
 mod storm;
 mod superseded;
@@ -127,6 +129,7 @@ const RULES: &[Rule] = &[
     ("view-forward", view_forward::check),
     ("storm", storm::check),
     ("pause", pause::check),
+    ("settlement", settlement::check),
     ("ladder", ladder::check),
     ("abandon-wait", abandon_wait::check),
     ("veto-window", veto_window::check),
@@ -195,10 +198,10 @@ pub(crate) fn rule_name(name: &'static str) -> quorate_attest::id::RuleName {
     name.parse().expect("a rule's name is a label")
 }
 
-/// Returns how a rule can be lifted. The veto window and the abandon wait cannot be.
+/// Returns how a rule can be lifted. The veto window, the abandon wait and a settlement cannot be.
 pub(crate) fn lift(name: &'static str) -> Lift {
     match name {
-        "veto-window" | "abandon-wait" => Lift::Nothing,
+        "veto-window" | "abandon-wait" | "settlement" => Lift::Nothing,
         other => match Override::operators_needed(&rule_name(other)) {
             Some(operators) => Lift::Override(operators),
             None => Lift::Nothing,

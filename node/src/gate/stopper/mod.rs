@@ -7,6 +7,7 @@ use std::path::PathBuf;
 
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::log_time::LogTime;
+use quorate_attest::mutant;
 use tokio::sync::watch;
 
 pub use self::brake::{Brake, Means};
@@ -52,10 +53,14 @@ impl Stopper {
     /// [`StopperHalt`] if the journal fails.
     pub async fn look(&self, view: &View) -> Result<bool, StopperHalt> {
         let dead = view.history().map(|log| log.tombstoned(&self.cluster).contains(&self.member));
+        // The log was restored from before the member's return, so it says nothing about it now.
+        let is_spared = view.is_outdated_about(&self.cluster, &self.member)
+            && !mutant::is("unsettled-stops-member");
+        let dead = dead.filter(|_| !is_spared);
         let is_dead = dead == Some(true);
         let Some(hold) = self.adopted().await? else {
             let stopped = is_dead && self.brake.stands_still().await;
-            if self.is_isolated(view) {
+            if self.is_isolated(view) && !is_spared {
                 self.brake.stands_still().await;
             } else if dead == Some(false) {
                 self.brake.let_go().await;

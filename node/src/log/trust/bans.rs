@@ -3,6 +3,8 @@
 //! The history keeps only the newest decision of a target, not its kind or outcome, so the agent
 //! tracks them here. They are stored after the pinned history, and only if there are any.
 
+mod settle;
+
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

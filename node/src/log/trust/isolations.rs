@@ -6,6 +6,8 @@
 //!
 //! The state is stored after the pinned history, and only if there is any.
 
+mod settle;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

@@ -13,6 +13,8 @@
 //!   continue.
 //! * Charters and incarnations are leaves, so epochs advance one by one. At the pinned epoch the
 //!   log's charter must be the pinned one.
+//! * A restored log replaces the verified one if its operators signed that (`successor`). What the
+//!   old one held stays as `memory`, until operators settle it (`draft`).
 //!
 //! This module does no I/O; the time is an input.
 
@@ -20,13 +22,18 @@ mod amendments;
 mod anchor;
 mod bans;
 mod doubt;
+mod draft;
 mod hearing;
 mod isolations;
+mod memory;
 mod refused;
+mod registers;
 mod source;
+mod successor;
 mod view;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use borsh::BorshDeserialize as _;
 use quorate_attest::head::{CosignedHead, HeadRefused, VerifiedHead};
@@ -43,11 +50,16 @@ pub use self::anchor::Anchor;
 pub(crate) use self::bans::{BanDecision, Bans};
 use self::doubt::Doubt;
 pub use self::doubt::Doubted;
+pub use self::draft::{Accounts, Draft, Finding, Replay};
 use self::hearing::Hearing;
 pub(crate) use self::isolations::{Isolation, Isolations, Succession};
+pub use self::memory::{Difference, Testimony};
+use self::memory::{Recall, Remembered};
 pub use self::refused::TrustRefused;
 use self::refused::refused_head;
+use self::registers::Registers;
 use self::source::Source;
+use self::successor::Successors;
 pub use self::view::{Alarm, DecisionStatus, Ordered, View};
 use crate::host::clock::Step;
 use crate::journal::Pinned;
@@ -90,6 +102,8 @@ pub struct Trust {
     alarm: Option<Alarm>,
     hearing: Hearing,
     amendments: Amendments,
+    remembered: Option<Arc<Remembered>>,
+    successors: Successors,
 }
 
 #[derive(Debug, Clone)]
@@ -99,6 +113,7 @@ pub(super) struct VerifiedLog {
     pub(super) verified: VerifiedHead,
     pub(super) bans: Bans,
     pub(super) isolations: Isolations,
+    registers: Registers,
 }
 
 impl Trust {
@@ -114,6 +129,8 @@ impl Trust {
             alarm: None,
             hearing: Hearing::default(),
             amendments: Amendments::default(),
+            remembered: None,
+            successors: Successors::default(),
         }
     }
 
@@ -135,12 +152,15 @@ impl Trust {
         let history = History::deserialize(&mut bytes).map_err(unreadable)?;
         let bans = Bans::read(&mut bytes).map_err(unreadable)?;
         let isolations = Isolations::read(&mut bytes).map_err(unreadable)?;
+        let registers = Registers::read(&mut bytes).map_err(unreadable)?;
+        let registers = registers.unwrap_or_else(|| Registers::of(&history, &bans, &isolations));
+        let remembered = Remembered::read(&mut bytes).map_err(unreadable)?.map(Arc::new);
         let amendments = Amendments::read(bytes).map_err(unreadable)?;
         let verified = verify(&history, &head, CosignTime::MAX, OWN)?;
         check_root(&history, &head, OWN)?;
-        let mut trust = Self { amendments, ..Self::new(anchor) };
+        let mut trust = Self { amendments, remembered, ..Self::new(anchor) };
         trust.check_anchor(&history)?;
-        trust.adopt(VerifiedLog { history, head, verified, bans, isolations });
+        trust.adopt(VerifiedLog { history, head, verified, bans, isolations, registers });
         Ok(trust)
     }
 
@@ -162,7 +182,10 @@ impl Trust {
     pub fn view(&self) -> View {
         let doubted = || self.doubt.as_ref().map(|doubt| doubt.alarm.clone());
         let alarm = self.alarm.clone().or_else(doubted);
-        View::new(self.trusted.as_ref(), alarm, self.hearing.is_enough(), &self.amendments)
+        let log =
+            self.trusted.as_ref().map(|it| (&it.registers, it.verified.as_of().to_log_time()));
+        let recall = Recall::new(log, self.remembered.clone());
+        View::new(self.trusted.as_ref(), alarm, self.hearing.is_enough(), &self.amendments, recall)
     }
 
     /// Returns the state to journal, if any is verified.
@@ -171,9 +194,12 @@ impl Trust {
         self.view().pinned()
     }
 
-    /// Starts a coordinator's stream at the verified size.
+    /// Starts a coordinator's stream at [`Self::next_index`].
     pub fn begin(&mut self, source: u64) {
-        self.sources.insert(source, Source::new(self.size()));
+        match self.reader(source) {
+            Some(next) => next.begin(source),
+            None => drop(self.sources.insert(source, Source::new(self.size()))),
+        }
     }
 
     /// Takes the next leaf of a coordinator.
@@ -187,12 +213,12 @@ impl Trust {
         bytes: &[u8],
         now: LogTime,
     ) -> Result<Advance, TrustRefused> {
-        let size = self.size();
-        self.sources
-            .entry(source)
-            .or_insert_with(|| Source::new(size))
-            .push(source, index, bytes, size)?;
-        self.pump(source, now)
+        self.update(source, |trust| {
+            let size = trust.size();
+            let stream = trust.sources.entry(source).or_insert_with(|| Source::new(size));
+            stream.push(source, index, bytes, size)?;
+            trust.pump(source, now)
+        })
     }
 
     /// Takes a head of a coordinator.
@@ -206,6 +232,16 @@ impl Trust {
         now: LogTime,
     ) -> Result<Advance, TrustRefused> {
         let head = CosignedHead::parse(note).map_err(|refused| refused_head(source, refused))?;
+        self.note_claim(source, &head.checkpoint.origin);
+        self.update(source, |trust| trust.take_head(source, head, now))
+    }
+
+    fn take_head(
+        &mut self,
+        source: u64,
+        head: CosignedHead,
+        now: LogTime,
+    ) -> Result<Advance, TrustRefused> {
         if head.checkpoint.size <= self.size() {
             self.check_not_cut_off(source, &head)?;
             return self.compare(source, head, now);
@@ -238,13 +274,6 @@ impl Trust {
             }
             Some(_) | None => Ok(()),
         }
-    }
-
-    /// Returns whether `note` claims a later incarnation than the verified one. It is not verified.
-    pub(crate) fn is_later_incarnation(&self, note: &[u8]) -> bool {
-        let own = self.trusted.as_ref().map(|trusted| trusted.history.origin());
-        let found = CosignedHead::parse(note).ok().map(|head| head.checkpoint.origin);
-        own.zip(found).is_some_and(|(own, found)| *own != found && found.continues(own))
     }
 
     /// A head no larger than what is verified: the same root, or a split view.
@@ -318,7 +347,9 @@ impl Trust {
         self.roots.extend(reached.roots);
         self.hearing.note(id, reached.history.charter());
         let (history, head, bans) = (reached.history, reached.head, reached.bans);
-        self.adopt(VerifiedLog { history, head, verified, bans, isolations: reached.isolations });
+        let (isolations, registers) = (reached.isolations, reached.registers);
+        self.remembered.take_if(|it| it.is_part_of(&history, &registers));
+        self.adopt(VerifiedLog { history, head, verified, bans, isolations, registers });
         self.judge_doubt()?;
         Ok(Advance { evidence: reached.evidence, grew: Growth::Larger })
     }

@@ -11,7 +11,7 @@ use quorate_attest::merkle::Hash;
 use quorate_attest::number::{LeafIndex, TreeSize};
 use quorate_attest::signed::Signatures;
 
-use super::{Bans, Isolations, ROOTS_MAX, TrustRefused, VerifiedLog};
+use super::{Bans, Isolations, ROOTS_MAX, Registers, TrustRefused, VerifiedLog};
 
 /// Most bytes of leaves that no head covers yet.
 const PENDING_BYTES_MAX: usize = 8 << 20;
@@ -36,6 +36,7 @@ struct Ahead {
     history: History,
     bans: Bans,
     isolations: Isolations,
+    registers: Registers,
     roots: VecDeque<(TreeSize, Hash)>,
     evidence: Vec<(Digest, VerifierKey)>,
 }
@@ -46,6 +47,7 @@ pub(super) struct Reached {
     pub(super) history: History,
     pub(super) bans: Bans,
     pub(super) isolations: Isolations,
+    pub(super) registers: Registers,
     pub(super) head: CosignedHead,
     pub(super) roots: VecDeque<(TreeSize, Hash)>,
     pub(super) evidence: Vec<(Digest, VerifierKey)>,
@@ -126,6 +128,7 @@ impl Source {
             history: ahead.history,
             bans: ahead.bans,
             isolations: ahead.isolations,
+            registers: ahead.registers,
             head,
             roots: ahead.roots,
             evidence: ahead.evidence,
@@ -169,17 +172,17 @@ impl Source {
             (Some(ahead), _) => ahead,
             (none, Some(base)) => none.insert(Ahead {
                 isolations: base.isolations.clone(),
+                registers: base.registers.clone(),
                 ..Ahead::on(base.history.clone(), base.bans.clone())
             }),
             (none, None) => {
                 let (history, _) = History::found(leaf, Signatures::Verify)?;
-                *none = Some(Ahead::on(history, Bans::default()));
+                none.insert(Ahead::on(history, Bans::default())).note(leaf);
                 return Ok(());
             }
         };
         ahead.history.append_canonical(leaf, Signatures::Verify)?;
-        ahead.bans.note(&ahead.history, leaf);
-        ahead.isolations.note(&ahead.history, leaf);
+        ahead.note(leaf);
         let head = ahead.history.head();
         ahead.roots.push_back((head.size, head.root));
         if ahead.roots.len() > ROOTS_MAX {
@@ -215,11 +218,19 @@ impl Source {
 }
 
 impl Ahead {
+    /// Records a leaf that was just appended to the history.
+    fn note(&mut self, leaf: &Leaf) {
+        self.bans.note(&self.history, leaf);
+        self.isolations.note(&self.history, leaf);
+        self.registers.note(&self.history, &mut self.bans, &mut self.isolations, leaf);
+    }
+
     fn on(history: History, bans: Bans) -> Self {
         Self {
             history,
             bans,
             isolations: Isolations::default(),
+            registers: Registers::default(),
             roots: VecDeque::new(),
             evidence: Vec::new(),
         }

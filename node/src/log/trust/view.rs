@@ -14,7 +14,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::merkle::Hash;
 use quorate_attest::number::FencingToken;
 
-use super::{Amendments, Bans, Isolations, VerifiedLog, is_dated_ahead};
+use super::{Amendments, Bans, Isolations, Recall, VerifiedLog, is_dated_ahead};
 use crate::journal::{Entry, Pinned};
 
 /// The rule that operators can lift for one proposal.
@@ -95,6 +95,7 @@ pub struct View {
     amendments: Amendments,
     bans: Bans,
     isolations: Isolations,
+    pub(super) recall: Recall,
 }
 
 impl View {
@@ -103,8 +104,10 @@ impl View {
         alarm: Option<Alarm>,
         is_heard: bool,
         amendments: &Amendments,
+        recall: Recall,
     ) -> Self {
         Self {
+            recall,
             amendments: amendments.clone(),
             bans: trusted.map(|trusted| trusted.bans.clone()).unwrap_or_default(),
             isolations: trusted.map(|trusted| trusted.isolations.clone()).unwrap_or_default(),
@@ -121,6 +124,7 @@ impl View {
         let mut history = borsh::to_vec(self.history()?).ok()?;
         self.bans.write(&mut history).ok()?;
         self.isolations.write(&mut history).ok()?;
+        self.recall.write(self.history()?, &mut history).ok()?;
         self.amendments.write(&mut history).ok()?;
         Some(Pinned { head: self.note.as_ref()?.to_vec(), history })
     }

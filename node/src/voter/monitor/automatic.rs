@@ -91,6 +91,7 @@ impl Monitor {
         let history = view.history()?;
         let silent = self.automation == Automation::Off
             || view.alarm().is_some()
+            || !view.differences().is_empty()
             || history.paused(&self.cluster, now).is_some();
         (!silent).then_some(history)
     }

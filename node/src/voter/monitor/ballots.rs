@@ -80,6 +80,9 @@ impl Monitor {
         let Some(history) = view.history().filter(|_| view.alarm().is_none()) else {
             return Ok(Evidence::Missing("this agent has no verified log to judge by".into()));
         };
+        if !view.differences().is_empty() && history.charter().agent(&proposal.proposer).is_some() {
+            return Ok(Evidence::Missing("automation waits for `quorate recover settle`".into()));
+        }
         // The agent of a fenced host proposes this after its boot, until it has caught up with the log.
         let restarted = proposal.target_member().filter(|_| proposal.kind == Kind::Restart);
         let closed = restarted.and_then(|it| view.isolations().closed_by(&self.cluster, &it));

@@ -390,6 +390,7 @@ impl Monitor {
             && !matches!(own, Standstill::Releasing(_))
             && !self.has_incident(now)
             && self.shelf.signals().measured(now).is_empty()
+            && self.view.borrow().differences().is_empty()
             && !self.may_be_cancelled();
         let attention = if calm { Attention::Idle } else { Attention::Open };
         let (said, facts) = self.own_facts(state, own, now);

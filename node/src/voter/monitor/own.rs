@@ -2,6 +2,7 @@
 
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::log_time::LogTime;
+use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_attest::remediation::Kind;
 use tokio::sync::mpsc;
 
@@ -53,6 +54,9 @@ impl Monitor {
             }
             if state.is_starting && !runs && history.charter().is_v2() {
                 facts.extend(format!("starting {}", self.member).parse::<Fact>().ok());
+            }
+            if let open @ 1.. = view.differences().len() {
+                facts.extend(format!("{UNSETTLED_FACT} {open}").parse::<Fact>().ok());
             }
             // Nothing is decided for a silent agent, so one without probes still reports.
             if facts.is_empty() && history.charter().is_v2() {

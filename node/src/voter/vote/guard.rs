@@ -23,9 +23,10 @@ use quorate_attest::declaration::Declaration;
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::history::History;
 use quorate_attest::id::{Digest, MemberId, Origin, ProposalId};
-use quorate_attest::incarnation::Release;
+use quorate_attest::incarnation::{Release, Suspension};
 use quorate_attest::key::{NoteSigner, VerifierKey};
 use quorate_attest::mutant;
+use quorate_attest::number::Incarnation;
 use quorate_attest::offline_start::StartRequest;
 use quorate_attest::operator_statement::{IncarnationStatement, Override};
 use quorate_attest::proposal::Proposal;
@@ -249,13 +250,54 @@ impl Guard {
             release.survivor_destroyed || signed.old_origin == *origin && release.covers(signed)
         };
         let mut signed = self.incarnations()?.into_iter();
-        match signed.find(|(_, it)| it.old_origin.continues(origin) && !is_released(it)) {
+        // An incarnation from a backup replaces later ones than it continues.
+        let replaces = |it: &IncarnationStatement| {
+            it.old_origin.continues(origin) || it.origin != *origin && it.origin.continues(origin)
+        };
+        match signed.find(|(_, it)| replaces(it) && !is_released(it)) {
             Some((attempt, it)) => Err(GuardError::SignedOtherwise {
                 question: question_of_origin(&it.old_origin, attempt),
                 before: it.text(),
             }),
             None => Ok(()),
         }
+    }
+
+    /// Returns the highest number that may have run among the incarnations which this key signed,
+    /// apart from one of the same recovery as `planned`. `was_aborted` selects the suspensions that
+    /// ended without an incarnation.
+    ///
+    /// # Errors
+    /// The guard is unusable.
+    pub fn highest_incarnation(
+        &self,
+        planned: &IncarnationStatement,
+        was_aborted: impl Fn(&Suspension) -> bool,
+    ) -> Result<Option<Incarnation>, GuardError> {
+        let number = |(_, signed): (u64, IncarnationStatement)| {
+            let named = signed.suspensions();
+            let is_sibling = signed.old_origin == planned.old_origin && !named.is_empty();
+            let never_ran =
+                is_sibling && (named == planned.suspensions() || named.iter().all(&was_aborted));
+            // Each one is above all that this key had signed before.
+            let highest = signed.origin.incarnation.get().saturating_sub(u64::from(never_ran));
+            Incarnation::new(highest)
+                .ok()
+                .filter(|_| signed.origin.network == planned.origin.network)
+        };
+        Ok(self.incarnations()?.into_iter().filter_map(number).max())
+    }
+
+    /// Returns the declarations that this key has approved.
+    ///
+    /// # Errors
+    /// The guard is unusable.
+    pub fn declarations(&self) -> Result<Vec<Proposal>, GuardError> {
+        let files = self.locked()?;
+        let entries = files.iter().flat_map(|one| &one.entries).map(|(_, entry)| entry);
+        let entries: BTreeSet<_> =
+            entries.filter(|it| it.question.starts_with(DECLARATION)).collect();
+        Ok(entries.into_iter().filter_map(|entry| Proposal::parse(&entry.text).ok()).collect())
     }
 
     /// Returns the successor signed last for each origin, with the number of that attempt.

@@ -12,6 +12,7 @@ mod line;
 mod reach;
 mod reset_time;
 mod roster;
+mod settlement;
 mod timing;
 mod validate;
 mod version;
@@ -29,6 +30,7 @@ pub use line::{
 };
 pub use reach::{CharterWarning, Missing};
 pub use roster::QuorumKind;
+pub use settlement::Settlement;
 pub use timing::{WORK_MAX, WORK_PARAM};
 pub use validate::CharterError;
 pub use version::{VERSION_RULE, Version};

@@ -162,6 +162,18 @@ impl History {
         standing.readmitted.extend(revivable.readmitted.clone().map(|it| (member.clone(), it)));
     }
 
+    /// Forgets how to take back what a settlement has replaced.
+    pub(super) fn settle_aftermath(&mut self, cluster: &ClusterId, member: &MemberId) {
+        let Aftermaths { now, before } = &mut self.v2.aftermaths;
+        for aftermath in [now, before].into_iter().filter_map(|all| all.get_mut(cluster)) {
+            aftermath.revivable.remove(member);
+            if let Some(action) = &mut aftermath.action {
+                action.revivable.remove(member);
+                action.readmission.take_if(|pending| pending.member == *member);
+            }
+        }
+    }
+
     /// Records an accepted leaf before `change` is applied, and corrects the tombstones in `change`.
     pub(super) fn record_aftermath(&mut self, leaf: &Leaf, change: &mut Change) {
         if !self.charter.is_v2() {

@@ -101,6 +101,11 @@ impl History {
             if found != expected {
                 return Err(LeafRefused::IncarnationCharter { expected, found });
             }
+            let skips = old.origin.incarnation.next() != Some(new.origin.incarnation);
+            if skips && !new.allows_settlement() {
+                let (old, found) = (old.origin.clone(), new.origin.clone());
+                return Err(LeafRefused::IncarnationOrigin { old, found });
+            }
             // The incarnation's signers must also satisfy the new charter, which is known only now.
             let approvers = signers(incarnation, &[old, new], signatures)?;
             check_threshold("new", new, &approvers)?;
@@ -133,8 +138,9 @@ impl History {
             return Err(LeafRefused::OtherOrigin { expected, found });
         }
         let new = &statement.origin;
-        let follows = new.network == old.network
-            && old.incarnation.next() == Some(new.incarnation)
+        let may_skip = self.charter.allows_settlement() || statement.raises_version();
+        let follows = new.continues(old)
+            && (may_skip || old.incarnation.next() == Some(new.incarnation))
             && new.salt != old.salt;
         if !follows {
             let (old, found) = (old.clone(), new.clone());

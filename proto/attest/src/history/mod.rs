@@ -28,6 +28,7 @@ mod refusers;
 mod reset_time;
 mod response;
 mod roster;
+mod settle;
 mod size;
 mod stored;
 mod supersede;
@@ -366,6 +367,7 @@ impl History {
             Change::Charter(charter) => {
                 self.note_former_ages(&charter);
                 self.reset_time(&charter);
+                self.settle(&charter);
                 self.charter_id = charter.id();
                 self.outdated = std::mem::take(&mut self.outdated).take(&charter);
                 self.previous = Some(std::mem::replace(&mut self.charter, charter.into()));

@@ -223,7 +223,8 @@ pub enum LeafRefused {
     IncarnationCharter { expected: CharterId, found: CharterId },
     /// An incarnation that does not continue this log's origin.
     #[error(
-        "{found} cannot follow {old}: it needs the same network, the next counter and a new salt"
+        "{found} cannot follow {old}: it needs the same network, a new salt, and the next counter \
+         or, under rules version 3, any higher one"
     )]
     IncarnationOrigin { old: Origin, found: Origin },
     /// An incarnation of another head.

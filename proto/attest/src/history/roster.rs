@@ -43,7 +43,7 @@ impl Roster {
         }
     }
 
-    fn decide(
+    pub(super) fn decide(
         &mut self,
         charter: &Charter,
         cluster: &ClusterId,

@@ -30,6 +30,17 @@ impl Origin {
         self == other || self.network == other.network && self.incarnation > other.incarnation
     }
 
+    /// Returns the number for an incarnation that continues this one, above the `known` ones too:
+    /// a restored log has not seen those, and their tokens must not be used again.
+    #[must_use]
+    pub fn incarnation_above(
+        &self,
+        known: impl IntoIterator<Item = Incarnation>,
+    ) -> Option<Incarnation> {
+        let known = known.into_iter().filter(|_| !crate::mutant::is("incarnation-plus-one"));
+        known.fold(self.incarnation, Incarnation::max).next()
+    }
+
     /// Returns the name that a `log` key of this origin must have.
     #[must_use]
     pub fn key_name(&self) -> KeyName {

@@ -2,6 +2,7 @@
 
 mod create;
 mod restore;
+mod settle;
 
 use std::process::Output;
 use std::time::Duration;

@@ -62,12 +62,10 @@ async fn the_how_to_restores_after_every_coordinators_host_is_lost() {
         following.contains(&format!("agent/{member}"))
     };
     wait::until_true("n3 follows by itself", WITHIN, || follows("n3")).await;
-    let advises = || deployment.agents["n1"].process.log_text().contains("--new-journal");
-    wait::until_true("n1 names the remedy", WITHIN, advises).await;
-    assert!(!follows("n1"));
+    wait::until_true("n1 follows, although it is ahead", WITHIN, || follows("n1")).await;
 
     deployment.agents.get_mut("n1").expect("an agent").process.stop(WITHIN).await;
-    follow_page(&deployment, "Agents that are ahead of the backup");
+    follow_page(&deployment, "If an agent does not follow");
     deployment.agents.get_mut("n1").expect("an agent").process.start();
     let log = WholeLog::read(&deployment.reader_of(1)).await;
     assert_eq!(log.decisions().len(), 1, "the log is that of the backup");

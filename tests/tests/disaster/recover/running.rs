@@ -163,7 +163,7 @@ async fn has_cached(console: &Console, id: u64, size: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "about half a minute"]
-async fn an_agent_that_knows_lost_entries_follows_only_after_it_is_enrolled_again() {
+async fn an_agent_that_knows_lost_entries_follows_by_itself() {
     let (mut deployment, console) = started(Options::of(3)).await;
     followed_first(&deployment).await;
     has_cached(&console, 1, "1").await;
@@ -182,14 +182,6 @@ async fn an_agent_that_knows_lost_entries_follows_only_after_it_is_enrolled_agai
     assert!(report["warnings"].to_string().contains("agent enrol"), "{report}");
     console.json(&format!("recover apply @plan {}", config(1)));
     deployment.agents.get_mut("n2").expect("n2").process.start();
-    let verified = followed(&console, "plan", 1).await;
-    assert!(verified["agentsFollowing"].to_string().contains("agent/n2"), "{verified}");
-
-    let n1 = &mut deployment.agents.get_mut("n1").expect("n1").process;
-    wait::until_true("the remedy", LONG, || n1.log_text().contains("--new-journal")).await;
-    n1.kill();
-    console.json("agent enrol n1 --new-journal @agent-n1/agent.toml --replace --reason recovered");
-    n1.start();
     followed(&console, "plan", 2).await;
     // The lost decision's number is used again, under a higher token.
     assert_eq!(halt(&console, 1), "2.1");

@@ -250,6 +250,7 @@ impl RuleRefused {
                     _ => reset_command(target, &self.cluster).into(),
                 });
             }
+            "settlement" => return Some("quorate recover settle".to_owned()),
             "planned" => return Some(shell::quorate("vote approve").argument(proposal).into()),
             "starting" => {
                 let restart = shell::quorate("restart").argument(self.fact("who")?);

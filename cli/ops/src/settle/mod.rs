@@ -1,0 +1,15 @@
+//! Settles the differences between a restored log and what agents and operators have verified
+//! (*no-forgetting*).
+//!
+//! [`survey`] asks the agents directly, so it needs no coordinator. A recovery's plan carries the
+//! result in its charter. Differences that agents report later are [`open`] until operators sign the
+//! [`amendment`].
+
+mod listing;
+mod live;
+mod survey;
+
+pub use self::listing::{Listed, Listing, Unknown, describe};
+pub(crate) use self::live::isolations;
+pub use self::live::{COMMAND, amendment, open, read};
+pub use self::survey::{Inquiry, Survey, survey};

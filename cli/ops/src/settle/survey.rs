@@ -1,0 +1,193 @@
+//! Collects the agents' testimonies, over the network and from copies of their state.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::KeyName;
+use quorate_attest::memory::Subject;
+use quorate_attest::preflight::printable;
+use quorate_node::config::{Config, TlsFiles};
+use quorate_node::gate::GateState;
+use quorate_node::log::trust::Testimony;
+use quorate_node::offline::recall;
+
+use super::Unknown;
+use crate::failure::{Failure, chain};
+use crate::files::AGENT_CONFIG;
+use crate::names::last;
+use crate::session::Context;
+
+/// Agents name their peers, which name theirs. Each round takes one time limit at most.
+const ROUNDS_MAX: usize = 3;
+/// The most agents that are asked at once, each on a thread.
+const AT_ONCE: usize = 256;
+/// The most incarnations that a testimony may be ahead, so that a false one cannot use up the numbers.
+const AHEAD_MAX: u64 = 1_000;
+/// The longest cause of a failure that is shown. It may quote an agent.
+const WHY_BYTES_MAX: usize = 300;
+
+/// The operators' choices for a [`survey`].
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Inquiry {
+    /// Agents' listeners for peer statements, each as `ID=HOST:PORT`.
+    pub addresses: Vec<String>,
+    /// Copies of agents' `gate.state`.
+    pub states: Vec<PathBuf>,
+    /// The ids of agents that are not asked.
+    pub ignored: Vec<String>,
+    /// The registers in which the log's value stays.
+    pub keep: Vec<Subject>,
+}
+
+/// The answers of the agents.
+#[derive(Debug, Clone, Default)]
+#[non_exhaustive]
+pub struct Survey {
+    /// The testimonies, each with the id of its agent or the name of its file.
+    pub heard: Vec<(String, Testimony)>,
+    /// The agents without one.
+    pub unknown: Vec<Unknown>,
+    /// The registers in which the log's value stays.
+    pub keep: BTreeSet<Subject>,
+}
+
+/// An agent's id and an address to try.
+type Candidates = Vec<(String, String)>;
+
+/// Asks the agents of `charter`, and any that those know, as the identity of `context`. It blocks
+/// for up to five seconds for each round of silent agents.
+///
+/// # Errors
+/// An option is malformed, or a file is no agent's state of this deployment.
+pub fn survey(context: &Context, charter: &Charter, inquiry: &Inquiry) -> Result<Survey, Failure> {
+    let mut survey = Survey { keep: inquiry.keep.iter().cloned().collect(), ..Survey::default() };
+    let no_address = "its address is unknown; add --agent ID=HOST:PORT or --agent-state FILE";
+    let agents = charter.agent.iter().map(|line| last(line.key.name().as_str()).to_owned());
+    let mut missing: BTreeMap<_, _> = agents.map(|id| (id, no_address.to_owned())).collect();
+    for path in &inquiry.states {
+        let (state, testimony) = from_file(path, charter)?;
+        let agent = charter.agents(&state.cluster).find(|line| line.member == state.member);
+        missing.retain(|id, _| agent.is_none_or(|line| last(line.key.name().as_str()) != id));
+        survey.heard.push((path.display().to_string(), testimony));
+    }
+    let mut candidates = given(&inquiry.addresses)?;
+    candidates.extend(recorded(charter).into_iter().chain(configured(context, charter)));
+    let mut settled: BTreeSet<String> = inquiry.ignored.iter().cloned().collect();
+    missing.extend(settled.iter().map(|id| (id.clone(), "it is ignored".to_owned())));
+    let mut tried = BTreeSet::new();
+    for _ in 0..ROUNDS_MAX {
+        let mut round: BTreeMap<KeyName, String> = BTreeMap::new();
+        for (id, address) in candidates.iter().filter(|(id, _)| !settled.contains(id)) {
+            let name = format!("{}/agent/{id}", charter.origin.network).parse();
+            if let Some(name) = name.ok().filter(|name| !round.contains_key(name))
+                && tried.insert((id.clone(), address.clone()))
+            {
+                round.insert(name, address.clone());
+            }
+        }
+        for (id, reply) in ask(context, round) {
+            match reply.and_then(|(it, peers)| Ok((plausible(it, charter)?, peers))) {
+                Ok((testimony, peers)) => {
+                    candidates.extend(peers);
+                    missing.remove(&id);
+                    settled.insert(id.clone());
+                    survey.heard.push((id, testimony));
+                }
+                Err(why) => drop(missing.insert(id, printable(&why, WHY_BYTES_MAX))),
+            }
+        }
+    }
+    survey.heard.sort_by(|(one, _), (other, _)| one.cmp(other));
+    survey.unknown = missing.into_iter().map(|(agent, why)| Unknown { agent, why }).collect();
+    Ok(survey)
+}
+
+type Reply = Result<(Testimony, Candidates), String>;
+
+fn ask(context: &Context, round: BTreeMap<KeyName, String>) -> Vec<(String, Reply)> {
+    let round: Vec<_> = round.into_iter().collect();
+    let mut replies = Vec::new();
+    for agents in round.chunks(AT_ONCE) {
+        let ids = agents.iter().map(|(name, _)| last(name.as_str()).to_owned());
+        let Some(folder) = &context.identity else {
+            let why = "asking it needs an identity; add --context NAME or --identity DIR";
+            replies.extend(ids.map(|id| (id, Err(why.to_owned()))));
+            continue;
+        };
+        let [certificate, key, ca] = ["tls.pem", "tls.key", "ca.pem"].map(|it| folder.join(it));
+        let answers = recall(TlsFiles { certificate, key, ca }, &agents.iter().cloned().collect());
+        replies.extend(ids.zip(answers).map(|(id, answer)| {
+            let reply = answer.and_then(|recalled| {
+                let testimony = recalled.testimony.ok_or("it has verified no log")?;
+                Ok((testimony, recalled.peers.into_iter().collect()))
+            });
+            (id, reply)
+        }));
+    }
+    replies
+}
+
+fn plausible(testimony: Testimony, charter: &Charter) -> Result<Testimony, String> {
+    let (own, found) = (&charter.origin, testimony.origin());
+    let is_other_start = found.incarnation == own.incarnation && own.incarnation.get() == 1;
+    if found.network != own.network || is_other_start && found != own {
+        return Err(format!("it has verified {found}, the log of another deployment"));
+    }
+    let claimed = testimony.newest().incarnation;
+    if claimed > own.incarnation.get().saturating_add(AHEAD_MAX) {
+        return Err(format!("it claims incarnation {claimed}, more than {AHEAD_MAX} ahead"));
+    }
+    Ok(testimony)
+}
+
+fn from_file(path: &Path, charter: &Charter) -> Result<(GateState, Testimony), Failure> {
+    let wrong = |why: String| {
+        Failure::usage(format!("--agent-state {}: {why}", path.display())).help(
+            "give a copy of gate.state from the data directory of an agent of this deployment",
+        )
+    };
+    let state = GateState::read_any(path).map_err(|why| wrong(chain(&why)))?;
+    let testimony = Testimony::of_stored(&state.pinned).map_err(|why| wrong(why.to_string()))?;
+    Ok((state, plausible(testimony, charter).map_err(wrong)?))
+}
+
+fn given(words: &[String]) -> Result<Candidates, Failure> {
+    let parse = |word: &String| {
+        let pair = word.split_once('=').filter(|(id, address)| {
+            id.parse::<quorate_attest::id::MemberId>().is_ok()
+                && address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok())
+        });
+        pair.map(|(id, address)| (id.to_owned(), address.to_owned())).ok_or_else(|| {
+            Failure::usage(format!("--agent {word:?}: write it as ID=HOST:PORT"))
+                .help("the port is that of peer_statements.listen in the agent's configuration")
+        })
+    };
+    words.iter().map(parse).collect()
+}
+
+/// Returns the addresses of the agents that joined or moved.
+fn recorded(charter: &Charter) -> Candidates {
+    let mut all = Vec::new();
+    for cluster in charter.cluster.iter().map(|line| &line.name) {
+        let addresses = charter.member_addresses(cluster);
+        for line in charter.agents(cluster) {
+            let id = last(line.key.name().as_str()).to_owned();
+            all.extend(addresses.get(&line.member).map(|address| (id, address.agent.clone())));
+        }
+    }
+    all
+}
+
+/// Returns the peers of the agent that is installed here, and of those in the folder from `init`.
+fn configured(context: &Context, charter: &Charter) -> Candidates {
+    let of_init = charter.agent.iter().filter_map(|line| {
+        let folder = format!("agent-{}", last(line.key.name().as_str()));
+        Some(context.folder.as_ref()?.join(folder).join("agent.toml"))
+    });
+    let configs = of_init.chain([AGENT_CONFIG.into()]).filter_map(|path| Config::load(&path).ok());
+    let tables = configs.filter(|it| charter.agent(&it.name).is_some());
+    let peers = tables.filter_map(|config| config.peer_statements).flat_map(|table| table.peers);
+    peers.map(|peer| (peer.agent, peer.address)).collect()
+}

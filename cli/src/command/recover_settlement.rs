@@ -1,0 +1,153 @@
+//! The parts of `quorate recover` that settle what a restore lost.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use quorate_attest::charter::Charter;
+use quorate_attest::incarnation::Release;
+use quorate_attest::memory::Subject;
+use quorate_attest::number::Incarnation;
+use quorate_attest::text::Statement as _;
+use quorate_ops::failure::Failure;
+use quorate_ops::files;
+use quorate_ops::recover::{Known, Plan};
+use quorate_ops::settle::{self, Inquiry};
+use quorate_ops::signing::{Signer, guard};
+use quorate_proto::shell;
+
+use super::charter::{Submission, signed_by, submit};
+use crate::env::Env;
+use crate::exit::{Done, Exit};
+use crate::output::View as _;
+use crate::view::recover::Step;
+
+/// The sources of a settlement.
+#[derive(Debug, Args)]
+#[command(next_help_heading = "Settlement")]
+struct Sources {
+    /// An agent to ask, at its peer_statements.listen; it names the others of its cluster
+    #[arg(long = "agent", value_name = "ID=HOST:PORT")]
+    agents: Vec<String>,
+    /// A copy of gate.state, from an agent that cannot be asked
+    #[arg(long, value_name = "FILE")]
+    agent_state: Vec<PathBuf>,
+    /// Do not ask this agent
+    #[arg(long, value_name = "ID")]
+    ignore_agent: Vec<String>,
+    /// Keep the log's value for this difference, such as life:shop/n2
+    #[arg(long, value_name = "SUBJECT")]
+    keep: Vec<Subject>,
+}
+
+impl Sources {
+    fn inquiry(&self) -> Inquiry {
+        let mut inquiry = Inquiry::default();
+        inquiry.addresses.clone_from(&self.agents);
+        inquiry.states.clone_from(&self.agent_state);
+        inquiry.ignored.clone_from(&self.ignore_agent);
+        inquiry.keep.clone_from(&self.keep);
+        inquiry
+    }
+}
+
+/// The options of `recover plan` for the settlement.
+#[derive(Debug, Args)]
+pub(super) struct SettlementArgs {
+    /// The lowest number for the new incarnation [default: above every known one]
+    #[arg(long, value_name = "N", help_heading = "Settlement")]
+    incarnation: Option<Incarnation>,
+    /// An earlier charter that the log must hold, if the context's is newer than the log
+    #[arg(long, value_name = "FILE", help_heading = "Settlement")]
+    charter: Option<PathBuf>,
+    #[command(flatten)]
+    sources: Sources,
+}
+
+impl SettlementArgs {
+    /// Returns the charter that the kept log must hold.
+    pub(super) fn trusted(&self, env: &Env) -> Result<Option<Charter>, Failure> {
+        self.charter
+            .as_deref()
+            .map_or_else(|| pinned(env), |path| files::read_charter(path).map(Some))
+    }
+
+    /// Asks the agents, and puts the result into a new plan from `logs`.
+    pub(super) fn add_to(
+        &self,
+        plan: &mut Plan,
+        logs: &[PathBuf],
+        (key, release): (Option<&Path>, &Release),
+        env: &Env,
+    ) -> Result<(), Failure> {
+        let context = env.context()?;
+        let mut known = Known::default();
+        known.survey = settle::survey(&context, plan.previous_charter(), &self.sources.inquiry())?;
+        known.pinned = pinned(env)?;
+        // A planner needs no key, and `recover sign` reports a guard that is unusable.
+        let guard = Signer::of(key, &context).ok().and_then(|signer| guard::of(&signer).ok());
+        let signed = guard.map(|(guard, _)| plan.highest_signed(&guard, release)).transpose()?;
+        let asked = self.incarnation.and_then(|number| Incarnation::new(number.get() - 1).ok());
+        known.incarnation = signed.flatten().max(asked);
+        plan.settle(logs, &known)
+    }
+}
+
+/// Returns the charter that the context pins.
+pub(super) fn pinned(env: &Env) -> Result<Option<Charter>, Failure> {
+    env.context()?.charter.as_deref().map(files::read_charter).transpose()
+}
+
+/// Arguments of `recover settle`.
+#[derive(Debug, Args)]
+pub(crate) struct SettleArgs {
+    /// Sign with this operator's key and submit; repeat it for each operator
+    #[arg(long = "key", value_name = "FILE")]
+    keys: Vec<PathBuf>,
+    /// Write the amendment to this file, for `charter sign` and `charter amend`
+    #[arg(long, value_name = "FILE", conflicts_with = "keys")]
+    out: Option<PathBuf>,
+    #[command(flatten)]
+    submission: Submission,
+    #[command(flatten)]
+    sources: Sources,
+}
+
+/// Lists the differences, and submits or saves the amendment that settles them.
+pub(super) async fn settle(args: &SettleArgs, env: &Env) -> Done {
+    let session = env.session()?;
+    let charter = session.charter().await?;
+    // Nothing else runs meanwhile. The log is read afterwards, so it is no older than the answers.
+    let survey = settle::survey(&session.context, &charter, &args.sources.inquiry())?;
+    let replay = settle::read(&session, &charter).await?;
+    let (listing, next) = settle::amendment(&replay, &survey)?;
+    let Some(next) = next else {
+        env.printer.print(&Step { result: listing, next_steps: Vec::new() })?;
+        env.printer.explain(
+            "If `quorate status` still shows an open settlement, add that agent with --agent or \
+             --agent-state; if its account is false, revoke its key with `quorate key revoke`.",
+        );
+        return Ok(Exit::Ok);
+    };
+    if !args.keys.is_empty() {
+        let mut paper = env.printer.aside();
+        listing.draw(&mut paper);
+        env.printer.explain_page(paper);
+        let impact = format!("settles     {} differences", listing.differences.len());
+        return submit(&signed_by(next, &args.keys)?, &args.submission, Some(impact), env).await;
+    }
+    let next_steps = match &args.out {
+        Some(out) => {
+            files::create(out, next.text().as_bytes())?;
+            let sign = shell::quorate("charter sign").argument(out.display());
+            let amend = shell::quorate("charter amend").option("--note", "FIRST.note");
+            let sign = format!("{} > NAME.note", sign.option("--key", "KEY"));
+            vec![sign, amend.option("--note", "SECOND.note").into()]
+        }
+        None => vec![
+            format!("{} --key FIRST_KEY --key SECOND_KEY", settle::COMMAND),
+            format!("{} --out settlement.charter  # if the keys are apart", settle::COMMAND),
+        ],
+    };
+    env.printer.print(&Step { result: listing, next_steps })?;
+    Ok(Exit::Ok)
+}

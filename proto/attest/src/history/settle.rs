@@ -1,0 +1,118 @@
+//! A charter's settlement sets tombstones, readmissions and the survivor (rules version 3).
+//!
+//! Isolations and bans are not part of a history. Agents apply those entries themselves.
+
+use std::collections::BTreeMap;
+
+use super::{ClusterStatus, History, Readmitted, Survivor};
+use crate::charter::{Charter, Settlement};
+use crate::declaration::Readmission;
+use crate::id::{ClusterId, MemberId};
+use crate::memory::{Entry, Stamp, Subject, Topic};
+use crate::mutant;
+
+impl History {
+    /// Returns the stamp of the newest leaf.
+    pub fn stamp(&self) -> Stamp {
+        Stamp::new(self.origin().incarnation.get(), self.size().get())
+    }
+
+    /// Returns the values of the registers that a history holds for `cluster`.
+    pub fn registers(&self, cluster: &ClusterId) -> BTreeMap<Subject, String> {
+        let mut all = BTreeMap::new();
+        let Some(standing) = self.cluster(cluster).map(|known| &known.standing) else { return all };
+        for (member, Readmitted { place, token }) in &standing.readmitted {
+            let value = format!("readmitted {token} {} {}", place.host, place.directory);
+            all.insert(Subject::of(Topic::Life, cluster, member), value);
+        }
+        for (member, number) in &standing.dead_members {
+            all.insert(Subject::of(Topic::Life, cluster, member), format!("dead {number}"));
+        }
+        for (identity, number) in &standing.dead_identities {
+            all.insert(Subject::of(Topic::Disk, cluster, identity), format!("dead {number}"));
+        }
+        if let Some(Survivor { member, token, runs }) = &standing.survivor {
+            let value = format!("{member} {token} {}", if *runs { "runs" } else { "named" });
+            all.insert(Subject::new(Topic::Survivor, cluster), value);
+        }
+        all
+    }
+
+    /// Returns the number of a cluster's newest decision, or 0.
+    pub fn newest_decision(&self, cluster: &ClusterId) -> u64 {
+        self.cluster(cluster).and_then(|known| known.number).map_or(0, |number| number.get())
+    }
+
+    /// Lists the entries of `settlement` that take effect on this history.
+    pub fn in_effect<'a>(
+        &self,
+        settlement: &'a Settlement,
+    ) -> impl Iterator<Item = (&'a Subject, &'a Entry)> {
+        let is_current = |cluster: ClusterId| {
+            settlement.decided.get(&cluster) == Some(&self.newest_decision(&cluster))
+                || mutant::is("outdated-settlement-applies")
+        };
+        let entries = settlement.entries.iter().filter(|_| !mutant::is("settlement-not-applied"));
+        entries.filter(move |(subject, _)| subject.cluster().is_none_or(is_current))
+    }
+
+    /// Applies the settlement of `next`, if it has one. Call it before `next` takes effect.
+    pub(super) fn settle(&mut self, next: &Charter) {
+        let Some(settlement) = next.settlement() else { return };
+        let entries: Vec<_> = self.in_effect(&settlement).collect();
+        for (subject, entry) in entries {
+            let Some(name) = subject.cluster() else { continue };
+            let before = self.clusters.get(&name).cloned().unwrap_or_default();
+            let mut cluster = before.clone();
+            if cluster.standing.set(subject, entry).is_none() || cluster == before {
+                continue;
+            }
+            // The void of a refused decision must not take the settlement back.
+            if let Some(refusable) = &mut cluster.refusable {
+                refusable.before.set(subject, entry);
+            }
+            if let (Topic::Life, Ok(member)) = (subject.topic(), subject.name().parse()) {
+                self.settle_aftermath(&name, &member);
+            }
+            let index = self.frontier.size().next_index();
+            self.v2.roster.decide(next, &name, (Some(&before), &cluster), index);
+            self.clusters.insert(name, cluster);
+        }
+    }
+}
+
+impl ClusterStatus {
+    /// Sets a register. Changes nothing and returns `None` if the entry is not one of a history.
+    fn set(&mut self, subject: &Subject, entry: &Entry) -> Option<()> {
+        let member = || subject.name().parse::<MemberId>().ok();
+        match (subject.topic(), entry.words().as_slice()) {
+            (Topic::Life, []) => {
+                self.dead_members.remove(&member()?);
+                self.readmitted.remove(&member()?);
+            }
+            (Topic::Life, ["dead", number]) => {
+                self.dead_members.insert(member()?, number.parse().ok()?);
+                self.readmitted.remove(&member()?);
+            }
+            (Topic::Life, ["readmitted", token, host, directory]) => {
+                let (host, directory) = (host.parse().ok()?, directory.parse().ok()?);
+                let place = Readmission { member: member()?, host, directory };
+                self.readmitted.insert(member()?, Readmitted { place, token: token.parse().ok()? });
+                self.dead_members.remove(&member()?);
+            }
+            (Topic::Disk, []) => {
+                self.dead_identities.remove(&subject.name().parse().ok()?);
+            }
+            (Topic::Disk, ["dead", number]) => {
+                self.dead_identities.insert(subject.name().parse().ok()?, number.parse().ok()?);
+            }
+            (Topic::Survivor, []) => self.survivor = None,
+            (Topic::Survivor, [member, token, state @ ("named" | "runs")]) => {
+                let (member, token) = (member.parse().ok()?, token.parse().ok()?);
+                self.survivor = Some(Survivor { member, token, runs: *state == "runs" });
+            }
+            _ => return None,
+        }
+        Some(())
+    }
+}
