@@ -74,8 +74,8 @@ Examples:
   quorate recover settle
   quorate recover settle --key ana.pem --key ben.pem --confirm=example.org/prod
 
-A plan settles what the agents that it reached had verified. Run this when another agent returns with
-a difference. It submits an amendment, which ends all open proposals.")]
+A plan settles what the agents that it reached had verified. Run this when another agent returns
+with a difference. It submits an amendment, which ends all open proposals.")]
     Settle(SettleArgs),
     /// End a host's suspension without a recovery, and sign a proof of that
     #[command(after_help = "\

@@ -98,7 +98,7 @@ quorate log replay log.txt --charter prod/charter.leaf
 "#;
 
 #[test]
-#[ignore = "three minutes; needs etcd and etcdctl"]
+#[ignore = "two minutes; needs etcd and etcdctl"]
 fn a_restore_keeps_a_rejoined_member_running_and_a_revoked_key_out() {
     let (first, members) = (ports::block(9), ports::block(8));
     let addresses = [1, 2, 3].map(|n| format!("n{n}=127.0.0.1:{}", members + 2 * n)).join(",");

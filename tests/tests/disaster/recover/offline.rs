@@ -56,6 +56,46 @@ fn two_conflicting_recoveries_cannot_both_be_signed() {
 }
 
 #[test]
+fn a_signer_who_knows_a_later_incarnation_names_the_number_that_the_plan_needs() {
+    let copy = WorkingCopy::new();
+    let console = Console::of_released(&copy);
+    console.collect(1);
+    console.json("recover plan @c1 --out @lost");
+    for operator in 1..3 {
+        console.text_as(operator, &console.sign_line("lost"));
+    }
+    // The planner did not sign the lost incarnation, and no agent answers.
+    console.collect(2);
+    console.json("recover plan @c2 --out @low");
+    let sign = |plan| format!("{} --survivor-destroyed", console.sign_line(plan));
+    console.fails(1, &sign("low"), REFUSED, "`--incarnation 3`");
+
+    let planned = console.json("recover plan @c2 --out @high --incarnation 3");
+    assert!(planned["report"]["warnings"].to_string().contains("from version 1 to 3"), "{planned}");
+    assert_eq!(planned["report"]["settlement"]["unknown"].as_array().map(Vec::len), Some(3));
+    for operator in 0..2 {
+        console.text_as(operator, &sign("high"));
+    }
+    let applied = console.json(&apply(2, "high"));
+    assert!(applied["origin"].to_string().contains("released/3-"), "{applied}");
+}
+
+#[test]
+fn an_agents_state_file_is_compared_and_a_wrong_option_is_refused() {
+    let copy = WorkingCopy::new();
+    let console = Console::of_released(&copy);
+    console.collect(1);
+    let plan = |options| format!("recover plan @c1 --out @plan {options}");
+    console.fails(0, &plan("--agent n1"), 2, "ID=HOST:PORT");
+    console.fails(0, &plan("--agent-state @charter.leaf"), 2, "copy of gate.state");
+    console.fails(0, &plan("--keep gate:kv/n1"), 2, "no such difference");
+    let planned = console.json(&plan("--agent-state @agent-n1/data/gate.state"));
+    let listing = &planned["report"]["settlement"];
+    assert_eq!(listing["unknown"].as_array().map(Vec::len), Some(2), "{planned}");
+    assert_eq!((&listing["differences"], &planned["settles"]), (&json!([]), &json!([])));
+}
+
+#[test]
 fn an_abort_signed_with_a_key_of_the_new_plan_releases_nobody() {
     let copy = WorkingCopy::new();
     let console = Console::of_released(&copy);
