@@ -41,6 +41,12 @@ pub fn commands(page: &str) -> Vec<String> {
 /// The last command must end every process; it also runs after a failure.
 #[must_use]
 pub fn run(commands: &[String]) -> Output {
+    run_within(commands, TIMEOUT)
+}
+
+/// Like [`run`], with a time limit as `timeout` takes it.
+#[must_use]
+pub fn run_within(commands: &[String], limit: &str) -> Output {
     let place = tempfile::tempdir().expect("a directory");
     std::os::unix::fs::symlink(docs(), place.path().join("docs")).expect("a link");
     let (last, typed) = commands.split_last().expect("commands");
@@ -53,7 +59,7 @@ pub fn run(commands: &[String]) -> Output {
     std::os::unix::fs::symlink(binary::quorate(), programs.join("quorate")).expect("a link");
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").expect("PATH"));
     let output = Command::new("timeout")
-        .args([TIMEOUT, "bash", "-c", &script])
+        .args([limit, "bash", "-c", &script])
         .current_dir(place.path())
         .env("PATH", path)
         .env_remove("QUORATE_CONFIG")

@@ -186,6 +186,8 @@ pub const ALL: &[Mutant] = &[
         "a gate accepts a statement from an agent that knows members it did not ask"),
     mutant("statement-of-former-host", "dead-stays-dead", "newcomer",
         "a gate accepts a statement from the former host of a readmitted member"),
+    mutant("carried-roster-unbounded", "dead-stays-dead", "lost-report",
+        "a report of leaves that a recovery lost vouches for members that join later"),
     mutant("unknown-member-survives", "dead-stays-dead", "newcomer",
         "a member that no older agent has reported can be the survivor"),
     mutant("permit-for-any-start", "dead-stays-dead", "permits",

@@ -1,9 +1,11 @@
 //! Building proposals, and reading them from the coordinators.
 
+pub mod ballot;
 mod build;
 pub mod bundle;
 pub mod declare;
 pub mod executors;
+pub(crate) mod overrides;
 pub mod place;
 pub mod preflight;
 pub mod restart;

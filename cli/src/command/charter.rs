@@ -414,6 +414,7 @@ pub(super) async fn send(
         expect: Some(args.expect.message(None)),
     };
     let assessed = session.client.amend_charter(request(true, String::new())).await?;
+    warn_of_actions(&session, env).await;
     if args.mutation.dry_run {
         return Ok(Reviewed { result: assessed, review });
     }
@@ -434,4 +435,21 @@ pub(super) async fn send(
     question.settle(&args.confirmation, None, &env.printer)?;
     let response = session.client.amend_charter(request(false, args.mutation.request_id())).await?;
     Ok(Reviewed { result: response, review })
+}
+
+/// Warns of each decision in a slot, which cannot start under another epoch.
+async fn warn_of_actions(session: &quorate_ops::Session, env: &Env) {
+    let request = quorate_proto::pb::v1::ListActionsRequest {
+        cluster: String::new(),
+        consistency: session.consistency,
+    };
+    // An amendment that resets the log's time must work while reads fail.
+    let actions = session.client.list_actions(request).await.map(|it| it.actions);
+    for decision in actions.into_iter().flatten().filter_map(|action| action.decision) {
+        let (cluster, number, kind) = (&decision.cluster, decision.number, &decision.kind);
+        env.printer.explain(format!(
+            "warning: decision {cluster}/{number} ({kind}) is under way. Unless it has started, this \
+             amendment ends it; `quorate decision show {cluster}/{number} --wait` waits for it"
+        ));
+    }
 }

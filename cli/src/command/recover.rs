@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use quorate_ops::failure::{Failure, FailureKind};
 use quorate_ops::files::{self, COORDINATOR_CONFIG};
-use quorate_ops::recover::{self, Collect, Plan};
+use quorate_ops::recover::{self, Collect, OpenSlot, Plan};
 use quorate_ops::signing::Signer;
 use quorate_proto::file::{self, Replace};
 use quorate_proto::shell;
@@ -31,6 +31,7 @@ pub(crate) enum Verb {
 Examples:
   quorate recover collect --out host1.collection
   quorate recover collect --config prod/coordinator-1/coordinator.toml --out host1.collection
+  quorate recover collect --from host4.collection --out host1.collection
 
 Run it on each surviving coordinator's host. The host then cosigns nothing and starts no member
 until `recover apply` or `recover abort`. A running coordinator pauses and resumes by itself.")]
@@ -42,7 +43,8 @@ Examples:
   quorate recover plan host1.collection host4.collection --out recovery.plan --sign
 
 If only one member of an etcd cluster is on a surviving shared host, the plan also declares the
-others dead and shows the data loss. One signature covers both.")]
+others dead and shows the data loss. It overrides the rules and budgets that would hold the
+declaration up, and abandons actions whose executors are lost. One signature covers all of it.")]
     Plan(PlanArgs),
     /// Add an operator's signature to a plan; a key signs only one recovery of a log
     #[command(after_help = "\
@@ -66,7 +68,7 @@ Examples:
   quorate recover verify -o json
 
 If the plan has a declaration, the operator who made the plan runs this command. It then opens the
-declaration with the signed votes, and --wait follows it to its outcome.")]
+declaration with the signed overrides and votes, and --wait follows it to its outcome.")]
     Verify(VerifyArgs),
     /// List what agents have verified and a restored log lacks, and put it back into the log
     #[command(after_help = "\
@@ -97,6 +99,9 @@ pub(crate) struct CollectArgs {
     /// A newer head than this coordinator has: an agent's gate.state, or a certificate
     #[arg(long, value_name = "FILE")]
     head: Vec<PathBuf>,
+    /// A collection or `log export` to take the log from, if this host's store holds less
+    #[arg(long, value_name = "FILE")]
+    from: Option<PathBuf>,
     /// Write the collection to this file; it holds no secret
     #[arg(long, value_name = "FILE")]
     out: PathBuf,
@@ -205,6 +210,7 @@ fn collect(args: CollectArgs, env: &Env) -> Done {
     request.config = args.config;
     request.agent_configs = args.agent_config;
     request.heads = args.head;
+    request.source = args.from;
     request.out = Some(args.out.clone());
     let result = recover::collect(&request)?;
     let next = shell::quorate("recover plan").argument(args.out.display());
@@ -295,11 +301,17 @@ async fn verify(args: &VerifyArgs, env: &Env) -> Done {
         }
         tokio::time::sleep(VERIFY_AGAIN).await;
     };
+    let is_planned = |slot: &&OpenSlot| {
+        plan.iter()
+            .flat_map(Plan::abandons)
+            .any(|it| it.proposal().cluster.as_str() == slot.cluster)
+    };
+    let slots = result.open_slots.iter().filter(|slot| !is_planned(slot));
     let settle = result.agents_unsettled.first().map(|_| quorate_ops::settle::COMMAND.to_owned());
-    let abandons = result.open_slots.iter().map(|slot| slot.abandon.clone());
+    let abandons = slots.map(|slot| slot.abandon.clone());
     let next_steps = settle.into_iter().chain(abandons).collect();
     env.printer.print(&Step { result, next_steps })?;
-    match plan.filter(|plan| !plan.declarations().is_empty()) {
+    match plan.filter(|plan| !plan.declarations().is_empty() || !plan.abandons().is_empty()) {
         Some(plan) => recover_declaration::open(&plan, &session, args.wait.span(), env).await,
         None => Ok(Exit::Ok),
     }

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::preflight::AcceptedLoss;
-use quorate_ops::failure::Failure;
+use quorate_attest::proposal::Param;
+use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::files;
 use quorate_ops::proposal::bundle::Bundle;
 use quorate_ops::recover::{self, Declare, Plan};
@@ -39,8 +40,11 @@ pub(super) struct DeclarationArgs {
     /// The time until the declaration must be opened, at most 6 days [default: 12h]
     #[arg(long, value_name = "SPAN", value_parser = parse_validity, help_heading = "Declaration")]
     expires: Option<Duration>,
+    /// A parameter of the declaration: bump-revision=N for clients such as Kubernetes, or work-ms=N
+    #[arg(long = "param", value_name = "KEY=VALUE", value_parser = parse_param, help_heading = "Declaration")]
+    params: Vec<Param>,
     /// Recover only the coordinators
-    #[arg(long, conflicts_with_all = ["survivor", "cluster", "accept_loss", "expires"],
+    #[arg(long, conflicts_with_all = ["survivor", "cluster", "accept_loss", "expires", "params"],
         help_heading = "Declaration")]
     no_declaration: bool,
 }
@@ -52,6 +56,11 @@ fn parse_validity(text: &str) -> Result<Duration, String> {
         return Err("the limit is 6 days".to_owned());
     }
     Ok(span)
+}
+
+fn parse_param(text: &str) -> Result<Param, String> {
+    let param = text.split_once('=').and_then(|(key, value)| format!("{key} {value}").parse().ok());
+    param.ok_or_else(|| "write it as KEY=VALUE".to_owned())
 }
 
 impl DeclarationArgs {
@@ -71,6 +80,7 @@ impl DeclarationArgs {
         choices.survivor.clone_from(&self.survivor);
         choices.accept_loss = self.accept_loss;
         choices.valid_for = self.expires;
+        choices.params.clone_from(&self.params);
         recover::declare(plan, &choices, reason, || {
             let own = env.context()?.identity.map(|folder| folder.join("key.pem"));
             let key = key.or(own.as_deref()).ok_or_else(|| {
@@ -82,20 +92,34 @@ impl DeclarationArgs {
     }
 }
 
-/// Opens the plan's declarations with their votes, and waits up to `limit` for each outcome.
+/// Ends the actions that were under way, opens the plan's declarations with their votes, and waits up
+/// to `limit` for each outcome.
 pub(super) async fn open(
     plan: &Plan,
     session: &Session,
     limit: Option<Duration>,
     env: &Env,
 ) -> Done {
+    let held = end_actions(plan, session, limit.unwrap_or(AGENT_TIMEOUT), env).await?;
     // All are opened first, so that their waits overlap.
+    let mut opened = Vec::new();
     for bundle in plan.declarations() {
         await_survivor(bundle, session).await?;
-        bundle.submit(session).await?;
+        if recover::open_declaration(plan, bundle, session).await? {
+            opened.push(bundle);
+        } else {
+            let cluster = &bundle.proposal().cluster;
+            env.printer.explain(format!("The earlier declaration for {cluster} has taken effect."));
+        }
+    }
+    if !held.is_empty() && (limit.is_some() || !plan.abandons().is_empty()) {
+        return Err(Failure::local(LocalReason::WaitTimedOut, held.join("; ")).help(
+            "start the agents that have to report, and repeat this command with --wait; if one is \
+             lost, `quorate status` prints the command that abandons its action",
+        ));
     }
     let mut exit = Exit::Ok;
-    for bundle in plan.declarations() {
+    for bundle in opened {
         let (cluster, id) = (&bundle.proposal().cluster, bundle.proposal().id().to_string());
         let show = shell::quorate("proposal show").argument(short(&id));
         env.printer.explain(format!("The declaration for {cluster} is submitted: {show}"));
@@ -105,7 +129,7 @@ pub(super) async fn open(
         }
     }
     let status = shell::quorate("status");
-    if limit.is_none() || exit != Exit::Ok {
+    if limit.is_none() || exit != Exit::Ok || plan.declarations().is_empty() {
         env.printer.explain(format!("Next, for the state of the recovery: {status}"));
         return Ok(exit);
     }
@@ -117,6 +141,25 @@ pub(super) async fn open(
     env.printer
         .explain(format!("Once they run, `{status}` prints the steps that rejoin the members."));
     Ok(exit)
+}
+
+/// Waits up to `limit` until the slots that the plan needs are free, and describes those that are not.
+async fn end_actions(
+    plan: &Plan,
+    session: &Session,
+    limit: Duration,
+    env: &Env,
+) -> Result<Vec<String>, Failure> {
+    let (began, mut shown) = (Instant::now(), Vec::new());
+    loop {
+        let held = recover::end_actions(plan, session).await?;
+        if held.is_empty() || began.elapsed() >= limit {
+            return Ok(held);
+        }
+        held.iter().filter(|line| !shown.contains(*line)).for_each(|line| env.printer.say(line));
+        shown = held;
+        tokio::time::sleep(POLL).await;
+    }
 }
 
 /// Waits briefly for the survivor's agent, so that the first progress line does not call it silent.

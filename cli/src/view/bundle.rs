@@ -24,6 +24,15 @@ pub(crate) struct BundleView {
     params: Vec<String>,
     expires_ms: u64,
     approved_by: Vec<String>,
+    overrides: Vec<OverrideView>,
+    warnings: Vec<String>,
+}
+
+/// A rule that the signers override.
+#[derive(Serialize)]
+struct OverrideView {
+    rule: String,
+    reason: String,
 }
 
 impl BundleView {
@@ -35,6 +44,9 @@ impl BundleView {
             position: line.last_known.map(|(position, _)| position),
             observed: line.last_known.map(|(_, time)| time.into()),
         });
+        let overrides = review.overrides.iter();
+        let overrides = overrides
+            .map(|(rule, reason)| OverrideView { rule: rule.to_string(), reason: reason.clone() });
         Some(Self {
             proposal: proposal.id().to_string(),
             cluster: proposal.cluster.to_string(),
@@ -47,19 +59,24 @@ impl BundleView {
             params: proposal.param.iter().map(ToString::to_string).collect(),
             expires_ms: proposal.expires.get(),
             approved_by: review.approved_by.iter().map(ToString::to_string).collect(),
+            overrides: overrides.collect(),
+            warnings: review.warnings.clone(),
         })
     }
 
     /// Returns the facts that an operator attests and accepts by signing.
-    pub(crate) fn attestation(&self) -> [String; 2] {
+    pub(crate) fn attestation(&self) -> Vec<String> {
         let Self { cluster, survivor, accepted_loss, .. } = self;
         let dead = self.dead.join(", ");
-        [
+        let mut lines = vec![
             format!(
                 "You declare {dead} of {cluster} dead. They must stay off until {survivor} has started."
             ),
             format!("You accept a data loss of {accepted_loss} in {cluster}."),
-        ]
+        ];
+        let overrides = self.overrides.iter();
+        lines.extend(overrides.map(|it| format!("You override {}: {}.", it.rule, it.reason)));
+        lines
     }
 }
 
@@ -79,5 +96,9 @@ impl View for BundleView {
         ]);
         preflight::draw_positions(paper, &self.positions);
         paper.line("Writes that a member took after its last reading are not counted.");
+        for OverrideView { rule, reason } in &self.overrides {
+            paper.line(format_args!("override of {rule}: {reason}"));
+        }
+        super::recover::warn(paper, &self.warnings);
     }
 }

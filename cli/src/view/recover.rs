@@ -1,6 +1,9 @@
 //! The results of `quorate recover`.
 
+use std::collections::BTreeMap;
+
 use quorate_attest::incarnation::Abort;
+use quorate_attest::number::LeafIndex;
 use quorate_attest::signed::Signed;
 use quorate_ops::recover::{Applied, Collection, OpenSlot, Plan, Report, Verified};
 use serde::Serialize;
@@ -47,7 +50,7 @@ fn slots(slots: &[OpenSlot]) -> String {
     list(&slots.iter().map(line).collect::<Vec<_>>())
 }
 
-fn warn(paper: &mut Paper, warnings: &[String]) {
+pub(super) fn warn(paper: &mut Paper, warnings: &[String]) {
     for warning in warnings {
         paper.line(paper.tone(Tone::Warn, format!("warning: {warning}")));
     }
@@ -92,6 +95,25 @@ pub(crate) struct PlanView {
     /// The registers that the new charter sets.
     settles: Vec<String>,
     declarations: Vec<BundleView>,
+    abandons: Vec<AbandonView>,
+    /// For each cluster, the leaf up to which the agents' reports of joins are carried over.
+    roster_known: BTreeMap<String, u64>,
+}
+
+/// An abandon that is signed with a plan.
+#[derive(Serialize)]
+struct AbandonView {
+    proposal: String,
+    cluster: String,
+    target: String,
+    /// The attestation of how the executors were stopped.
+    params: Vec<String>,
+}
+
+impl AbandonView {
+    fn describe(&self) -> String {
+        format!("{} of {} ({})", self.target, self.cluster, self.params.join("; "))
+    }
 }
 
 impl PlanView {
@@ -100,7 +122,19 @@ impl PlanView {
         let (statement, new, old) = (plan.incarnation(), plan.charter(), plan.previous_charter());
         let removed = old.coordinator.iter().filter(|key| !new.coordinator.contains(key));
         let added = new.coordinator.iter().filter(|key| !old.coordinator.contains(key));
+        let abandons = plan.abandons().iter().map(|it| it.proposal()).map(|it| AbandonView {
+            proposal: it.id().to_string(),
+            cluster: it.cluster.to_string(),
+            target: it.target.to_string(),
+            params: it.param.iter().map(ToString::to_string).collect(),
+        });
+        let known = new.cluster.iter().map(|line| (&line.name, new.roster_known(&line.name)));
+        let known = known.filter(|(_, index)| *index > LeafIndex::MIN);
         Self {
+            abandons: abandons.collect(),
+            roster_known: known
+                .map(|(cluster, index)| (cluster.to_string(), index.get()))
+                .collect(),
             origin: statement.origin.to_string(),
             old_origin: statement.old_origin.to_string(),
             epoch: statement.epoch.get(),
@@ -136,6 +170,9 @@ impl PlanView {
         ];
         lines.extend(self.wipe_old_hosts.then(|| WIPE.to_owned()));
         lines.extend(self.settles.iter().map(|line| format!("You settle {line}")));
+        lines.extend(self.abandons.iter().map(|it| {
+            format!("You abandon {}: its executors on the lost hosts act no more.", it.describe())
+        }));
         lines.extend(self.declarations.iter().flat_map(BundleView::attestation));
         lines
     }
@@ -163,6 +200,17 @@ impl View for PlanView {
         ]);
         for leaf in &report.lost {
             paper.line(format_args!("lost entry {}: {}", leaf.index, leaf.summary));
+        }
+        for (cluster, index) in &self.roster_known {
+            paper.line(format_args!(
+                "carried over: older agents of {cluster} know all joins up to leaf {index}"
+            ));
+        }
+        for abandon in &self.abandons {
+            paper.line(format_args!("abandoned with this plan: {}", abandon.describe()));
+        }
+        for it in &report.obstacles {
+            paper.line(format_args!("{} would wait for {}: {}", it.cluster, it.cause, it.remedy));
         }
         warn(paper, &report.warnings);
         warn(paper, self.wipe_old_hosts.then(|| WIPE.to_owned()).as_slice());

@@ -65,9 +65,28 @@ pub fn is_interrupted(config: &Config) -> bool {
     config.data_dir.join(STAGED).exists()
 }
 
+/// Returns whether the data directory holds a store's leaves.
+pub fn has_store(config: &Config) -> bool {
+    config.data_dir.join(StoreFile::Leaves.file_name()).exists()
+}
+
 /// Returns the folder that keeps the store which `incarnation` replaced.
 pub fn old_store(config: &Config, incarnation: &IncarnationStatement) -> PathBuf {
-    config.data_dir.join(format!("incarnation-{}", incarnation.old_origin.incarnation))
+    old_store_in(&config.data_dir, incarnation)
+}
+
+fn old_store_in(data_dir: &Path, incarnation: &IncarnationStatement) -> PathBuf {
+    data_dir.join(format!("incarnation-{}", incarnation.old_origin.incarnation))
+}
+
+/// Renames the folder in which an earlier recovery from the same incarnation kept its old store.
+fn free_old_store(data_dir: &Path, incarnation: &IncarnationStatement) -> io::Result<()> {
+    let folder = old_store_in(data_dir, incarnation);
+    let mut names = (1..=u32::MAX).map(|number| folder.with_extension(number.to_string()));
+    match names.find(|name| !name.exists()).filter(|_| folder.exists()) {
+        Some(free) => fs::rename(&folder, free),
+        None => Ok(()),
+    }
 }
 
 fn read<S: Statement>(path: &Path) -> io::Result<Option<Signed<S>>> {
@@ -141,6 +160,7 @@ impl Builder {
         for name in names() {
             file::give_to_owner(&File::open(folder.join(name))?, &data_dir);
         }
+        free_old_store(&data_dir, &incarnation.statement)?;
         Failpoint::RecoveryBuilt.reach();
         fs::rename(&folder, data_dir.join(STAGED))?;
         Failpoint::RecoveryStaged.reach();

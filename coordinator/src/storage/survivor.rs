@@ -16,7 +16,7 @@ use quorate_attest::{
     number::LeafIndex,
     signed::Signatures,
 };
-use quorate_core::{Machine, State};
+use quorate_core::{Ledger, Machine, State};
 use quorate_store::{Disk, OpenError, offline::Stopped};
 
 use crate::{runtime::config::Config, signer};
@@ -58,6 +58,8 @@ pub struct Survey {
     pub open_proposals: usize,
     /// The agents' newest signed positions.
     pub positions: Vec<Vec<u8>>,
+    /// The signed observations in which agents report a join later than their own.
+    pub roster_reports: Vec<Vec<u8>>,
     /// Damage that was found and skipped.
     pub warnings: Vec<String>,
 }
@@ -147,6 +149,11 @@ impl Survey {
         let agents = state.ledger().into_iter().flat_map(|ledger| &ledger.charter().agent);
         let positions = agents.filter_map(|agent| state.position(agent.key.name()));
         self.positions = positions.map(|position| position.to_bytes()).collect();
+        let Some(history) = state.ledger().map(Ledger::history) else { return };
+        let reports = state.observations().signed().filter(|signed| {
+            signed.statement.roster() > Some(history.joined_at(&signed.statement.agent))
+        });
+        self.roster_reports = reports.map(|signed| signed.to_bytes()).collect();
     }
 }
 

@@ -10,7 +10,7 @@ use crate::id::{
     ClusterId, Digest, FactKey, JournalInstance, KeyName, Nonce, Origin, ProposalId, Word,
 };
 use crate::log_time::LogTime;
-use crate::number::{DecisionNumber, Epoch, Sequence};
+use crate::number::{DecisionNumber, Epoch, LeafIndex, Sequence};
 use crate::text::{
     Repeat, Statement, TextError, TextReader, TextWriter, UnknownWord, borsh_as_text, or_word,
     words, zero_or,
@@ -37,6 +37,12 @@ pub const OMITTED_FACT: &str = "omitted";
 pub const UNVERSIONED_FACTS_MAX: usize = 16;
 
 impl Observe {
+    /// Returns the index in the fact `roster`: the newest change of the roster that the agent knows.
+    pub fn roster(&self) -> Option<LeafIndex> {
+        let mut facts = self.fact.iter().filter(|fact| fact.key.as_str() == "roster");
+        facts.find_map(|fact| fact.value.as_str().parse().ok())
+    }
+
     /// Returns whether the agent may know of members that this observation does not mention.
     pub fn may_omit_members(&self) -> bool {
         let has = |key| self.fact.iter().any(|fact| fact.key.as_str() == key);

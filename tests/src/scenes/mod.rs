@@ -199,6 +199,11 @@ pub const ALL: &[Scene] = &[
         offline::statements,
     ),
     scene(
+        "lost-report",
+        "a recovery carries over a report of lost leaves",
+        offline::carried::lost_report,
+    ),
+    scene(
         "newcomer",
         "a member that the others have not heard of is to be the survivor",
         offline::newcomer,

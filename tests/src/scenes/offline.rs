@@ -3,6 +3,7 @@
 //!
 //! Gates, givers and guards are the product's. The agents reach each other by calls instead of TLS.
 
+pub(super) mod carried;
 pub(super) mod failover;
 
 use std::collections::BTreeMap;
@@ -11,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect, Observe};
-use quorate_attest::charter::Version;
+use quorate_attest::charter::{Charter, Version};
 use quorate_attest::id::KeyName;
 use quorate_attest::log_time::Span;
 use quorate_attest::number::Sequence;
@@ -73,7 +74,10 @@ pub(super) fn statements(chance: Seed) -> Vec<String> {
 
 /// A member comes back while two others are cut off, and is then to be the survivor.
 pub(super) fn newcomer(chance: Seed) -> Vec<String> {
-    let mut hosts = Hosts::new(chance);
+    choose_newcomer(Hosts::new(chance))
+}
+
+fn choose_newcomer(mut hosts: Hosts) -> Vec<String> {
     let first = hosts.declaration("n1", &[]);
     hosts.carry_out("n1", &first);
     hosts.readmit("n3");
@@ -175,7 +179,11 @@ impl PeerAgents for Peers {
 impl Hosts {
     /// Founds a log of version 2 that every agent knows, and lets its head grow stale.
     fn new(chance: Seed) -> Self {
-        let council = Council::found(chance, |charter| charter.set_version(Version::V2));
+        Self::under(chance, |charter| charter.set_version(Version::V2))
+    }
+
+    fn under(chance: Seed, change: impl FnOnce(&mut Charter)) -> Self {
+        let council = Council::found(chance, change);
         let mut hosts = Self { council, views: BTreeMap::new(), uptime_ms: Arc::default() };
         for member in MEMBERS {
             hosts.learn(member);

@@ -146,6 +146,19 @@ fn the_frozen_plan_and_positions_open_and_an_edited_declaration_is_refused() {
     assert_eq!((&declaration["loss"], &declaration["acceptedLoss"]), (&json!("0"), &json!("9")));
     assert_eq!(declaration["approvedBy"], json!([]));
     assert!(view["nextSteps"][0].as_str().unwrap().starts_with("quorate recover sign "));
+    assert!(declaration["warnings"].to_string().contains("Kubernetes"), "{view}");
+    let bumped = &replan(&["--param", "bump-revision=1000"])["declarations"][0];
+    assert!(bumped["params"].to_string().contains("bump-revision 1000"), "{bumped}");
+    assert_eq!(bumped["warnings"], json!([]));
+    for (option, cause) in [
+        ("--param=bump-revision=0", "give a number from 1 to"),
+        ("--param=method=restore", "a plan takes only bump-revision and work-ms"),
+        ("--survivor=n2", "which this plan says to power off"),
+    ] {
+        let output = run(&frozen, &["plan", &collection, "--out", &plan, option]);
+        let said = manual::transcript(&output);
+        assert!(output.status.code() == Some(2) && said.contains(cause), "{said}");
+    }
     assert_eq!(replan(&["--no-declaration"])["declarations"], json!([]));
 
     for (old, new, cause) in [

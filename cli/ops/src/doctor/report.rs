@@ -36,6 +36,7 @@ pub const CHECKS: &[&str] = &[
     "sinks",
     "slot",
     "steps",
+    "survivor",
     "version",
 ];
 

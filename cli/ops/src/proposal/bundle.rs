@@ -9,33 +9,36 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::{Declaration, How};
-use quorate_attest::id::{ClusterId, KeyName, MemberId, Sentence};
+use quorate_attest::id::{ClusterId, KeyName, MemberId, RuleName, Sentence};
+use quorate_attest::log_time::LogTime;
+use quorate_attest::operator_statement::Override;
 use quorate_attest::position::Position;
 use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss, MemberPosition};
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
-use quorate_attest::text::Statement;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_node::adapters::EtcdAdapter;
 use quorate_node::vote::Guard;
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::pb::v1::{OpenProposalRequest, ProposalState, SubmitVoteRequest};
-use quorate_proto::shell;
+use quorate_proto::pb::v1::SubmitOverrideRequest;
 use serde::{Deserialize, Serialize};
 
+use super::ballot::{self, Ballot, from_text, parse_note, to_text};
 use super::declare::{DeclareOptions, add_default_method};
-use super::{Draft, fetch, open_draft};
+use super::overrides::Overrides;
+use super::{Draft, open_draft};
 use crate::clock;
 use crate::deployment::system::System;
 use crate::failure::Failure;
-use crate::names::last;
 use crate::session::Session;
 use crate::signing::Signer;
 
 /// The default time in which a bundle must be opened: operators may be hours apart.
 pub const VALID_FOR: Duration = Duration::from_secs(12 * 3_600);
 /// The evidence for each dead member. The incarnation attests the same of its host.
-const ATTESTATION: &str = "attest:powered-off";
+pub(crate) const POWERED_OFF: &str = "powered-off";
+/// The evidence for a dead member whose host stays on.
+const STOPPED: &str = "stopped";
 
 /// The inputs of a bundle.
 #[derive(Debug, Clone)]
@@ -53,22 +56,37 @@ pub struct Request {
     pub accept_loss: Option<AcceptedLoss>,
     /// The time in which the proposal must be opened.
     pub valid_for: Duration,
+    /// Further parameters of the declaration.
+    pub params: Vec<Param>,
+    /// The members whose hosts stay on. They are attested as stopped, not as powered off.
+    pub stopped: BTreeSet<MemberId>,
 }
 
 impl Request {
     /// Creates a request with the default loss and validity.
     pub fn new(cluster: ClusterId, survivor: MemberId, by: KeyName, reason: Sentence) -> Self {
-        Self { cluster, survivor, proposer: by, reason, accept_loss: None, valid_for: VALID_FOR }
+        let (accept_loss, params, stopped) = Default::default();
+        Self {
+            cluster,
+            survivor,
+            proposer: by,
+            reason,
+            accept_loss,
+            valid_for: VALID_FOR,
+            params,
+            stopped,
+        }
     }
 }
 
-/// A `declare-dead` proposal, the positions that its loss rests on, and the approvals so far.
+/// A `declare-dead` proposal, the positions that its loss rests on, its overrides, and the
+/// approvals so far.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Stored", into = "Stored")]
 pub struct Bundle {
-    proposal: Proposal,
+    ballot: Ballot,
     positions: Vec<Signed<Position>>,
-    votes: Option<Signed<Vote>>,
+    overrides: Overrides,
 }
 
 /// The stored form: the exact texts.
@@ -78,15 +96,19 @@ struct Stored {
     proposal: String,
     positions: Vec<String>,
     votes: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    overrides: Vec<String>,
 }
 
 impl From<Bundle> for Stored {
     fn from(bundle: Bundle) -> Self {
-        let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+        let ballot::Stored { proposal, votes } = bundle.ballot.into();
+        let positions = bundle.positions.iter().map(to_text).collect();
         Self {
-            proposal: bundle.proposal.text(),
-            positions: bundle.positions.iter().map(|signed| text(signed.to_bytes())).collect(),
-            votes: bundle.votes.map(|signed| text(signed.to_bytes())),
+            proposal,
+            positions,
+            votes,
+            overrides: bundle.overrides.0.iter().map(to_text).collect(),
         }
     }
 }
@@ -95,14 +117,13 @@ impl TryFrom<Stored> for Bundle {
     type Error = String;
 
     fn try_from(stored: Stored) -> Result<Self, String> {
-        fn note<S: Statement>(text: &str) -> Result<Signed<S>, String> {
-            Signed::parse(text.as_bytes()).map_err(|error| format!("{}: {error}", S::FIRST_LINE))
-        }
+        let Stored { proposal, positions, votes, overrides } = stored;
         Ok(Self {
-            proposal: Proposal::parse(&stored.proposal)
-                .map_err(|error| format!("the declaration: {error}"))?,
-            positions: stored.positions.iter().map(|it| note(it)).collect::<Result<_, _>>()?,
-            votes: stored.votes.as_deref().map(note).transpose()?,
+            ballot: ballot::Stored { proposal, votes }.try_into()?,
+            positions: positions.iter().map(|it| parse_note(it)).collect::<Result<_, _>>()?,
+            overrides: Overrides(
+                overrides.iter().map(|it| from_text(it)).collect::<Result<_, _>>()?,
+            ),
         })
     }
 }
@@ -123,6 +144,10 @@ pub struct Review {
     pub accepted: AcceptedLoss,
     /// The operators who have approved.
     pub approved_by: Vec<KeyName>,
+    /// The rules that are overridden for it, each with the signed reason.
+    pub overrides: Vec<(RuleName, String)>,
+    /// The risks that it leaves, each with its remedy.
+    pub warnings: Vec<String>,
 }
 
 /// Returns whether a bundle can recover `cluster`. Other systems need parameters for a new host.
@@ -163,7 +188,16 @@ impl Bundle {
         charter: &Charter,
         positions: &[Signed<Position>],
     ) -> Result<Self, Failure> {
-        let Request { cluster, survivor, proposer, reason, accept_loss, valid_for } = request;
+        let Request {
+            cluster,
+            survivor,
+            proposer,
+            reason,
+            accept_loss,
+            valid_for,
+            params,
+            stopped,
+        } = request;
         let mut positions = positions.to_vec();
         positions.retain(|signed| member_of(signed, charter, &cluster).is_some());
         let known = last_known(charter, &cluster, &positions);
@@ -177,9 +211,12 @@ impl Bundle {
                 .help(format!("give --accept-loss {loss}, or leave the option out")));
         }
         let dead = || known.iter().filter(|line| line.member != survivor);
+        let how = |member| if stopped.contains(member) { STOPPED } else { POWERED_OFF };
         let options = DeclareOptions {
             survivor: Some(survivor.clone()),
-            dead: dead().map(|line| format!("{}={ATTESTATION}", line.member)).collect(),
+            dead: dead()
+                .map(|line| format!("{}=attest:{}", line.member, how(&line.member)))
+                .collect(),
             ..DeclareOptions::default()
         };
         // The new incarnation knows no positions, so the binding preflight takes them from the text.
@@ -192,17 +229,34 @@ impl Bundle {
         let target = target.map_err(|error| invalid(format!("{error}")))?;
         let mut draft = Draft::new(Kind::DeclareDead, target, cluster, reason);
         draft.params = options.params()?;
+        draft.params.extend(params);
         for line in heights.chain(accepts) {
             draft.params.push(line.parse::<Param>().map_err(|error| invalid(error.to_string()))?);
         }
         draft.expires = Some(valid_for);
         add_default_method(&mut draft, charter);
-        Ok(Self { proposal: open_draft(draft, charter, proposer)?, positions, votes: None })
+        let ballot = Ballot::new(open_draft(draft, charter, proposer)?);
+        Ok(Self { ballot, positions, overrides: Overrides::default() })
     }
 
     /// Returns the proposal.
     pub fn proposal(&self) -> &Proposal {
-        &self.proposal
+        self.ballot.proposal()
+    }
+
+    /// Returns the proposal with its approvals.
+    pub fn ballot(&self) -> &Ballot {
+        &self.ballot
+    }
+
+    /// Returns the overrides to submit at `now`, before the approvals.
+    pub fn overrides_at(&self, now: LogTime) -> Vec<&Signed<Override>> {
+        self.overrides.at(now)
+    }
+
+    /// Overrides `rule` from `now` until the proposal expires.
+    pub(crate) fn add_override(&mut self, rule: &RuleName, reason: &Sentence, now: LogTime) {
+        self.overrides.add(self.ballot.proposal(), rule, reason, now);
     }
 
     /// Verifies the bundle against `charter` and summarises it. The file may have been edited.
@@ -210,14 +264,12 @@ impl Bundle {
     /// # Errors
     /// It is not a declaration under that charter, or a signature is invalid.
     pub fn review(&self, charter: &Charter) -> Result<Review, Failure> {
-        let proposal = &self.proposal;
+        let proposal = self.proposal();
         let wrong = |why: &str| {
             Failure::unverified(format!("the declaration for {} {why}", proposal.cluster))
                 .help("use an unedited copy of the plan")
         };
-        if (&proposal.origin, proposal.charter) != (&charter.origin, charter.id()) {
-            return Err(wrong("belongs to another charter"));
-        }
+        let approved_by = self.ballot.verify(charter).map_err(wrong)?;
         let declaration = Declaration::of(charter, proposal)
             .map_err(|refused| wrong(&format!("is invalid: {refused}")))?
             .filter(|it| proposal.kind == Kind::DeclareDead && it.fenced.is_empty())
@@ -227,14 +279,10 @@ impl Bundle {
         if self.positions.iter().any(is_forged) {
             return Err(wrong("has a position that its agent did not sign"));
         }
-        let mut approved_by = Vec::new();
-        if let Some(votes) = &self.votes {
-            let keys = votes.verify_strict(Signatures::Verify, |it| charter.operator_of_line(it));
-            let keys =
-                keys.ok().filter(|_| votes.statement == Vote::on(proposal, Verdict::Approve));
-            let keys = keys.ok_or_else(|| wrong("has an invalid approval"))?;
-            approved_by.extend(keys.into_iter().map(|key| key.name().clone()));
+        if !self.overrides.are_valid(proposal, charter) {
+            return Err(wrong("has an invalid override"));
         }
+        let reuses = proposal.single(EtcdAdapter::BUMP_PARAM).is_none();
         let positions = last_known(charter, &proposal.cluster, &self.positions);
         Ok(Review {
             loss: loss_of(&positions, &declaration.survivor),
@@ -243,84 +291,66 @@ impl Bundle {
             dead: declaration.dead.into_keys().collect(),
             positions,
             approved_by,
+            overrides: self.overrides.rules().into_iter().collect(),
+            warnings: Vec::from_iter(reuses.then(|| EtcdAdapter::revision_warning(true))),
         })
     }
 
-    /// Adds an operator's approval, which `guard` records first. Signing twice changes nothing.
+    /// Adds an operator's approval, which `guard` records first, and signs the overrides. Signing
+    /// twice changes nothing.
     ///
     /// # Errors
     /// The guard refuses.
     pub fn approve(&mut self, signer: &Signer, guard: &Guard) -> Result<(), Failure> {
-        let own = guard.sign_vote_on(signer.inner(), &self.proposal, Verdict::Approve)?;
-        self.add(own);
+        self.ballot.approve(signer, guard)?;
+        self.overrides.sign(signer);
         Ok(())
     }
 
     /// Returns the number of approvals.
     pub fn approvals(&self) -> usize {
-        self.votes.as_ref().map_or(0, |votes| votes.lines.len())
+        self.ballot.approvals()
     }
 
     /// Adds the approvals of another copy. A bundle that was just built yields to an earlier one
-    /// that asks the same and is still valid, so that repeating a command loses no approval.
+    /// that asks the same, overrides no less and is still valid, so that repeating a command loses
+    /// no approval.
     pub fn merge(&mut self, other: &Self) {
-        let (own, theirs) = (&self.proposal, &other.proposal);
-        let asks_the_same = (own.charter, &own.cluster, &own.proposer, &own.param)
-            == (theirs.charter, &theirs.cluster, &theirs.proposer, &theirs.param);
-        if let Some(votes) = other.votes.clone().filter(|_| own == theirs) {
-            self.add(votes);
-        } else if asks_the_same && self.votes.is_none() && theirs.expires.get() > clock::now_ms() {
+        if self.proposal() == other.proposal() {
+            self.ballot.merge(&other.ballot);
+            self.overrides.merge(&other.overrides);
+        } else if self.ballot.yields_to(&other.ballot)
+            && self.overrides.rules().is_subset(&other.overrides.rules())
+        {
             self.clone_from(other);
         }
     }
 
-    fn add(&mut self, mut votes: Signed<Vote>) {
-        votes.lines.extend(self.votes.take().into_iter().flat_map(|before| before.lines));
-        self.votes = Some(Signed::new(votes.statement, votes.lines));
-    }
-
-    /// Opens the proposal and submits its approvals. Steps that are done already are skipped.
+    /// Submits the current overrides, opens the proposal and submits its approvals. Steps that are
+    /// done already are skipped.
     ///
     /// # Errors
     /// The caller is not the proposer, or the coordinators refuse.
     pub async fn submit(&self, session: &Session) -> Result<(), Failure> {
-        let id = self.proposal.id().to_string();
-        let state = match fetch(session, &id).await {
-            Ok((_, shown)) => shown.state(),
-            Err(failure) if failure.reason == ErrorCode::UnknownProposal.reason() => {
-                self.open(session).await?;
-                ProposalState::Open
+        // An override after the first vote would supersede the proposal.
+        if self.ballot.state(session).await?.is_none() {
+            self.ballot.check_caller(session)?;
+            for signed in self.overrides_at(clock::now()?) {
+                let needed = Override::operators_needed(&signed.statement.rule).unwrap_or(u32::MAX);
+                if u32::try_from(signed.lines.len()).is_ok_and(|found| found < needed) {
+                    let rule = &signed.statement.rule;
+                    let message =
+                        format!("the plan's override of {rule} needs {needed} operator(s)");
+                    return Err(Failure::known(ErrorCode::RoleNotAllowed, message).help(
+                        "each of them runs `quorate recover sign PLAN`; then repeat this command",
+                    ));
+                }
+                let request =
+                    SubmitOverrideRequest { note: signed.to_bytes(), ..Default::default() };
+                session.client.submit_override(request).await?;
             }
-            Err(failure) => return Err(failure),
-        };
-        if let Some(votes) = self.votes.as_ref().filter(|_| state == ProposalState::Open) {
-            let request = SubmitVoteRequest { note: votes.to_bytes(), ..Default::default() };
-            session.client.submit_vote(request).await?;
         }
-        Ok(())
-    }
-
-    async fn open(&self, session: &Session) -> Result<(), Failure> {
-        let proposer = &self.proposal.proposer;
-        if session.identity.as_ref().is_none_or(|own| own.key_name() != *proposer) {
-            let name = last(proposer.as_str());
-            let message = format!("only {name}, who made the plan, can open its declaration");
-            return Err(Failure::known(ErrorCode::RoleNotAllowed, message).help(format!(
-                "run this command as {name}, or propose a new declaration as `{}` advises",
-                shell::quorate("status")
-            )));
-        }
-        let text = self.proposal.text().into_bytes();
-        let opened =
-            session.client.open_proposal(OpenProposalRequest { text, ..Default::default() });
-        opened.await.map(drop).map_err(|error| {
-            let failure = Failure::from(error);
-            if failure.reason != ErrorCode::ExpiryOutOfRange.reason() {
-                return failure;
-            }
-            let status = shell::quorate("status");
-            failure.help(format!("the plan's declaration has expired; `{status}` prints a new one"))
-        })
+        self.ballot.submit(session).await
     }
 }
 

@@ -10,6 +10,7 @@ use super::collect::when_released;
 use super::collection::Log;
 use super::host::{Host, refused};
 use super::plan_file::Plan;
+use super::roster::Reports;
 use crate::failure::Failure;
 
 /// The result of [`apply`].
@@ -77,6 +78,13 @@ fn check(plan: &Plan, host: &Host) -> Result<(), Failure> {
             .help("leave it suspended or stopped, and add a new one with `quorate join`"));
     }
     host.check_not_committed()?;
+    let new = &plan.incarnation().origin;
+    if let Some(seen) =
+        host.record()?.map(|it| it.origin).filter(|it| it.incarnation >= new.incarnation)
+    {
+        return Err(refused(format!("this host has seen {seen}, which {new} does not follow"))
+            .help("plan again with this host's newest collection"));
+    }
     if plan.incarnation().may_apply(id, host.suspension()?) {
         return Ok(());
     }
@@ -114,6 +122,13 @@ fn commit(plan: &Plan, host: &Host, log: &Path) -> Result<(), Failure> {
         .help(format!("copy the plan's source to this host, and repeat this with `{option}`")));
     }
     kept.check_pinned(&host.charter, log)?;
+    let reports = Reports::verify(&plan.roster_reports, &kept);
+    if let Some(cluster) = reports.unsupported(history, plan.charter()) {
+        return Err(Failure::unverified(format!(
+            "no agent's report supports the plan's `roster-known` line for {cluster}"
+        ))
+        .help("use the unchanged file from `quorate recover plan`"));
+    }
     // A new key gets this store, and no empty one later.
     quorate_proto::key_file::take_unused(&host.config.cosign_key)?;
     let (incarnation, charter) = plan.signed();

@@ -1,7 +1,7 @@
 //! `recover collect`: suspends a surviving host, and copies its certified log.
 
 use std::fs::{self, File};
-use std::io::{self, BufWriter, Write};
+use std::io::{self, BufRead as _, BufWriter, Write};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -9,14 +9,18 @@ use quorate_attest::charter::Charter;
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::head::CosignedHead;
 use quorate_attest::id::Origin;
+use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::CosignTime;
 use quorate_attest::proof::TlogProof;
-use quorate_coordinator::storage::{positions, survivor::Survivor};
+use quorate_coordinator::storage::{
+    positions, recovered,
+    survivor::{Survey, Survivor},
+};
 use quorate_node::Config as AgentConfig;
 use quorate_node::gate::GateState;
 use quorate_proto::file;
 
-use super::collection::{Collection, Log, LostLeaf};
+use super::collection::{self, Collection, Log, LostLeaf};
 use super::host::{Host, refused};
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files::{self, AGENT_CONFIG};
@@ -35,7 +39,7 @@ pub struct Collect {
     pub agent_configs: Vec<PathBuf>,
     /// Files with more heads: an agent's `gate.state`, a certificate or a cosigned head.
     pub heads: Vec<PathBuf>,
-    /// An export to take the log from, on a host whose store is lost.
+    /// An export or a collection to take the log from, if this host's store is lost or holds less.
     pub source: Option<PathBuf>,
     /// The path of a copy for the operators.
     pub out: Option<PathBuf>,
@@ -57,16 +61,32 @@ pub fn collect(request: &Collect) -> Result<Collection, Failure> {
     let host = Host::open(&request.config, source.is_some())?;
     host.check_not_committed()?;
     super::abort::save(&host)?;
-    let collection = if let Some((path, log)) = source {
-        log.check_pinned(&host.charter, path)?;
-        from_export(&host, request, path, &log)?
-    } else {
-        let agents = find_agents(request, &host, &host.charter)?;
-        suspend(&host, &host.charter.origin, &agents)?;
-        let survivor = open(&host)?;
-        let states = agents.iter().map(|agent| GateState::path(&agent.data_dir));
-        heads.extend(states.filter_map(|path| read_head(&path).ok()));
-        from_store(&host, request, &survivor, &heads)?
+    let collection = match source {
+        Some((path, log)) if !recovered::has_store(&host.config) => {
+            log.check_pinned(&host.charter, path)?;
+            from_file(&host, request, (path, &log), None)?
+        }
+        source => {
+            let agents = find_agents(request, &host, &host.charter)?;
+            suspend(&host, &host.charter.origin, &agents)?;
+            let survivor = open(&host)?;
+            let states = agents.iter().map(|agent| GateState::path(&agent.data_dir));
+            heads.extend(states.filter_map(|path| read_head(&path).ok()));
+            if let Some((path, log)) = &source {
+                heads.push(head_of_export(path, log)?);
+            }
+            let survey = survivor.survey(&heads);
+            match source {
+                Some((path, log)) if is_ahead(&log, &survey, &host) => {
+                    log.check_pinned(&host.charter, path)?;
+                    from_file(&host, request, (path, &log), Some(&survey))?
+                }
+                source => {
+                    let other = source.and_then(|(_, log)| log.collection);
+                    from_store(&host, request, (&survivor, &survey), other)?
+                }
+            }
+        }
     };
     if let Some(out) = &request.out {
         write_file(out, |out| io::copy(&mut File::open(host.collection())?, out).map(drop))?;
@@ -74,82 +94,130 @@ pub fn collect(request: &Collect) -> Result<Collection, Failure> {
     Ok(collection)
 }
 
+/// Returns whether `log` goes further than the host's own certified log.
+fn is_ahead(log: &Log, own: &Survey, host: &Host) -> bool {
+    let (history, size) =
+        (&log.export.history, own.certified.as_ref().map(|(head, _)| head.checkpoint.size));
+    (history.origin().incarnation, Some(history.size())) > (host.charter.origin.incarnation, size)
+}
+
+/// Collects the host's own log. `other` is a further collection, whose reports are added.
 fn from_store(
     host: &Host,
     request: &Collect,
-    survivor: &Survivor,
-    heads: &[CosignedHead],
+    (survivor, survey): (&Survivor, &Survey),
+    other: Option<Collection>,
 ) -> Result<Collection, Failure> {
-    let survey = survivor.survey(heads);
-    let (head, charter) = survey.certified.as_ref().ok_or_else(|| {
-        refused(format!("no known head certifies any of the {} stored entries", survey.stored))
-            .help("repeat this with `--head FILE`, such as a copy of any agent's gate.state")
-    })?;
+    let uncertified = || {
+        refused(format!("no known head certifies the {} stored entries", survey.stored)).help(
+            "repeat this with `--head FILE`, such as a copy of any agent's gate.state; after a \
+             `recover apply`, with `--from FILE` and the collection that its plan kept",
+        )
+    };
+    let (head, charter) = survey.certified.as_ref().ok_or_else(uncertified)?;
     let policy = charter.head_policy().map_err(|why| host.failed(why))?;
     let verified = head.verify(&policy, CosignTime::MAX).map_err(|why| host.failed(why))?;
-    let text = |note: &Vec<u8>| String::from_utf8_lossy(note).into_owned();
+    let later: Vec<Leaf> = survey.uncertified.iter().map(|(_, leaf)| leaf.clone()).collect();
+    let applied = collection::applied(&later);
+    let charter =
+        if let Some(Leaf::Charter(signed)) = applied.last() { &signed.statement } else { charter };
+    if charter.origin.incarnation < host.charter.origin.incarnation {
+        return Err(uncertified());
+    }
+    let lost = survey.uncertified.iter().skip(applied.len());
     let mut collection = Collection {
         certified: head.checkpoint.size.get(),
         certified_ms: verified.as_of().get().saturating_mul(1_000),
         stored: survey.stored,
         largest_head: survey.largest_head,
-        uncertified: survey.uncertified.iter().map(|(at, leaf)| LostLeaf::of(*at, leaf)).collect(),
+        uncertified: lost.map(|(at, leaf)| LostLeaf::of(*at, leaf)).collect(),
         open_proposals: survey.open_proposals,
-        positions: survey.positions.iter().map(text).collect(),
-        warnings: survey.warnings.clone(),
+        applied: applied.iter().map(|leaf| text(&leaf.to_bytes())).collect(),
         // The charter in force may put more agents on this host than the configured one.
         ..suspend(host, &charter.origin, &find_agents(request, host, charter)?)?
     };
-    match positions::read(&host.config.data_dir) {
-        Ok(saved) => collection.positions.extend(saved.iter().map(|it| text(&it.to_bytes()))),
-        Err(why) => collection.warnings.push(format!("the saved positions were not read: {why}")),
-    }
+    add_reports(&mut collection, host, Some(survey), other.as_ref());
     write_file(&host.collection(), |out| {
         collection.write(out).and_then(|()| survivor.export(head, out))
     })?;
     Ok(collection)
 }
 
-fn from_export(
+/// Collects the log in a file. `own` describes the host's store, if it has one.
+fn from_file(
     host: &Host,
     request: &Collect,
-    path: &Path,
-    log: &Log,
+    (path, log): (&Path, &Log),
+    own: Option<&Survey>,
 ) -> Result<Collection, Failure> {
-    if log.collection.is_some() {
-        return Err(Failure::usage(format!("{}: is a collection, not an export", path.display())));
-    }
-    let (history, size) = (&log.export.history, log.export.history.size().get());
+    let (history, other) = (&log.export.history, log.collection.as_ref());
     let agents = find_agents(request, host, history.charter())?;
-    let collection = Collection {
-        certified: size,
+    let size = history.size().get();
+    let mut collection = Collection {
+        certified: log.export.head.checkpoint().size.get(),
         certified_ms: log.export.head.as_of().get().saturating_mul(1_000),
-        stored: size,
-        largest_head: size,
-        restored: true,
-        warnings: vec![
+        stored: other.map_or(size, |it| it.stored),
+        largest_head: other.map_or(size, |it| it.largest_head),
+        uncertified: other.map(|it| it.uncertified.clone()).unwrap_or_default(),
+        open_proposals: other.map_or(0, |it| it.open_proposals),
+        applied: other.map(|it| it.applied.clone()).unwrap_or_default(),
+        // Only the suspension of one of the log's own coordinators keeps the old hosts waiting.
+        restored: own.is_none() || !history.charter().coordinator.contains(host.signer.vkey()),
+        ..suspend(host, history.origin(), &agents)?
+    };
+    if collection.restored {
+        collection.warnings.push(
             "it was restored from a backup, so all later decisions are lost; wipe or fence every \
              old coordinator's host, because they would confirm each other if they returned"
                 .to_owned(),
-        ],
-        ..suspend(host, history.origin(), &agents)?
-    };
+        );
+    }
+    add_reports(&mut collection, host, own, other);
     write_file(&host.collection(), |out| {
         collection.write(out)?;
-        io::copy(&mut File::open(path)?, out).map(drop)
+        io::copy(&mut collection::open_export(path)?, out).map(drop)
     })?;
     Ok(collection)
+}
+
+/// Adds the agents' positions and roster reports from the host's store and files, and from `other`.
+fn add_reports(
+    collection: &mut Collection,
+    host: &Host,
+    own: Option<&Survey>,
+    other: Option<&Collection>,
+) {
+    if let Some(survey) = own {
+        collection.positions.extend(survey.positions.iter().map(|note| text(note)));
+        collection.roster_reports.extend(survey.roster_reports.iter().map(|note| text(note)));
+        collection.warnings.extend(survey.warnings.iter().cloned());
+    }
+    match positions::read(&host.config.data_dir) {
+        Ok(saved) => collection.positions.extend(saved.iter().map(|it| text(&it.to_bytes()))),
+        Err(why) => collection.warnings.push(format!("the saved positions were not read: {why}")),
+    }
+    if let Some(other) = other {
+        collection.positions.extend(other.positions.iter().cloned());
+        collection.roster_reports.extend(other.roster_reports.iter().cloned());
+    }
+}
+
+fn text(note: &[u8]) -> String {
+    String::from_utf8_lossy(note).into_owned()
 }
 
 /// Suspends the host, and returns a summary with its identity.
 fn suspend(host: &Host, origin: &Origin, agents: &[AgentConfig]) -> Result<Collection, Failure> {
     let folders: Vec<PathBuf> = agents.iter().map(|agent| agent.data_dir.clone()).collect();
+    // A retired origin never runs again. The host's agents may follow its successor.
+    let successor = host.successor_of(origin, &folders)?;
     Ok(Collection {
         coordinator: host.config.id,
         key: host.signer.vkey().to_string(),
-        suspension: host.suspend(origin, &folders)?.to_string(),
+        suspension: host.suspend(successor.as_ref().unwrap_or(origin), &folders)?.to_string(),
         origin: origin.to_string(),
         agents: agents.iter().map(|agent| agent.name.to_string()).collect(),
+        replaced_by: successor.map(|origin| origin.to_string()),
         ..Collection::default()
     })
 }
@@ -158,7 +226,8 @@ fn suspend(host: &Host, origin: &Origin, agents: &[AgentConfig]) -> Result<Colle
 fn open(host: &Host) -> Result<Survivor, Failure> {
     when_released(host)?.map_err(|why| {
         host.failed(format!("cannot read the store: {why}"))
-            .help("collect on another survivor, or restore a backup; this host stays suspended")
+            .help("collect on another survivor; or move the *.redb files elsewhere, and restore a backup or \
+                 collect with `--from FILE`. This host stays suspended")
     })
 }
 
@@ -234,9 +303,27 @@ fn read_head(path: &Path) -> Result<CosignedHead, Failure> {
     })
 }
 
+/// Reads the cosigned head at the end of the verified `log` in `path`.
+fn head_of_export(path: &Path, log: &Log) -> Result<CosignedHead, Failure> {
+    let origin = log.export.head.checkpoint().origin.to_string();
+    let read = || -> io::Result<Vec<u8>> {
+        let mut head = Vec::new();
+        for line in io::BufReader::new(collection::open_export(path)?).split(b'\n') {
+            let line = line?;
+            if !head.is_empty() || line.trim_ascii() == origin.as_bytes() {
+                head.extend(line);
+                head.push(b'\n');
+            }
+        }
+        Ok(head)
+    };
+    let head = read().map_err(|why| Failure::file(path, why))?;
+    CosignedHead::parse(&file::tidy_note(head)).map_err(|why| Failure::file(path, why))
+}
+
 /// Checks that the copy can be written, and would replace at most an earlier collection.
 fn check_out(out: &Path) -> Result<(), Failure> {
-    if out.exists() && !super::collection::is_collection(out) {
+    if out.exists() && !collection::is_collection(out) {
         let message =
             format!("{}: exists, is no collection, and is not overwritten", out.display());
         return Err(Failure::local(LocalReason::FileExists, message));

@@ -5,15 +5,20 @@ use std::path::Path;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::export::{Root, VerifiedExport};
-use quorate_attest::id::CharterId;
+use quorate_attest::id::{CharterId, Origin};
 use quorate_attest::leaf::{CanonicalLeaf, Leaf};
+use quorate_attest::number::LeafIndex;
+use quorate_attest::operator_statement::IncarnationStatement;
+use quorate_attest::signed::Signatures;
 use serde::{Deserialize, Serialize};
 
 use crate::audit;
-use crate::failure::Failure;
+use crate::failure::{Failure, chain};
 
 const FORMAT_PREFIX: &str = "quorate-collection/";
-const FORMAT: &str = "quorate-collection/v1\n";
+const FORMAT_1: &str = "quorate-collection/v1\n";
+/// Adds roster reports, applied incarnations and `replacedBy`.
+const FORMAT_2: &str = "quorate-collection/v2\n";
 /// The longest line of JSON.
 const SUMMARY_BYTES_MAX: u64 = 16 << 20;
 
@@ -51,6 +56,16 @@ pub struct Collection {
     pub positions: Vec<String>,
     /// Damage that was found and skipped, or that the log is from a backup.
     pub warnings: Vec<String>,
+    /// The agents' signed observations that report a change of the roster, unverified.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub roster_reports: Vec<String>,
+    /// The leaves after the export, of incarnations that were applied here and never certified:
+    /// each incarnation, then its charter.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub applied: Vec<String>,
+    /// The origin of a later incarnation that this host has seen, and whose log it lacks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub replaced_by: Option<String>,
 }
 
 /// A leaf that a new incarnation does not keep.
@@ -74,7 +89,14 @@ impl LostLeaf {
 impl Collection {
     /// Writes the two lines before the export.
     pub(super) fn write(&self, out: &mut impl Write) -> std::io::Result<()> {
-        writeln!(out, "{FORMAT}{}", serde_json::to_string(self)?)
+        writeln!(out, "{}{}", self.format(), serde_json::to_string(self)?)
+    }
+
+    /// Returns the oldest format that holds this collection, so that older programs can read it.
+    fn format(&self) -> &'static str {
+        let is_first =
+            self.roster_reports.is_empty() && self.applied.is_empty() && self.replaced_by.is_none();
+        if is_first { FORMAT_1 } else { FORMAT_2 }
     }
 }
 
@@ -84,9 +106,11 @@ impl Collection {
 pub struct Log {
     /// The survivor's summary; `None` for a plain export.
     pub collection: Option<Collection>,
-    /// The state after its last leaf, and its head.
+    /// The state after its last leaf, and its head, which precedes any [applied](Collection::applied)
+    /// leaves.
     pub export: VerifiedExport,
     charters: Vec<CharterId>,
+    incarnations: Vec<IncarnationStatement>,
 }
 
 impl Log {
@@ -114,8 +138,8 @@ impl Log {
                 .help("copy the file from `quorate recover collect` again, unchanged")
         };
         let mut begin = line(64)?;
-        let mut collection = None;
-        if begin == FORMAT.as_bytes() {
+        let mut collection: Option<Collection> = None;
+        if is_format(&begin) {
             let summary = serde_json::from_slice(&line(SUMMARY_BYTES_MAX)?);
             collection = Some(summary.map_err(|why| damaged(format!("its summary: {why}")))?);
             begin.clear();
@@ -124,15 +148,40 @@ impl Log {
         } else if !begin.starts_with(quorate_attest::export::HEADER.as_bytes()) {
             return Err(damaged("it is neither a collection nor an export of the log".to_owned()));
         }
-        let mut charters = Vec::new();
-        let export = audit::verify_export(file, &begin, path, Root::OwnCharter, |_, leaf| {
+        let (mut charters, mut incarnations) = (Vec::new(), Vec::new());
+        let mut note = |leaf: &CanonicalLeaf| {
             if let Leaf::Charter(signed) = &**leaf {
                 charters.push(signed.statement.id());
+            } else if let Leaf::Incarnation(signed) = &**leaf {
+                incarnations.push(signed.statement.clone());
             }
             on_leaf(leaf);
-        });
-        let export = export.map_err(|failure| damaged(failure.message.clone()))?;
-        Ok(Self { collection, export, charters })
+        };
+        let export = audit::verify_export(file, &begin, path, Root::OwnCharter, |_, it| note(it));
+        let mut export = export.map_err(|failure| damaged(failure.message.clone()))?;
+        let texts = collection.iter().flat_map(|it| &it.applied);
+        let leaves = texts.map(|text| Leaf::parse(text.as_bytes())).collect::<Result<Vec<_>, _>>();
+        let leaves = leaves.map_err(|why| damaged(chain(&why)))?;
+        // Only the operators' signatures vouch for these leaves.
+        if applied(&leaves).len() != leaves.len() {
+            return Err(damaged("an uncertified leaf in it is no incarnation".to_owned()));
+        }
+        for leaf in &leaves {
+            let leaf = CanonicalLeaf::of(leaf).map_err(|why| damaged(chain(&why)))?;
+            let appended = export.history.append_canonical(&leaf, Signatures::Verify);
+            appended.map_err(|why| damaged(chain(&why)))?;
+            note(&leaf);
+        }
+        Ok(Self { collection, export, charters, incarnations })
+    }
+
+    /// Returns the last leaf that this log shares with the log of `origin`, if it continues that one.
+    pub(super) fn last_kept_of(&self, origin: &Origin) -> Option<LeafIndex> {
+        let history = &self.export.history;
+        let earlier =
+            self.incarnations.iter().find(|it| it.old_origin == *origin).map(|it| it.size);
+        let size = earlier.or((history.origin() == origin).then(|| history.size()))?;
+        LeafIndex::new(size.get().checked_sub(1)?).ok()
     }
 
     /// Checks that this is the log of a trusted charter.
@@ -160,7 +209,27 @@ impl Log {
 
 /// Returns whether the file begins like a collection.
 pub(super) fn is_collection(path: &Path) -> bool {
-    let mut begin = [0; FORMAT.len()];
+    let mut begin = [0; FORMAT_1.len()];
     let read = std::fs::File::open(path).and_then(|mut file| file.read_exact(&mut begin));
-    read.is_ok() && begin == FORMAT.as_bytes()
+    read.is_ok() && is_format(&begin)
+}
+
+fn is_format(line: &[u8]) -> bool {
+    [FORMAT_1, FORMAT_2].iter().any(|format| line == format.as_bytes())
+}
+
+/// Opens a collection or an export, positioned at the export.
+pub(super) fn open_export(path: &Path) -> std::io::Result<impl Read> {
+    let mut file = BufReader::new(std::fs::File::open(path)?);
+    if is_collection(path) {
+        file.skip_until(b'\n')?;
+        file.skip_until(b'\n')?;
+    }
+    Ok(file)
+}
+
+/// Returns the leading pairs of an incarnation and its charter.
+pub(super) fn applied(leaves: &[Leaf]) -> &[Leaf] {
+    let is_pair = |pair: &&[Leaf]| matches!(pair, [Leaf::Incarnation(_), Leaf::Charter(_)]);
+    &leaves[..2 * leaves.chunks(2).take_while(is_pair).count()]
 }

@@ -1,15 +1,28 @@
-//! The declarations in a plan, for guarded clusters that lost their members with the coordinators.
+//! The proposals in a plan: declarations for guarded clusters that lost their members with the
+//! coordinators, and abandons of the actions whose executors were lost.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use quorate_attest::id::{ClusterId, KeyName, MemberId};
+use quorate_attest::charter::{WORK_MAX, WORK_PARAM};
+use quorate_attest::id::{ClusterId, KeyName, MemberId, Sentence};
+use quorate_attest::mutant;
 use quorate_attest::preflight::AcceptedLoss;
+use quorate_attest::proposal::{Param, Proposal};
+use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
+use quorate_core::Ledger;
+use quorate_node::adapters::EtcdAdapter;
 
-use super::plan_file::Plan;
+use super::forecast::Forecast;
+use super::host::refused;
+use super::obstacles;
+use super::plan_file::{Kept, Plan};
+use super::report::Obstacle;
+use super::survivors::{self, Fate};
 use crate::failure::Failure;
+use crate::proposal::ballot::Ballot;
 use crate::proposal::bundle::{self, Bundle, Request};
+use crate::proposal::{Draft, open_draft};
 use crate::signing;
 
 /// The operators' choices for [`declare`].
@@ -24,79 +37,150 @@ pub struct Declare {
     pub accept_loss: Option<AcceptedLoss>,
     /// The time in which the plan must be signed and applied, or `None` for [`bundle::VALID_FOR`].
     pub valid_for: Option<Duration>,
+    /// Further parameters of each declaration: `bump-revision` and `work-ms`.
+    pub params: Vec<Param>,
 }
 
-/// Adds a declaration for each etcd cluster of which one member is left. `proposer` names the
+/// Adds a declaration for each etcd cluster of which one member is left, with the overrides that it
+/// needs, and an abandon for each action that waits for a lost executor. `proposer` names the
 /// operator who will open them, and is called only if there is one.
 ///
 /// # Errors
-/// The choices fit no cluster, or a declaration is invalid.
+/// The choices fit no cluster, or a declaration is invalid or would be refused.
 pub fn declare(
     plan: &mut Plan,
     choices: &Declare,
     reason: &str,
     proposer: impl FnOnce() -> Result<KeyName, Failure>,
 ) -> Result<(), Failure> {
-    let survivors = survivors(plan, choices)?;
-    if survivors.is_empty() {
+    choices.params.iter().try_for_each(check_param)?;
+    let kept = plan.kept.clone().ok_or_else(|| {
+        Failure::usage("a plan that was read from a file lacks the kept log")
+            .help("make the plan again from its collections; writing it keeps the signatures")
+    })?;
+    let mut forecast = Forecast::new(plan, &kept.ledger)?;
+    let waits = end_actions(&mut forecast, plan)?;
+    let survivors = survivors::choose(plan, choices, (&kept.ledger, forecast.ledger()))?;
+    let awaits_lost = |plan: &Plan| -> Vec<ClusterId> {
+        let clusters = kept.ledger.all_running().map(|(cluster, _)| cluster);
+        clusters.filter(|cluster| needs_abandon(plan, &kept.ledger, cluster)).cloned().collect()
+    };
+    if survivors.is_empty() && awaits_lost(plan).is_empty() {
         return Ok(());
     }
-    let (charter, proposer) = (plan.charter(), proposer()?);
-    if charter.operator(&proposer).is_none() {
+    let proposer = match proposer() {
+        // The coordinators can be recovered without one. `verify` then prints the abandons.
+        Err(_) if survivors.is_empty() => return Ok(()),
+        named => named?,
+    };
+    if plan.charter().operator(&proposer).is_none() {
         let message = format!("{proposer} is not an operator in the kept charter");
         return Err(Failure::usage(message).help("name an operator's key with --key FILE"));
     }
-    let reason = signing::sentence("--reason", reason, charter)?;
-    let notes = plan.positions.iter().filter_map(|note| Signed::parse(note.as_bytes()).ok());
-    let positions: Vec<_> = notes.collect();
-    let build = |(cluster, survivor)| {
+    let reason = signing::sentence("--reason", reason, plan.charter())?;
+    let valid_for = choices.valid_for.unwrap_or(bundle::VALID_FOR);
+    let (mut declarations, mut found) = (Vec::new(), waits);
+    for (cluster, survivor) in survivors {
         let mut request = Request::new(cluster, survivor, proposer.clone(), reason.clone());
-        request.accept_loss = choices.accept_loss;
-        request.valid_for = choices.valid_for.unwrap_or(request.valid_for);
-        Bundle::new(request, charter, &positions)
+        (request.accept_loss, request.valid_for) = (choices.accept_loss, valid_for);
+        request.params.clone_from(&choices.params);
+        let mut bundle = build(request, plan, &kept)?;
+        found.extend(obstacles::lift(&mut bundle, &forecast, &kept.reports)?);
+        declarations.push(bundle);
+    }
+    plan.declarations = declarations;
+    let abandon = |cluster: &ClusterId| {
+        abandon(plan, &kept.ledger, cluster, (&proposer, &reason, valid_for)).map(Ballot::new)
     };
-    plan.declarations = survivors.into_iter().map(build).collect::<Result<_, _>>()?;
+    let abandons = awaits_lost(plan).iter().map(abandon).collect::<Result<_, _>>()?;
+    plan.abandons = abandons;
+    plan.report.obstacles = found;
     Ok(())
 }
 
-/// Returns each cluster that needs a declaration, with its survivor.
-fn survivors(plan: &Plan, choices: &Declare) -> Result<Vec<(ClusterId, MemberId)>, Failure> {
-    let old = plan.previous_charter();
-    let kept: Vec<u64> = plan.charter().node_ids().collect();
-    let lost: Vec<u64> = old.node_ids().filter(|id| !kept.contains(id)).collect();
-    let clusters = old.cluster.iter().map(|line| &line.name).filter(|cluster| {
-        bundle::is_supported(old, cluster)
-            && choices.cluster.as_ref().is_none_or(|it| it == *cluster)
+fn check_param(param: &Param) -> Result<(), Failure> {
+    let (key, value) = (param.key.as_str(), param.value.as_str());
+    let max = match key {
+        EtcdAdapter::BUMP_PARAM => EtcdAdapter::BUMP_MAX,
+        WORK_PARAM => WORK_MAX.get(),
+        _ => {
+            let known = format!("{} and {WORK_PARAM}", EtcdAdapter::BUMP_PARAM);
+            return Err(Failure::usage(format!("--param {key}: a plan takes only {known}"))
+                .help("for other parameters, plan with --no-declaration and use `quorate proposal create`"));
+        }
+    };
+    if param.extra.is_none() && value.parse().is_ok_and(|number: u64| (1..=max).contains(&number)) {
+        return Ok(());
+    }
+    Err(Failure::usage(format!("--param {key}: give a number from 1 to {max}")))
+}
+
+/// Completes `request` from the plan and the kept log, and builds its declaration.
+fn build(mut request: Request, plan: &Plan, kept: &Kept) -> Result<Bundle, Failure> {
+    let cluster = request.cluster.clone();
+    let members = plan.charter().members(&cluster).map(|line| &line.member);
+    request.stopped =
+        members.filter(|it| plan.fate_of(&cluster, it) == Fate::Kept).cloned().collect();
+    // A declaration that is made again keeps its options.
+    let interrupted = kept.ledger.running(&cluster).map(|running| running.proposal());
+    let interrupted = interrupted.filter(|proposal| proposal.kind == Kind::DeclareDead);
+    for param in interrupted.into_iter().flat_map(|proposal| &proposal.param) {
+        if check_param(param).is_ok() && request.params.iter().all(|own| own.key != param.key) {
+            request.params.push(param.clone());
+        }
+    }
+    let notes = kept.positions.iter().filter_map(|note| Signed::parse(note.as_bytes()).ok());
+    Bundle::new(request, plan.charter(), &notes.collect::<Vec<_>>())
+}
+
+/// Frees every slot in the forecast by an abandon, which grants less than an executor's report would.
+/// Returns the waits of those that the plan may hold.
+fn end_actions(forecast: &mut Forecast, plan: &Plan) -> Result<Vec<Obstacle>, Failure> {
+    let before = forecast.ledger().clone();
+    let (mut obstacles, reason) = (Vec::new(), Sentence::none());
+    let Some(anyone) = plan.charter().operator.first() else { return Ok(obstacles) };
+    for (cluster, _) in before.all_running() {
+        let proposal =
+            abandon(plan, &before, cluster, (anyone.key.name(), &reason, bundle::VALID_FOR))?;
+        let waits = forecast.decide(&proposal).map_err(|why| {
+            refused(format!("the action that holds the slot of {cluster} cannot be ended: {why}"))
+                .help("plan with --no-declaration, and then follow `quorate status`")
+        })?;
+        let waits = waits.iter().filter(|_| needs_abandon(plan, &before, cluster));
+        obstacles.extend(waits.map(|wait| Obstacle {
+            cluster: cluster.to_string(),
+            rule: obstacles::rule_of(wait),
+            cause: wait.to_string(),
+            remedy: "`recover verify --wait` waits for it".to_owned(),
+        }));
+    }
+    Ok(obstacles)
+}
+
+/// Returns whether the action in the slot of `cluster` cannot end by reports: it waits for an executor
+/// that is attested to be off, or for a rollback, which no other incarnation can order.
+fn needs_abandon(plan: &Plan, ledger: &Ledger, cluster: &ClusterId) -> bool {
+    let is_stuck = ledger.slot(cluster).is_some_and(|slot| {
+        slot.is_rollback_due() || slot.awaited.iter().any(|agent| plan.is_powered_off(agent))
     });
-    let mut found = Vec::new();
-    for cluster in clusters {
-        let members = old.members(cluster).map(|line| line.member.clone());
-        let is_dead = |it: &MemberId| plan.report().tombstones.contains(&format!("{cluster}/{it}"));
-        let tombstoned: BTreeSet<MemberId> = members.filter(is_dead).collect();
-        let survivor = match &choices.survivor {
-            Some(member) => Some(member.clone()).filter(|it| old.member(cluster, it).is_some()),
-            None => bundle::sole_survivor(old, cluster, (&kept, &lost), &tombstoned),
-        };
-        if let Some(member) = survivor.as_ref().filter(|it| tombstoned.contains(*it)) {
-            let message = format!("{member} is declared dead, so it cannot be the survivor");
-            return Err(Failure::usage(message).help("choose another --survivor"));
-        }
-        found.extend(survivor.map(|survivor| (cluster.clone(), survivor)));
-    }
-    let is_asked = choices.cluster.is_some() || choices.accept_loss.is_some();
-    match (&choices.survivor, found.len()) {
-        (Some(member), 0) => Err(Failure::usage(format!(
-            "--survivor {member}: no etcd cluster with a fail-closed gate has this member"
-        ))
-        .help("correct the name; for other systems, `quorate status` advises after the recovery")),
-        (Some(member), 2..) => {
-            Err(Failure::usage(format!("several clusters have a member {member}"))
-                .help("name one with --cluster"))
-        }
-        (None, 0) if is_asked => {
-            Err(Failure::usage("the charter shows no etcd cluster with exactly one member left")
-                .help("name that member with --survivor, or leave out --cluster and --accept-loss"))
-        }
-        (Some(_) | None, _) => Ok(found),
-    }
+    is_stuck && !mutant::is("plan-leaves-slot")
+}
+
+fn abandon(
+    plan: &Plan,
+    ledger: &Ledger,
+    cluster: &ClusterId,
+    (proposer, reason, valid_for): (&KeyName, &Sentence, Duration),
+) -> Result<Proposal, Failure> {
+    let slot =
+        ledger.slot(cluster).ok_or_else(|| refused(format!("the slot of {cluster} is free")))?;
+    let invalid = |why: String| Failure::usage(format!("invalid abandon: {why}"));
+    let target = format!("decision:{}", slot.token.number).parse();
+    let target = target.map_err(|why| invalid(format!("{why}")))?;
+    let mut draft = Draft::new(Kind::Abandon, target, cluster.clone(), reason.clone());
+    let how = if slot.awaited.is_empty() { "reported" } else { "powered-off" };
+    let stopped = format!("stopped {how}").parse::<Param>();
+    draft.params.push(stopped.map_err(|why| invalid(why.to_string()))?);
+    draft.expires = Some(valid_for);
+    open_draft(draft, plan.charter(), proposer.clone())
 }

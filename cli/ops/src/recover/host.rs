@@ -109,6 +109,23 @@ impl Host {
         }
     }
 
+    /// Returns the newest incarnation that has retired `origin` for the coordinator or for the agents
+    /// with these data directories.
+    pub(super) fn successor_of(
+        &self,
+        origin: &Origin,
+        agents: &[PathBuf],
+    ) -> Result<Option<Origin>, Failure> {
+        let mut successors = Vec::new();
+        for folder in std::iter::once(&self.config.data_dir).chain(agents) {
+            let record = HostFile::new(folder).read().map_err(|why| Failure::file(folder, why))?;
+            successors.extend(
+                record.and_then(|it| Some(it.successor_of(origin)?.statement.origin.clone())),
+            );
+        }
+        Ok(successors.into_iter().max_by_key(|it| it.incarnation))
+    }
+
     /// Suspends the coordinator, then the agents with these data directories. It can be repeated.
     pub(super) fn suspend(&self, origin: &Origin, agents: &[PathBuf]) -> Result<Nonce, Failure> {
         let (suspension, mut all) = match self.suspension()? {

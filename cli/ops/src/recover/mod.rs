@@ -4,7 +4,8 @@
 //! one, the operators [sign](Plan::sign) the plan, and [`apply`] replaces each survivor's store.
 //! Until then [`abort`] returns a host to the old incarnation. Only [`verify`] needs a coordinator.
 //! [`Plan::settle`] adds what agents have verified beyond the kept log.
-//! On shared hosts, [`declare`] adds the declaration of the lost members to the plan.
+//! On shared hosts, [`declare`] adds the declaration of the lost members to the plan, with the
+//! overrides and abandons that it needs; [`end_actions`] and [`open_declaration`] submit them.
 //!
 //! For advice on recovering a guarded cluster, see [`crate::recovery`].
 
@@ -13,11 +14,16 @@ mod apply;
 mod collect;
 mod collection;
 mod declare;
+mod forecast;
 mod host;
+mod obstacles;
 mod plan;
 mod plan_file;
 mod report;
+mod roster;
 mod settled;
+mod submit;
+mod survivors;
 mod verify;
 
 pub use self::abort::{abort, release};
@@ -28,6 +34,7 @@ pub use self::declare::{Declare, declare};
 pub use self::host::is_suspended;
 pub use self::plan::{history, plan};
 pub use self::plan_file::Plan;
-pub use self::report::{OpenSlot, Report};
+pub use self::report::{Obstacle, OpenSlot, Report};
 pub use self::settled::Known;
+pub use self::submit::{end_actions, open_declaration};
 pub use self::verify::{Verified, verify};

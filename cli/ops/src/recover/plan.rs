@@ -2,20 +2,23 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
 use quorate_attest::id::{Digest, Nonce, Origin, Sentence};
 use quorate_attest::key::VerifierKey;
-use quorate_attest::leaf::Leaf;
 use quorate_attest::merkle::{Frontier, leaf_hash};
 use quorate_attest::operator_statement::IncarnationStatement;
-use quorate_attest::signed::{Signatures, Signed};
+use quorate_attest::signed::Signatures;
+use quorate_core::Ledger;
 
 use super::collection::{Collection, Log};
+use super::forecast::new_leaves;
 use super::host::refused;
-use super::plan_file::{Plan, successor};
+use super::plan_file::{Kept, Plan, successor};
 use super::report::Report;
+use super::roster::Reports;
 use crate::failure::{Failure, chain};
 use crate::signing;
 
@@ -27,8 +30,12 @@ use crate::signing;
 /// no survivor.
 pub fn plan(files: &[PathBuf], reason: &str, pinned: Option<&Charter>) -> Result<Plan, Failure> {
     let reason = signing::reason("--reason", reason)?;
-    let logs = files.iter().map(|path| Ok((path.as_path(), Log::read(path)?)));
-    let logs = logs.collect::<Result<Vec<_>, Failure>>()?;
+    let (mut logs, mut ledgers) = (Vec::new(), BTreeMap::new());
+    for path in files {
+        let (log, ledger) = read_with_ledger(path)?;
+        logs.push((path.as_path(), log));
+        ledgers.insert(path.as_path(), ledger);
+    }
     let length = |log: &Log| {
         let history = &log.export.history;
         (history.origin().incarnation, history.size(), log.export.head.as_of())
@@ -40,7 +47,7 @@ pub fn plan(files: &[PathBuf], reason: &str, pinned: Option<&Charter>) -> Result
             .help("run `quorate recover collect --out FILE` on each surviving coordinator's host")
     })?;
     pinned.map_or(Ok(()), |pinned| kept.check_pinned(pinned, source))?;
-    check_prefixes(source, &logs)?;
+    check_prefixes((source, kept), &logs)?;
 
     let survivors = survivors(&collections)?;
     let suspensions: Vec<_> = survivors.iter().map(|(id, (_, nonce))| (*id, *nonce)).collect();
@@ -51,7 +58,10 @@ pub fn plan(files: &[PathBuf], reason: &str, pinned: Option<&Charter>) -> Result
     let history = &kept.export.history;
     let origin = next_origin(history, &reason)?;
     let keys = survivors.into_values().map(|(key, _)| key).collect();
-    let charter = successor(history.charter(), origin.clone(), keys)?;
+    let plain = successor(history.charter(), origin.clone(), keys)?;
+    let notes: Vec<String> = collections.iter().flat_map(|it| it.roster_reports.clone()).collect();
+    let (reports, mut charter) = (Reports::verify(&notes, kept), plain.clone());
+    reports.carry(history, &mut charter);
     let incarnation = IncarnationStatement {
         origin,
         epoch: charter.epoch,
@@ -70,8 +80,32 @@ pub fn plan(files: &[PathBuf], reason: &str, pinned: Option<&Charter>) -> Result
         ));
     }
     let mut plan = Plan::new(incarnation, charter, history.charter().clone(), report);
-    plan.positions = collections.iter().flat_map(|one| one.positions.clone()).collect();
+    if *plan.charter() != plain {
+        plan.roster_reports = notes;
+    }
+    let seen =
+        collections.iter().filter_map(|one| one.replaced_by.as_ref()?.parse::<Origin>().ok());
+    let incarnation = seen.map(|it| it.incarnation).fold(history.origin().incarnation, Ord::max);
+    let positions = collections.iter().flat_map(|one| one.positions.clone()).collect();
+    let ledger = ledgers.remove(source);
+    plan.kept = ledger.map(|ledger| Arc::new(Kept { ledger, positions, reports, incarnation }));
     Ok(plan)
+}
+
+/// Reads and verifies a log, and replays its budgets.
+fn read_with_ledger(path: &Path) -> Result<(Log, Ledger), Failure> {
+    let mut replayed: Option<Result<Ledger, _>> = None;
+    let log = Log::read_with(path, |leaf| {
+        replayed = Some(match replayed.take() {
+            None => Ledger::found(leaf, Signatures::Trust),
+            Some(before) => {
+                before.and_then(|mut ledger| ledger.append(leaf, Signatures::Trust).map(|_| ledger))
+            }
+        });
+    })?;
+    let broken = |why: String| Failure::unverified(format!("{}: {why}", path.display()));
+    let ledger = replayed.ok_or_else(|| broken("it has no leaf".to_owned()))?;
+    Ok((log, ledger.map_err(|why| broken(chain(&why)))?))
 }
 
 /// Returns each survivor's key and suspension by its id.
@@ -91,9 +125,15 @@ fn survivors(collections: &[&Collection]) -> Result<BTreeMap<u64, (VerifierKey, 
     Ok(survivors)
 }
 
-/// Checks that every log is a prefix of the one in `source`.
-fn check_prefixes(source: &Path, logs: &[(&Path, Log)]) -> Result<(), Failure> {
-    let mut others: Vec<_> = logs.iter().filter(|(path, _)| *path != source).collect();
+/// Checks that every log is a prefix of the one in `source`, unless an earlier recovery gave up its end.
+fn check_prefixes((source, kept): (&Path, &Log), logs: &[(&Path, Log)]) -> Result<(), Failure> {
+    let is_given_up = |other: &Log| {
+        let history = &other.export.history;
+        kept.last_kept_of(history.origin())
+            .is_some_and(|last| history.size().get() > last.get() + 1)
+    };
+    let others = logs.iter().filter(|(path, other)| *path != source && !is_given_up(other));
+    let mut others: Vec<_> = others.collect();
     if others.is_empty() {
         return Ok(());
     }
@@ -130,15 +170,7 @@ fn next_origin(history: &History, reason: &Sentence) -> Result<Origin, Failure> 
 /// The file `log` does not hold the log that the plan keeps.
 pub fn history(plan: &Plan, log: &Path) -> Result<History, Failure> {
     let mut history = Log::read(log)?.export.history;
-    let placeholder = |operator: &quorate_attest::charter::OperatorLine| {
-        let (name, key_id) = (operator.key.name().to_string(), operator.key.id());
-        quorate_attest::note::SignatureLine { name, key_id, payload: vec![0; 64] }
-    };
-    let (new, old) = (&plan.charter().operator, &plan.previous_charter().operator);
-    let former = old.iter().filter(|line| new.iter().all(|it| it.key != line.key));
-    let lines: Vec<_> = new.iter().chain(former).map(placeholder).collect();
-    let incarnation = Leaf::Incarnation(Signed::new(plan.incarnation().clone(), lines.clone()));
-    for leaf in [incarnation, Leaf::Charter(Signed::new(plan.charter().clone(), lines))] {
+    for leaf in new_leaves(plan) {
         let appended = history.append(&leaf, Signatures::Trust);
         appended
             .map_err(|why| Failure::unverified(format!("{}: {}", log.display(), chain(&why))))?;

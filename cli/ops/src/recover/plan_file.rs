@@ -2,28 +2,37 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::sync::Arc;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::id::{KeyName, Origin};
 use quorate_attest::incarnation::Release;
 use quorate_attest::key::VerifierKey;
-use quorate_attest::note::SignatureLine;
+use quorate_attest::number::Incarnation;
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::quorum::{Electorate, coordinator_threshold};
+use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
+use quorate_core::Ledger;
 use quorate_node::vote::{Guard, GuardError};
 use quorate_proto::file::{self, Replace};
 use serde::{Deserialize, Serialize};
 
 use super::host::refused;
 use super::report::Report;
+use super::roster::{self, Reports};
 use super::settled::is_derived;
+use super::survivors::Fate;
 use crate::failure::{Failure, LocalReason, chain};
-use crate::proposal::bundle::Bundle;
+use crate::proposal::ballot::{self, Ballot, is_same_key, join, to_text};
+use crate::proposal::bundle::{Bundle, POWERED_OFF};
 use crate::signing::Signer;
 
-const FORMAT: &str = "quorate-recovery-plan/v1";
+const FORMAT_1: &str = "quorate-recovery-plan/v1";
+/// Adds roster reports, abandons, obstacles and overrides.
+const FORMAT_2: &str = "quorate-recovery-plan/v2";
 /// The largest plan: it holds two charters of up to a mebibyte each.
 const BYTES_MAX: u64 = 16 << 20;
 
@@ -36,8 +45,22 @@ pub struct Plan {
     previous: Charter,
     pub(super) report: Report,
     pub(super) declarations: Vec<Bundle>,
-    /// The collections' unverified positions, for new declarations. They are not stored.
+    pub(super) abandons: Vec<Ballot>,
+    /// The signed observations on which the charter's new `roster-known` lines rest.
+    pub(super) roster_reports: Vec<String>,
+    /// `None` in a plan that was read from its file.
+    pub(super) kept: Option<Arc<Kept>>,
+}
+
+/// What the collections give for new declarations. It is not stored.
+#[derive(Debug)]
+pub(super) struct Kept {
+    pub(super) ledger: Ledger,
+    /// The agents' positions, unverified.
     pub(super) positions: Vec<String>,
+    pub(super) reports: Reports,
+    /// The highest incarnation that a survivor's host has seen.
+    pub(super) incarnation: Incarnation,
 }
 
 /// The stored form. A statement is its text until it is signed, and then a note.
@@ -51,6 +74,21 @@ struct Stored {
     report: Report,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     declarations: Vec<Bundle>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    abandons: Vec<Ballot>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    roster_reports: Vec<String>,
+}
+
+impl Stored {
+    /// Returns the oldest format that holds this plan, so that older programs can sign it. Overrides
+    /// come with obstacles.
+    fn format(&self) -> &'static str {
+        let is_first = self.abandons.is_empty()
+            && self.roster_reports.is_empty()
+            && self.report.obstacles.is_empty();
+        if is_first { FORMAT_1 } else { FORMAT_2 }
+    }
 }
 
 /// Returns the charter that follows `old` under `origin`, with only these coordinators.
@@ -86,8 +124,18 @@ impl Plan {
         report: Report,
     ) -> Self {
         let incarnation = Signed::new(incarnation, Vec::new());
-        let (charter, declarations) = (Signed::new(charter, Vec::new()), Vec::new());
-        Self { incarnation, charter, previous, report, declarations, positions: Vec::new() }
+        let charter = Signed::new(charter, Vec::new());
+        let (declarations, abandons, roster_reports, kept) = Default::default();
+        Self {
+            incarnation,
+            charter,
+            previous,
+            report,
+            declarations,
+            abandons,
+            roster_reports,
+            kept,
+        }
     }
 
     /// Reads a plan and verifies its signatures.
@@ -104,8 +152,9 @@ impl Plan {
 
     fn parse(text: &str) -> Result<Self, String> {
         let value: serde_json::Value = serde_json::from_str(text).map_err(|why| why.to_string())?;
-        if value.get("format").and_then(serde_json::Value::as_str) != Some(FORMAT) {
-            return Err(format!("this release reads only the format {FORMAT}"));
+        let format = value.get("format").and_then(serde_json::Value::as_str);
+        if !matches!(format, Some(FORMAT_1 | FORMAT_2)) {
+            return Err(format!("this release reads only the formats {FORMAT_1} and {FORMAT_2}"));
         }
         let stored: Stored = serde_json::from_value(value).map_err(|why| why.to_string())?;
         let previous = Charter::parse(&stored.previous_charter).map_err(|why| chain(&why))?;
@@ -118,16 +167,26 @@ impl Plan {
             previous,
             report: stored.report,
             declarations: stored.declarations,
-            positions: Vec::new(),
+            abandons: stored.abandons,
+            roster_reports: stored.roster_reports,
+            kept: None,
         };
         for bundle in &plan.declarations {
             bundle.review(plan.charter()).map_err(|failure| failure.message.clone())?;
+        }
+        for abandon in &plan.abandons {
+            abandon.verify(plan.charter()).map_err(|why| format!("an abandon {why}"))?;
+            let proposal = abandon.proposal();
+            if proposal.kind != Kind::Abandon {
+                return Err(format!("it lists a {} as an abandon", proposal.kind));
+            }
         }
         let (statement, charter) = (plan.incarnation(), plan.charter());
         let derived =
             successor(&plan.previous, statement.origin.clone(), charter.coordinator.clone());
         let suspended: BTreeSet<u64> = statement.suspensions().iter().map(|(id, _)| *id).collect();
-        let is_consistent = derived.is_ok_and(|derived| is_derived(&derived, charter))
+        let is_consistent = derived
+            .is_ok_and(|it| is_derived(&roster::with_lines_of(it, charter), charter))
             && (statement.charter, statement.epoch) == (charter.id(), charter.epoch)
             && statement.old_origin == plan.previous.origin
             && suspended == charter.node_ids().collect();
@@ -144,14 +203,17 @@ impl Plan {
     /// Another file exists there, or the disk failed.
     pub fn write(&mut self, path: &Path) -> Result<(), Failure> {
         self.merge_existing(path)?;
-        let stored = Stored {
-            format: FORMAT.to_owned(),
+        let mut stored = Stored {
+            format: String::new(),
             incarnation: to_text(&self.incarnation),
             charter: to_text(&self.charter),
             previous_charter: self.previous.text(),
             report: self.report.clone(),
             declarations: self.declarations.clone(),
+            abandons: self.abandons.clone(),
+            roster_reports: self.roster_reports.clone(),
         };
+        stored.format = stored.format().to_owned();
         let text = serde_json::to_string_pretty(&stored).map_err(|why| Failure::file(path, why))?;
         file::replace(path, format!("{text}\n").as_bytes(), Replace::DURABLE)
             .map_err(|why| Failure::file(path, why))
@@ -183,6 +245,9 @@ impl Plan {
         for bundle in &mut self.declarations {
             other.declarations.iter().for_each(|theirs| bundle.merge(theirs));
         }
+        for abandon in &mut self.abandons {
+            other.abandons.iter().for_each(|theirs| abandon.merge(theirs));
+        }
         if other.missing_signatures() == 0 {
             self.incarnation.clone_from(&other.incarnation);
             self.charter.clone_from(&other.charter);
@@ -205,8 +270,8 @@ impl Plan {
         Err(Failure::usage(message).help("sign with an operator's key: --key FILE"))
     }
 
-    /// Signs the incarnation through the operator's guard, and then its charter and the votes on
-    /// the declarations.
+    /// Signs the incarnation through the operator's guard, and then its charter, the votes on
+    /// the abandons and declarations, and their overrides.
     ///
     /// # Errors
     /// The key is no operator's, or has signed another incarnation that `release` does not cover.
@@ -223,9 +288,11 @@ impl Plan {
         let signed = signed.map_err(conflict)?;
         self.add(&signed, &signer.sign(self.charter().clone()));
         // A key that the settlement replaces only counts for the kept charter.
-        let votes = self.charter().operator.iter().any(|it| it.key == *signer.inner().vkey());
-        let mut declarations = self.declarations.iter_mut().filter(|_| votes);
-        declarations.try_for_each(|bundle| bundle.approve(signer, guard))
+        if self.charter().operator.iter().all(|it| it.key != *signer.inner().vkey()) {
+            return Ok(());
+        }
+        self.abandons.iter_mut().try_for_each(|abandon| abandon.approve(signer, guard))?;
+        self.declarations.iter_mut().try_for_each(|bundle| bundle.approve(signer, guard))
     }
 
     /// Adds signatures until there are enough. They are part of the two leaves, so a further one
@@ -262,16 +329,37 @@ impl Plan {
         missing(&self.previous).max(missing(self.charter()))
     }
 
-    /// Returns whether a further operator should sign: the incarnation, or a declaration that was
+    /// Returns whether a further operator should sign: the incarnation, or a proposal that was
     /// planned again after the incarnation had been signed.
     pub fn needs_signature(&self) -> bool {
-        let lags = |bundle: &Bundle| bundle.approvals() < self.signers_in(self.charter()).len();
-        self.missing_signatures() > 0 || self.declarations.iter().any(lags)
+        let mut ballots = self.declarations.iter().map(Bundle::ballot).chain(&self.abandons);
+        self.missing_signatures() > 0
+            || ballots.any(|it| it.approvals() < self.signers_in(self.charter()).len())
     }
 
     /// Returns the declarations that the operators approve with this plan.
     pub fn declarations(&self) -> &[Bundle] {
         &self.declarations
+    }
+
+    /// Returns the abandons that the operators approve with this plan.
+    pub fn abandons(&self) -> &[Ballot] {
+        &self.abandons
+    }
+
+    /// Returns whether the signers attest that the host of `agent` is powered off.
+    pub(super) fn is_powered_off(&self, agent: &KeyName) -> bool {
+        let Some(line) = self.previous.agent(agent) else { return false };
+        let proposals = self.declarations.iter().map(Bundle::proposal);
+        let mut dead =
+            proposals.filter(|it| it.cluster == line.cluster).flat_map(Declaration::hows);
+        matches!(self.fate_of(&line.cluster, &line.member), Fate::Removed(_))
+            || dead.any(|it| it == (line.member.clone(), How::Attest(POWERED_OFF.to_owned())))
+    }
+
+    /// Returns the highest incarnation that the kept log or a survivor's host knows.
+    pub(super) fn known_incarnation(&self) -> Incarnation {
+        self.kept.as_ref().map_or(self.previous.origin.incarnation, |kept| kept.incarnation)
     }
 
     /// Returns the incarnation.
@@ -314,33 +402,14 @@ pub(super) fn conflict(error: GuardError) -> Failure {
     )
 }
 
-/// Adds the signatures of keys that have not signed `own`.
-fn join<S: Statement + Clone>(own: &mut Signed<S>, other: &Signed<S>) {
-    let new = other.lines.iter().filter(|line| !own.lines.iter().any(|it| is_same_key(it, line)));
-    let lines = own.lines.iter().chain(new).cloned().collect();
-    *own = Signed::new(own.statement.clone(), lines);
-}
-
-fn is_same_key(one: &SignatureLine, other: &SignatureLine) -> bool {
-    (&one.name, one.key_id) == (&other.name, other.key_id)
-}
-
-fn to_text<S: Statement>(signed: &Signed<S>) -> String {
-    if signed.lines.is_empty() {
-        return signed.statement.text();
-    }
-    String::from_utf8_lossy(&signed.to_bytes()).into_owned()
-}
-
 /// Parses a statement, and verifies that each signature is by an operator of one of `charters`.
 fn from_text<S: Statement>(text: &str, charters: [&Charter; 2]) -> Result<Signed<S>, String> {
-    if !text.contains("\n\n") {
-        return S::parse(text).map(|it| Signed::new(it, Vec::new())).map_err(|why| chain(&why));
+    let signed = ballot::from_text::<S>(text)?;
+    if !signed.lines.is_empty() {
+        let verified = signed.verify_strict(Signatures::Verify, |line| {
+            charters.into_iter().find_map(|charter| charter.operator_of_line(line))
+        });
+        verified.map_err(|why| chain(&why))?;
     }
-    let signed = Signed::<S>::parse(text.as_bytes()).map_err(|why| chain(&why))?;
-    let verified = signed.verify_strict(Signatures::Verify, |line| {
-        charters.into_iter().find_map(|charter| charter.operator_of_line(line))
-    });
-    verified.map_err(|why| chain(&why))?;
     Ok(signed)
 }

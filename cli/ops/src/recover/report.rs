@@ -37,6 +37,23 @@ pub struct Report {
     /// The comparison with what agents and operators have verified, if it was made.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub settlement: Option<Listing>,
+    /// The rules and budgets that would hold up the plan's proposals.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub obstacles: Vec<Obstacle>,
+}
+
+/// A rule or budget that would hold up one of a plan's proposals.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct Obstacle {
+    /// The guarded cluster.
+    pub cluster: String,
+    /// The rule's name; `budget` for budgets and cooldowns.
+    pub rule: String,
+    /// The refusal that the coordinators would give.
+    pub cause: String,
+    /// What the plan or the operators do about it.
+    pub remedy: String,
 }
 
 /// A decision of an earlier incarnation that holds its cluster's slot. It can no longer start.
@@ -108,6 +125,13 @@ impl Report {
         }
         for one in survivors {
             let id = one.coordinator;
+            let replaced_by = one.replaced_by.as_ref().and_then(|it| it.parse().ok());
+            if let Some(newer) = replaced_by.filter(|it| kept.last_kept_of(it).is_none()) {
+                warnings.push(format!(
+                    "the host of coordinator {id} has seen {newer}, whose decisions this plan lacks. \
+                     If an export or a collection of that log exists, collect with `--from FILE`"
+                ));
+            }
             warnings.extend(one.warnings.iter().map(|why| format!("coordinator {id}: {why}")));
         }
         Self {
@@ -121,6 +145,7 @@ impl Report {
             warnings,
             restored: survivors.iter().any(|one| one.restored),
             settlement: None,
+            obstacles: Vec::new(),
         }
     }
 }

@@ -49,8 +49,9 @@ impl Plan {
         let numbers = heard.filter_map(|number| Incarnation::new(number).ok());
         let pinned = known.pinned.as_ref().map(|charter| charter.origin.incarnation);
         let mut statement = self.incarnation().clone();
-        let number =
-            statement.old_origin.incarnation_above(numbers.chain(pinned).chain(known.incarnation));
+        let number = statement.old_origin.incarnation_above(
+            numbers.chain(pinned).chain(known.incarnation).chain([self.known_incarnation()]),
+        );
         let number = number.ok_or_else(|| refused("the log has no incarnation left"))?;
         if settled.is_none() && number == statement.origin.incarnation {
             return Ok(());

@@ -77,6 +77,7 @@ pub(crate) use operators_first::ends_soon;
 pub(crate) use partition_not_death::{grace_ends, heard_since};
 pub(crate) use storm::is_stormy;
 pub(crate) use superseded::{Need, already_so, need};
+pub use survivor_known::roster_known;
 
 use quorate_attest::log_time::LogTime;
 use quorate_attest::operator_statement::Override;

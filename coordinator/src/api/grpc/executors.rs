@@ -114,7 +114,11 @@ impl Executors for Context {
         let request = request.into_inner();
         let max_age = request.max_age.and_then(|age| age.try_into().ok()).unwrap_or_default();
         let agents = self.inspections.of_agents(max_age, &request.known_agents);
-        let coordinator = if request.agents_only { None } else { self.inspections.own().await };
+        let own = if request.agents_only { None } else { self.inspections.own().await };
+        let coordinator = own.map(|mut own| {
+            own.checks.extend(self.machine(super::survivors::check).ok().flatten());
+            own.bounded()
+        });
         Ok(Response::new(pb::InspectResponse {
             time: Some(self.now().into()),
             coordinator,

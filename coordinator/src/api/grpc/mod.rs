@@ -29,6 +29,7 @@ mod records;
 mod show;
 pub(crate) mod size_limit;
 mod status;
+mod survivors;
 mod votes;
 mod watch;
 

@@ -12,7 +12,7 @@ const METHOD: &str = "force-new-cluster";
 const RESTORE: &str = "restore";
 /// The parameter that asks for a higher revision.
 pub(super) const BUMP: &str = "bump-revision";
-const BUMP_MAX: i64 = 1_000_000_000_000_000;
+pub(super) const BUMP_MAX: i64 = 1_000_000_000_000_000;
 
 /// The requested action.
 #[derive(Debug, Clone, PartialEq, Eq)]

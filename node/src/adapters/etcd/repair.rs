@@ -89,9 +89,21 @@ impl EtcdAdapter {
 
     /// Describes what reused revisions do to clients, and the remedy that this installation offers.
     pub(super) async fn reused_revisions(&self, launch: &Launch) -> String {
-        let remedy = match self.restorer(launch).await {
-            Ok(_) => "add --param bump-revision=1000000000, or restart them afterwards",
-            Err(_) => "restart them afterwards (the installed etcd cannot bump revisions)",
+        Self::revision_warning(self.restorer(launch).await.is_ok())
+    }
+
+    /// The parameter of a declaration that adds a number to the survivor's revision.
+    pub const BUMP_PARAM: &'static str = super::act::BUMP;
+    /// The largest value of [`Self::BUMP_PARAM`].
+    pub const BUMP_MAX: u64 = super::act::BUMP_MAX.unsigned_abs();
+
+    /// Returns the warning for a declaration that does not bump the revision.
+    #[must_use]
+    pub fn revision_warning(can_bump: bool) -> String {
+        let remedy = if can_bump {
+            "add --param bump-revision=1000000000, or restart them afterwards"
+        } else {
+            "restart them afterwards (the installed etcd cannot bump revisions)"
         };
         format!(
             "clients that cache revisions, such as Kubernetes, may miss changes after the \

@@ -12,6 +12,7 @@ mod line;
 mod reach;
 mod reset_time;
 mod roster;
+mod roster_known;
 mod settlement;
 mod timing;
 mod validate;

@@ -3,6 +3,7 @@
 mod crashes;
 mod offline;
 mod running;
+mod shared;
 
 use std::path::{Path, PathBuf};
 use std::process::Output;

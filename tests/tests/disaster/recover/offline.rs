@@ -148,14 +148,14 @@ fn altered_truncated_and_foreign_files_are_refused() {
         write(&collection[..length]);
         console.fails(0, "recover plan @bad --out @other", UNVERIFIED, "recover collect");
     }
-    write(&collection.replacen("collection/v1", "collection/v2", 1));
+    write(&collection.replacen("collection/v1", "collection/v9", 1));
     console.fails(0, "recover plan @bad --out @other", UNVERIFIED, "newer release");
     console.fails(0, "recover plan @log.export --out @other", 2, "no file is a collection");
     console.fails(0, "recover plan @c1 --out @charter.leaf", 1, "not overwritten");
     let over_charter = format!("recover collect {} --out @charter.leaf", config(1));
     console.fails(0, &over_charter, 1, "not overwritten");
 
-    for (from, to) in [("size 103", "size 102"), ("skew ", "skew 1"), ("plan/v1", "plan/v2")] {
+    for (from, to) in [("size 103", "size 102"), ("skew ", "skew 1"), ("plan/v1", "plan/v9")] {
         assert!(plan.contains(from));
         write(&plan.replace(from, to));
         console.fails(0, &apply(1, "bad"), UNVERIFIED, "no valid recovery plan");
@@ -202,6 +202,30 @@ fn a_survivor_needs_only_its_leaves_and_a_certified_head() {
     assert_eq!(console.signed_plan("@c1 @log.export", "plan")["kept"], 103);
     console.fails(0, &apply(1, "plan"), REFUSED, "--log log.export");
     assert_eq!(console.json(&format!("{} --log @log.export", apply(1, "plan")))["kept"], 103);
+}
+
+#[test]
+fn a_collection_is_the_source_for_a_host_with_less_or_no_log() {
+    let copy = WorkingCopy::new();
+    let console = Console::of_released(&copy);
+    console.collect(1);
+    let from = |id: u64| format!("recover collect {} --from @c1 --out @c{id}", config(id));
+    fs::remove_dir_all(console.path("coordinator-2/data/heads")).expect("the cached heads");
+    let headless = console.json(&from(2));
+    assert_eq!((&headless["certified"], &headless["restored"]), (&json!(103), &json!(false)));
+    fs::remove_dir_all(console.path("coordinator-3/data")).expect("the store");
+    let wiped = console.json(&from(3));
+    assert_eq!((&wiped["certified"], &wiped["restored"]), (&json!(103), &json!(true)));
+
+    assert_eq!(console.signed_plan("@c2 @c3", "plan")["coordinators"], json!([2, 3]));
+    console.json(&apply(3, "plan"));
+    let again = console.json(&from(3));
+    assert_eq!(again["applied"].as_array().map(Vec::len), Some(2), "{again}");
+    assert_eq!(console.json("recover plan @c3 --out @next")["kept"], 105);
+    // Only the operators' signatures vouch for the applied leaves.
+    let text = fs::read_to_string(console.path("c3")).expect("a collection");
+    fs::write(console.path("bad"), text.replacen("quorum lost", "quorum kept", 1)).expect("a file");
+    console.fails(0, "recover plan @bad --out @other", UNVERIFIED, "recover collect");
 }
 
 #[test]

@@ -154,6 +154,36 @@ async fn two_survivors_keep_the_longer_log_and_accept_a_late_outcome() {
     console.audit();
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "about half a minute: five coordinators"]
+async fn a_survivor_lost_between_two_applies_leaves_its_newer_log_to_the_other() {
+    let (mut deployment, console) = started(Options::of(5)).await;
+    followed_first(&deployment).await;
+    has_cached(&console, 1, "1").await;
+    deployment.kill_coordinators(&[1]);
+    deployment.leader().await;
+    assert_eq!(halt(&console, 1), "1.1");
+    has_cached(&console, 2, "3").await;
+    deployment.kill_coordinators(&[3, 4, 5]);
+    console.collect(1);
+    console.collect(2);
+    console.signed_plan("@c1 @c2", "plan");
+    console.json(&format!("recover apply @plan {} --log @c2", config(1)));
+    deployment.coordinators.get_mut(&1).expect("a survivor").process.start();
+    deployment.kill_coordinators(&[2]);
+
+    let collect = format!("recover collect {} --out @again", config(1));
+    console.fails(0, &collect, REFUSED, "--from FILE");
+    assert_eq!(console.json(&format!("{collect} --from @c2"))["certified"], 3);
+    // The second plan continues the first, so no operator contradicts a signature.
+    let planned = console.signed_plan("@again", "second");
+    assert_eq!((&planned["coordinators"], &planned["kept"]), (&json!([1]), &json!(5)));
+    console.json(&format!("recover apply @second {}", config(1)));
+    followed(&console, "second", 3).await;
+    assert_eq!(halt(&console, 2), "3.2");
+    console.audit();
+}
+
 /// Waits until coordinator `id` has saved a certified head of this size.
 async fn has_cached(console: &Console, id: u64, size: &str) {
     let path = console.path(format!("coordinator-{id}/data/heads/certified.head"));

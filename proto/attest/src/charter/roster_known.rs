@@ -1,0 +1,36 @@
+//! The line `rule <cluster> roster-known <leaf index>`, by which a recovery carries the agents'
+//! roster reports into the new incarnation. Their observations do not outlive the old one.
+
+use super::{Charter, RuleLine, Version};
+use crate::id::ClusterId;
+use crate::number::LeafIndex;
+use crate::operator_statement::Scope;
+
+const RULE: &str = "roster-known";
+
+impl Charter {
+    /// Returns whether the rule `survivor-known` counts the line `roster-known`.
+    pub fn carries_roster(&self) -> bool {
+        self.version() >= Version::V3
+    }
+
+    /// Returns the leaf up to which older agents had reported every join to `cluster` at the last
+    /// recovery, or 0.
+    pub fn roster_known(&self, cluster: &ClusterId) -> LeafIndex {
+        let word = self.rule(cluster, RULE).filter(|_| self.carries_roster());
+        word.and_then(|word| word.as_str().parse().ok()).unwrap_or(LeafIndex::MIN)
+    }
+
+    /// Sets the line of `cluster`, keeping the `rule` lines in canonical order.
+    #[expect(clippy::missing_panics_doc, reason = "both words are valid by construction")]
+    pub fn set_roster_known(&mut self, cluster: &ClusterId, index: LeafIndex) {
+        let scope = Scope::Cluster(cluster.clone());
+        self.rule.retain(|line| line.scope != scope || line.rule.as_str() != RULE);
+        self.rule.push(RuleLine {
+            scope,
+            rule: RULE.parse().expect("the rule's name is a label"),
+            value: index.to_string().parse().expect("a number is a word"),
+        });
+        self.rule.sort_by_cached_key(ToString::to_string);
+    }
+}

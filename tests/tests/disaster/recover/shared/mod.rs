@@ -1,0 +1,57 @@
+//! Recoveries of shared hosts that have a past, on real etcd. Each test is a script in this folder.
+
+use std::path::Path;
+
+use quorate_tests::{manual, ports};
+
+/// Runs the script `name` after the preludes, and returns what it printed.
+fn run(name: &str) -> String {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/disaster");
+    let source = |name: &str| format!("source '{}/{name}.sh'", folder.display());
+    let script = [
+        format!("PORT={}", ports::block(40)),
+        source("join/prelude"),
+        source("recover/shared/prelude"),
+        source(&format!("recover/shared/{name}")),
+        "stop_all".to_owned(),
+    ];
+    let said = manual::transcript(&manual::run_within(&script, "20m"));
+    assert!(said.contains("\npassed\n"), "{name} ended early:\n{said}");
+    said
+}
+
+#[test]
+#[ignore = "seven minutes, mostly the default charter's waits; needs etcd and etcdctl"]
+fn a_second_disaster_on_one_day_takes_six_commands_and_one_signature_each() {
+    let said = run("second_disaster");
+    let typed: Vec<&str> = said.lines().filter_map(|line| line.strip_prefix("typed: ")).collect();
+    assert_eq!(typed.len(), 6, "{typed:#?}");
+    // Every command that signs asks for a confirmation.
+    let signing: Vec<_> = typed.iter().filter(|line| line.contains("--confirm")).collect();
+    let is_ben = |line: &&&str| line.contains("--context ben");
+    assert_eq!(signing.iter().map(is_ben).collect::<Vec<_>>(), [false, true], "{typed:#?}");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn a_rejoined_member_with_a_rotated_key_survives_under_rules_version_2() {
+    run("version_2");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn a_rejoined_member_survives_a_restore_while_the_cluster_is_paused() {
+    run("backup");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn a_plan_abandons_the_lost_survivors_declaration_and_names_a_tombstoned_member() {
+    run("under_way");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn an_old_host_that_returned_is_recovered_after_the_first_survivor_is_destroyed() {
+    run("old_host");
+}

@@ -1,0 +1,117 @@
+# shellcheck shell=bash
+# Three hosts, each with a coordinator, an agent and an etcd member. It follows join/prelude.sh.
+
+CONFIRM=--confirm=$NETWORK
+export ETCDCTL_API=3
+
+boot() {
+    local host
+    for host in "$@"; do
+        start "$host/coordinator/coordinator.toml"
+        start "$host/agent/agent.toml"
+    done
+}
+
+power_off() {
+    local host
+    for host in "$@"; do stop "$host/coordinator" "$host/agent"; done
+}
+
+start_member() { quorate agent start-member --config "$1/agent/agent.toml"; }
+
+# Runs etcdctl on the member with this number.
+etcd_at() { etcdctl --endpoints "$(at $((18 + 2 * $1)))" --command-timeout 10s "${@:2}"; }
+
+# Writes a key through a member. `holds_all` expects it from then on.
+write() {
+    eventually etcd_at "$1" put "$2" "value of $2"
+    echo "$2" >> acknowledged
+}
+
+holds_all() {
+    local key
+    while read -r key; do eventually prints "value of $key" etcd_at "$1" get "$key"; done < acknowledged
+}
+
+# Founds host1 to host3 with the charter of `init`, to which any arguments are applied with sed.
+found() {
+    local n who
+    quorate init prod --network "$NETWORK" --port "$PORT" --cluster kv --adapter etcd --shared-hosts \
+        --members "n1=$(at 20),n2=$(at 22),n3=$(at 24)"
+    export QUORATE_CONFIG=prod/config.toml
+    if [ $# -gt 0 ]; then
+        quorate charter show --file prod/charter.leaf --text | sed -E "${@/#/-e}" > edited.note
+        for who in ana ben chen; do
+            quorate charter sign --key "prod/operators/$who/key.pem" edited.note > signed.note
+            mv signed.note edited.note
+        done
+        for n in prod/charter.leaf prod/*/charter.leaf; do cp edited.note "$n"; done
+        sed -i '1i automation = "off"' prod/agent-n?/agent.toml
+    fi
+    for n in 1 2 3; do
+        mkdir "host$n"
+        cp -a "prod/coordinator-$n" "host$n/coordinator"
+        cp -a "prod/agent-n$n" "host$n/agent"
+        boot "host$n"
+    done
+    for n in 1 2 3; do eventually start_member "host$n"; done
+    write 1 first
+    holds_all 2
+    holds_all 3
+}
+
+# The edit for `found` that shortens the grace, the veto window and the max-age.
+# shellcheck disable=SC2034 # The scripts use it.
+SHORT='/^(max-age|rule \* grace|class \* irreversible) /s/ 60000( |$)/ 10000\1/'
+
+# Opens a proposal that all operators approve, and prints its id.
+approve() {
+    local id who answering
+    answering=$(quorate proposal create "$@" --reason test --dry-run -o json | grep -m 1 '"answering"' | tr -dc 0-9) || true
+    id=$(quorate proposal create "$@" --reason test --approve --confirm=kv --expect-answering "$answering" |
+        awk '/^proposal/ && !seen++ { print $2 }')
+    for who in ben chen; do quorate vote approve "$id" --context "$who" --confirm=kv >&2; done
+    echo "$id"
+}
+
+# Rejoins the member with this number, and waits until it holds every write.
+rejoin() {
+    approve rejoin "member:n$1"
+    holds_all "$1"
+    eventually prints 'decision.*effective' quorate decision show "$(newest_decision)"
+}
+
+newest_decision() {
+    quorate status -o json | sed -nE 's/^ *"token": "[0-9]+\.([0-9]+)",?$/\1/p' | tail -n 1
+}
+
+# Gives the member with this number an empty disk, and rejoins it.
+replace_disk() {
+    quorate agent hold --config "host$1/agent/agent.toml" --reason 'new disk' --wait
+    rm -r "host$1/agent/member"
+    rejoin "$1"
+    eventually everyone_is_known
+}
+
+everyone_is_known() {
+    quorate doctor > doctor.out || true
+    grep -q 'coordinator' doctor.out && ! grep -q 'has reported that' doctor.out
+}
+
+on() { echo "--config=$1/coordinator/coordinator.toml"; }
+
+# Plans with a collection and any options, and has a second operator sign. The plan is in plan.out.
+plan_and_sign() {
+    rm -f recovery.plan
+    quorate recover plan "$@" --out recovery.plan --sign "$CONFIRM" | tee plan.out
+    quorate recover sign recovery.plan --context ben "$CONFIRM" "${@:2}"
+}
+
+# Succeeds if the last plan's output matches.
+planned() { prints "$1" cat plan.out; }
+
+audit() {
+    quorate log export > log.txt
+    quorate log verify log.txt --charter prod/charter.leaf
+    quorate log replay log.txt
+}

@@ -1,0 +1,68 @@
+# shellcheck shell=bash
+# With the default charter, two hosts are lost and replaced. Then all three lose power, and only a
+# new one returns.
+
+# Runs the how-to's commands with this host as the survivor, and prints each after a label.
+follow_the_how_to() {
+    local command commands
+    mapfile -t commands < <(sed -n 's/^\$ //p' docs/how-to/recover-shared-hosts.md)
+    rm -f survivor.collection recovery.plan
+    for command in "${commands[@]}"; do
+        case $command in
+        *status*) command="refused NO_QUORUM $command" ;;
+        *collect\ * | *apply*) command="$command $(on "$1")" ;;
+        *plan\ survivor*) command="$command $CONFIRM > plan.out" ;;
+        *sign\ *) command="$command $CONFIRM" ;;
+        esac
+        echo "$2: $command"
+        eval "$command"
+    done
+}
+
+# Joins two new hosts, each given as NUMBER:MEMBER, and rejoins their members.
+grow_back() {
+    local pair
+    for pair in "$@"; do
+        quorate join request "host${pair%:*}" --network "$NETWORK" --agent "n${pair#*:}" \
+            --coordinator "$(at $((2 * ${pair%:*} + 2)))"
+    done
+    quorate join approve "host${1%:*}/join.request" "host${2%:*}/join.request" \
+        --replace "agent/n${1#*:},agent/n${2#*:}" "${KEYS[@]}"
+    for pair in "$@"; do
+        quorate join accept "host${pair%:*}" "host${pair%:*}/join.grant"
+        boot "host${pair%:*}"
+    done
+    eventually has_two_followers
+    for pair in "$@"; do
+        eventually prints "rejoin member:n${pair#*:}" quorate status
+        rejoin "${pair#*:}"
+    done
+}
+
+has_two_followers() { [ "$(quorate quorum list | grep -ci follower)" = 2 ]; }
+overrides() { quorate log entries --from 0 --limit 1000 | grep -c 'override of' || true; }
+
+found
+power_off host2 host3
+follow_the_how_to host1 first
+write 1 between
+grow_back 4:2 5:3
+write 2 last
+holds_all 3
+eventually everyone_is_known
+[ "$(overrides)" = 0 ]
+
+power_off host1 host4 host5
+boot host4
+follow_the_how_to host4 typed
+planned 'carried over: older agents of kv know all joins'
+planned 'would wait for the budget kv/[a-z/]*irreversible'
+planned 'would wait for the cooldown'
+write 2 after
+holds_all 2
+[ "$(overrides)" = 1 ]
+
+grow_back 6:1 7:3
+[ "$(overrides)" = 1 ]
+audit
+echo passed

@@ -1,0 +1,32 @@
+# shellcheck shell=bash
+# Version 2 cannot carry the reports in the charter, so the plan overrides the rule on their strength.
+
+found "$SHORT" 's/^rule \* version .*/rule * version 2/'
+replace_disk 2
+
+# `doctor` warns while no older agent knows the new key.
+stop host1/agent host3/agent
+quorate key generate --name "$NETWORK/agent/n2" --out host2/agent/new.pem
+quorate key rotate agent/n2 --new host2/agent/new.pem.vkey "${KEYS[@]}"
+mv host2/agent/new.pem host2/agent/vote.pem
+mv host2/agent/new.pem.vkey host2/agent/vote.pem.vkey
+quorate charter show --note > pinned.leaf
+mv pinned.leaf host2/agent/charter.leaf
+stop host2/agent
+start host2/agent/agent.toml
+refused 'has reported that they joined: kv/n2' quorate doctor
+for n in 1 3; do start "host$n/agent/agent.toml"; done
+for n in 1 2 3; do eventually start_member "host$n"; done
+eventually everyone_is_known
+write 2 last
+
+power_off host1 host3
+quorate recover collect "$(on host2)" --out collection
+plan_and_sign collection
+planned 'override of survivor-known: the agent of an older member reported'
+quorate recover apply recovery.plan "$(on host2)"
+quorate recover verify recovery.plan --wait
+write 2 after
+holds_all 2
+audit
+echo passed
