@@ -13,9 +13,15 @@ use quorate_tests::deployment::{Adapter, Deployment, Options, Pace};
 /// Long enough for a loaded machine.
 const WITHIN: Duration = Duration::from_secs(120);
 
-/// Returns the `quorate` that was built from the released commit.
+/// Returns the `quorate` that was built from a released commit.
 fn released() -> PathBuf {
     std::env::var_os("QUORATE_RELEASED_BINARY").expect("QUORATE_RELEASED_BINARY").into()
+}
+
+/// Returns the newest rules version of that program.
+fn released_rules() -> Version {
+    let number = std::env::var("QUORATE_RELEASED_RULES").ok().and_then(|it| it.parse().ok());
+    number.and_then(Version::from_number).expect("a rules version in QUORATE_RELEASED_RULES")
 }
 
 /// Starts a deployment that the released program has written and runs.
@@ -23,7 +29,7 @@ async fn start_released() -> Deployment {
     let options = Options {
         adapter: Adapter::Counted,
         pace: Pace::AsInit,
-        rules: Version::V1,
+        rules: released_rules(),
         program: Some(released()),
         init_program: Some(released()),
         ..Options::of(3)

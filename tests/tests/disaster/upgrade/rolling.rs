@@ -122,12 +122,12 @@ async fn a_rolling_upgrade_under_load_loses_no_acknowledged_vote() {
         replace_agent(&mut deployment, &load, member, binary::quorate()).await;
     }
     until_done(&deployment, "quorate charter").await;
-    load.keeps_deciding(&deployment, "under version 2").await;
+    load.keeps_deciding(&deployment, "under version 3").await;
 
     let acknowledged = load.finish().await;
     settle(&deployment).await;
     let log = WholeLog::read(&deployment.operator("o1")).await;
-    assert!(log.verify(&deployment.charter.statement).history.charter().is_v2());
+    assert!(log.verify(&deployment.charter.statement).history.charter().is_v3());
     let votes = assert_none_lost(&acknowledged, &log);
     let executed: Vec<String> =
         effects::all(&deployment.root).into_iter().map(|effect| effect.proposal).collect();
