@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
+use quorate_attest::charter::Version;
 use quorate_proto::pb::v1::TransferLeaderRequest;
 use quorate_tests::deployment::Deployment;
 use quorate_tests::log::WholeLog;
@@ -127,7 +128,8 @@ async fn a_rolling_upgrade_under_load_loses_no_acknowledged_vote() {
     let acknowledged = load.finish().await;
     settle(&deployment).await;
     let log = WholeLog::read(&deployment.operator("o1")).await;
-    assert!(log.verify(&deployment.charter.statement).history.charter().is_v3());
+    let rules = log.verify(&deployment.charter.statement).history.charter().version();
+    assert_eq!(rules, Version::V3);
     let votes = assert_none_lost(&acknowledged, &log);
     let executed: Vec<String> =
         effects::all(&deployment.root).into_iter().map(|effect| effect.proposal).collect();
