@@ -460,6 +460,17 @@ impl Client {
         self.call(deadline, ask).await.map(drop)
     }
 
+    /// Changes a voter's peer URLs.
+    pub(super) async fn update(
+        &self,
+        id: u64,
+        peer_urls: &[String],
+        deadline: Duration,
+    ) -> Result<(), CallFailed> {
+        let request = || MemberUpdateRequest { id, peer_urls: peer_urls.to_vec() };
+        self.call(deadline, |it| unary(it, "/etcdserverpb.Cluster/MemberUpdate", request())).await
+    }
+
     /// Removes a member.
     pub(super) async fn remove(&self, id: u64, deadline: Duration) -> Result<(), CallFailed> {
         let ask = |connection| async move {
@@ -489,6 +500,14 @@ async fn unary<M: prost::Message + 'static>(
     grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
     let codec = tonic_prost::ProstCodec::default();
     grpc.unary(Request::new(request), PathAndQuery::from_static(method), codec).await
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct MemberUpdateRequest {
+    #[prost(uint64, tag = "1")]
+    id: u64,
+    #[prost(string, repeated, tag = "2")]
+    peer_urls: Vec<String>,
 }
 
 /// One message of the `Snapshot` stream.

@@ -2,8 +2,9 @@
 //!
 //! ```text
 //! every precondition holds ─► stop ─► forensic copy ─► the others are still silent
-//!     ─► one permission offered ─► start through the gate ─► it is the only voter and leads
-//!     ─► free space, bump the revision (if needed) ─► it holds the witness's keys and takes a write
+//!     ─► one permission offered ─► complete the log ─► start through the gate
+//!     ─► it is the only voter and leads ─► correct its peer URL, free space, bump the revision (if needed)
+//!     ─► it holds the witness's keys and takes a write
 //! ```
 //!
 //! A crash between two of these steps repeats none: the executor probes, and a survivor that has
@@ -50,9 +51,16 @@ impl EtcdAdapter {
         let survivor = Survivor { service, copies: &self.copies, permits: &self.permits };
         let recover = async {
             let silent = self.silent(declared.ended().collect(), ASK);
-            let start = |end| self.start_and_lead(service, end);
+            let start = |end| async move {
+                let log = self.complete_log().await;
+                self.start_and_lead(service, end).await.map(|alone| (alone, log))
+            };
             match survivor.start_alone(order, STOP_GRACE, silent, start).await {
-                Ok((alone, done)) => {
+                Ok(((mut alone, log), done)) => {
+                    let moved = self.correct_peer_urls(&mut alone).await;
+                    let done: Vec<String> =
+                        [Some(done), log, moved].into_iter().flatten().collect();
+                    let done = done.join("; ");
                     match self.repair(service, declared, prepared, &alone, end).await {
                         Ok(more) => Execution::new(Answer::Applied, format!("{done}{more}")),
                         Err(why) => Execution::new(Answer::Failed, format!("{done}; {why}")),

@@ -7,9 +7,10 @@
 //!
 //! * [`config`]: the table. [`act`]: the action's parameters.
 //! * [`client`], [`measure`]: calls and their measurements. [`store`], [`bolt`]: the same from
-//!   disk.
+//!   disk. [`names`]: the member list there.
 //! * [`survivor`], [`declare`], [`repair`], [`intact`]: a declaration's checks, its single-node
-//!   start, the work after it, and the comparison with the witness.
+//!   start, the work after it, and the comparison with the witness. [`wal`], [`peer_url`]: what lets
+//!   other members join the survivor.
 //! * [`snapshot`], [`restore`]: backups, and the declaration that starts the survivor on one.
 //! * [`member`]: membership and leadership changes. [`roster`]: their calls.
 
@@ -22,6 +23,8 @@ mod intact;
 mod join;
 mod measure;
 mod member;
+mod names;
+mod peer_url;
 mod repair;
 mod restart;
 mod restore;
@@ -30,6 +33,7 @@ mod snapshot;
 mod store;
 mod survivor;
 mod voters;
+mod wal;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -196,7 +200,7 @@ impl EtcdAdapter {
         let members = match self.own.members(deadline).await {
             Ok(members) => members,
             // A learner lists no members, but its store does.
-            Err(_) if status.is_learner => self.store.summary().await?.members,
+            Err(_) if status.is_learner => self.stored().await?.members,
             Err(failed) => return Err(named(failed)),
         };
         let header = status.header.unwrap_or_default();

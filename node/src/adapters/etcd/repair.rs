@@ -1,4 +1,4 @@
-//! Work on a survivor that already leads alone: freeing space, and bumping its revision.
+//! Work on a survivor around its start alone: completing its log, freeing space, and bumping its revision.
 
 use std::fs;
 use std::io;
@@ -18,11 +18,53 @@ use super::client::CallFailed;
 use super::intact::is_compacted;
 use super::measure::Measured;
 use super::survivor::quota;
+use super::wal;
 use crate::host::launch::Launch;
 
 const HELP: Duration = Duration::from_secs(10);
+/// The way to let members join a cluster whose log does not lead to its store. After the second start,
+/// a member sends a snapshot.
+pub(super) const SEND_SNAPSHOTS: &str =
+    "restart the cluster's members once with etcd's setting snapshot-count=1, and then without it";
 
 impl EtcdAdapter {
+    async fn wal_dir(&self) -> PathBuf {
+        let set = self.settings().await.and_then(|it| it.path("wal-dir"));
+        // A path that does not exist here may be one inside a container.
+        set.filter(|it| it.exists()).unwrap_or_else(|| self.copies.data_dir.join(wal::WAL))
+    }
+
+    /// Returns a warning if [`Self::complete_log`] would lack the permission.
+    pub(super) async fn unwritable_log(&self) -> Option<String> {
+        let folder = self.wal_dir().await;
+        let kinds = [io::ErrorKind::PermissionDenied, io::ErrorKind::ReadOnlyFilesystem];
+        let error = wal::open(&folder).err().filter(|error| kinds.contains(&error.kind()))?;
+        Some(format!(
+            "the agent cannot write the log in {} ({error}); unless it can, members may be unable \
+             to rejoin a survivor that was killed",
+            folder.display()
+        ))
+    }
+
+    /// Makes the start alone keep every entry that the store contains. Returns what is worth reporting.
+    /// A failure does not prevent the start: the survivor's own data is intact either way.
+    pub(super) async fn complete_log(&self) -> Option<String> {
+        let folder = self.wal_dir().await;
+        let raised = async {
+            let (applied, folder) = (self.store.summary().await?.applied, folder.clone());
+            let raised = tokio::task::spawn_blocking(move || wal::commit_up_to(&folder, applied));
+            raised.await.unwrap_or_else(|it| Err(it.into())).map_err(|error| error.to_string())
+        };
+        match raised.await {
+            Ok(0) => None,
+            Ok(by) => Some(format!("its log's commit index was raised by {by}")),
+            Err(why) => Some(format!(
+                "the log in {} was not compared with the store ({why}); before a rejoin, {SEND_SNAPSHOTS}",
+                folder.display()
+            )),
+        }
+    }
+
     /// Makes a store at its quota writable. History is discarded only if defragmenting is not enough.
     pub(super) async fn free_space(
         &self,

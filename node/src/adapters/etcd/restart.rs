@@ -20,7 +20,7 @@ const ASK: Duration = Duration::from_secs(1);
 impl EtcdAdapter {
     /// Counts the voters that would run after a restart of this member, and checks for a majority.
     async fn finds_a_quorum(&self, each: Duration) -> Result<String, String> {
-        let stored = self.store.summary().await.map(|it| it.members).unwrap_or_default();
+        let stored = self.stored().await.map(|it| it.members).unwrap_or_default();
         let mut voters: Vec<String> =
             stored.into_iter().filter(|it| !it.is_learner).map(|it| it.name).collect();
         if voters.is_empty() {
@@ -83,7 +83,7 @@ impl RestartJudge for EtcdAdapter {
                 (Held::No, format!("{fact}: {why}"))
             }
         };
-        let stored = self.store.summary().await;
+        let stored = self.stored().await;
         let witness = stored.map(|stored| Measured::stored(&self.member, &stored).witness());
         let rejoins = Precondition { name: "rejoins".to_owned(), held, fact };
         (witness.unwrap_or_default(), [rejoins].into_iter().chain(lost).collect())

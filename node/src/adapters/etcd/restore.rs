@@ -21,7 +21,7 @@ use super::super::data::{
 use super::super::service::Service;
 use super::EtcdAdapter;
 use super::act::Declared;
-use super::measure::{self, Measured};
+use super::measure;
 use super::repair::{restore, run};
 use super::snapshot::{AUTH, voters};
 use super::survivor::{Examined, no_leader, roster};
@@ -91,7 +91,7 @@ impl EtcdAdapter {
         let value = |text: &dyn ToString| Measure::Value(text.to_string());
         let witness: Witness = facts.iter().map(|(key, it)| (key.clone(), value(it))).collect();
         let witness = with_work_folder(witness).with("backup", value(&backup.digest));
-        let held = measure::Held::of_witness(&witness)
+        measure::Held::of_witness(&witness)
             .ok_or_else(|| no_witness("it is not a backup of etcd; choose another one"))?;
         let thorough = is_thorough.then_some(&mut preflight);
         let conditions = repository.conditions(&backup, action, thorough).await;
@@ -104,8 +104,8 @@ impl EtcdAdapter {
             no_witness("this agent cannot start etcd; configure [member_process] or a unit")
         })?;
         let launch = service.launch().await.unwrap_or_default();
-        let (revision, members) = (held.revision, voters(facts));
-        let backed_up = Measured { id: 0, leader: 0, term: 0, revision, members, held: Some(held) };
+        let mut backed_up = voters(facts);
+        self.name(&mut backed_up).await;
         let program = self.restore_tool(&launch, declared.bump.is_some()).await;
         let seat = self.seat(&launch, &backup).map(|it| format!("{} at {}", it.name, it.peer_urls));
         let access = self.own.server.access();

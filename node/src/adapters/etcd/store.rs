@@ -32,7 +32,12 @@ pub(super) struct Summary {
     pub(super) revision: i64,
     /// The size of the file in bytes.
     pub(super) size: u64,
+    /// The entries as they are stored, which [`super::names`] completes.
     pub(super) members: Vec<Member>,
+    /// The voters in Raft's configuration, which etcd stores from 3.5 on.
+    pub(super) raft_voters: Vec<u64>,
+    /// The index of the last Raft entry that the store contains.
+    pub(super) applied: u64,
     pub(super) alarms: Vec<AlarmType>,
     /// The users with the role `root`; `None` if authentication is off.
     pub(super) administrators: Option<Vec<String>>,
@@ -153,6 +158,16 @@ fn summary(bolt: &Bolt) -> io::Result<Summary> {
         #[serde(default, rename = "isLearner")]
         is_learner: bool,
     }
+    #[derive(Deserialize)]
+    struct Configuration {
+        voters: Vec<u64>,
+    }
+    let meta = bolt.entries("meta")?;
+    let meta = |name: &[u8]| meta.iter().find(|(key, _)| key == name).map(|(_, value)| value);
+    let raft = meta(b"confState").and_then(|it| serde_json::from_slice::<Configuration>(it).ok());
+    let raft_voters = raft.map(|it| it.voters).unwrap_or_default();
+    let applied = meta(b"consistent_index").and_then(|value| value.first_chunk());
+    let applied = applied.map_or(0, |bytes| u64::from_be_bytes(*bytes));
     let mut members = Vec::new();
     for (_, value) in bolt.entries("members")? {
         let Stored { id, name, peer_urls, is_learner } = serde_json::from_slice(&value)?;
@@ -171,7 +186,15 @@ fn summary(bolt: &Bolt) -> io::Result<Summary> {
     let auth = bolt.entries("auth")?;
     let is_on = auth.iter().any(|(key, value)| key == b"authEnabled" && value == &[1]);
     let (revision, administrators) = (revisions(bolt)?.0, is_on.then_some(administrators));
-    Ok(Summary { revision, size: bolt.length, members, alarms, administrators })
+    Ok(Summary {
+        revision,
+        size: bolt.length,
+        members,
+        raft_voters,
+        applied,
+        alarms,
+        administrators,
+    })
 }
 
 /// Returns the newest and the compacted revision; the latter is -1 before the first compaction.
@@ -248,7 +271,7 @@ fn key_in(encoded: &[u8]) -> io::Result<&[u8]> {
 }
 
 /// Continues a CRC-32 with the Castagnoli polynomial.
-fn crc32c(crc: u32, bytes: &[u8]) -> u32 {
+pub(super) fn crc32c(crc: u32, bytes: &[u8]) -> u32 {
     static TABLE: [u32; 256] = {
         let (mut table, mut byte) = ([0; 256], 0_u32);
         while byte < 256 {

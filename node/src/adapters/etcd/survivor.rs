@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_proto::foreign::etcd::AlarmType;
+use quorate_proto::foreign::etcd::{AlarmType, Member};
 
 use super::super::forensic;
 use super::super::service::Service;
@@ -88,7 +88,7 @@ impl EtcdAdapter {
         let room = self.room(&mut preflight, &measured);
         let headroom = self.headroom(declared, &own, scan.as_deref(), &launch, &mut preflight);
         preflight.preconditions.extend([
-            Precondition::of("roster", roster(declared, &measured)),
+            Precondition::of("roster", rosters(declared, &own, &measured)),
             Precondition::of("startable", startable),
             Precondition::of("verifiable", verifiable),
             Precondition::of("store", usable),
@@ -104,6 +104,7 @@ impl EtcdAdapter {
                 wal_dir.display()
             ));
         }
+        preflight.warnings.extend(self.unwritable_log().await.filter(|_| own.stored.is_ok()));
         if declared.bump.is_some() {
             let can = match wal_dir {
                 Some(_) => {
@@ -120,11 +121,11 @@ impl EtcdAdapter {
 
     pub(super) async fn own(&self, each: Duration) -> Own {
         let (has_leader, served, stored) =
-            tokio::join!(self.own.has_leader(each), self.membership(each), self.store.summary());
+            tokio::join!(self.own.has_leader(each), self.membership(each), self.stored());
         let stored = match (&served, stored) {
             (Ok(served), Ok(stored)) if served.revision != stored.revision => {
                 tokio::time::sleep(COMMIT).await;
-                self.store.summary().await
+                self.stored().await
             }
             (_, stored) => stored,
         };
@@ -402,12 +403,23 @@ pub(super) fn quota(launch: &Launch) -> u64 {
     }
 }
 
+/// Checks the member list of the witness. A member with a leader is only rehearsing, and may be stopped
+/// by the time of a declaration, so the list on its disk must pass as well.
+fn rosters(declared: &Declared, own: &Own, measured: &Measured) -> Result<String, String> {
+    let fact = roster(declared, &measured.members)?;
+    match &own.stored {
+        Ok(stored) if measured.leader != 0 => roster(declared, &stored.members).and(Ok(fact)),
+        Ok(_) | Err(_) => Ok(fact),
+    }
+}
+
 /// Checks that the voters which the declaration omits cannot form a quorum. No operator attests that they are stopped,
 /// and no gate keeps them from starting.
-pub(super) fn roster(declared: &Declared, measured: &Measured) -> Result<String, String> {
+pub(super) fn roster(declared: &Declared, members: &[Member]) -> Result<String, String> {
     let listed: Vec<&String> = declared.ended().chain([&declared.survivor]).collect();
-    let names: Vec<&String> = measured.voters().map(|voter| &voter.name).collect();
-    let others: Vec<&&String> = names.iter().filter(|name| !listed.contains(name)).collect();
+    let voters = || members.iter().filter(|member| !member.is_learner);
+    let names: Vec<&String> = voters().map(|voter| &voter.name).collect();
+    let others: Vec<&Member> = voters().filter(|voter| !listed.contains(&&voter.name)).collect();
     // Where etcd's names are not the charter's, only the numbers can be compared.
     let missing = if names.contains(&&declared.survivor) {
         others.len()
@@ -418,9 +430,18 @@ pub(super) fn roster(declared: &Declared, measured: &Measured) -> Result<String,
     if missing <= names.len() / 2 {
         return Ok(fact);
     }
+    let shown =
+        |it: &&Member| if it.name.is_empty() { it.peer_urls.join(",") } else { it.name.clone() };
+    let unnamed = if others.iter().any(|voter| voter.name.is_empty()) {
+        "if a URL is that of a member in the charter, add NAME=URL to initial-cluster in etcd's \
+         start settings and restart the agent; otherwise "
+    } else {
+        ""
+    };
+    let others: Vec<String> = others.iter().map(shown).collect();
     Err(format!(
-        "{fact}, enough for a second cluster; stop them, add them to the charter (`quorate charter \
-         amend`) and to [adapter.etcd] peers, and list them as dead: {others:?}"
+        "{fact}, enough for a second cluster: {others:?}; {unnamed}stop them, add them to the \
+         charter (`quorate charter amend`) and to [adapter.etcd] peers, and list them as dead"
     ))
 }
 

@@ -6,6 +6,7 @@ use quorate_proto::foreign::etcd::Member;
 use quorate_proto::shell;
 
 use super::super::client::{CallFailed, Contact};
+use super::super::peer_url::cure;
 use super::super::roster::{ASK, is_at};
 use super::Joiner;
 use super::cluster::Cluster;
@@ -31,6 +32,9 @@ pub(super) struct Checked<'a> {
     pub(super) site: Option<Site<'a>>,
     /// The member's old entries, which the join removes.
     pub(super) stale: Vec<Member>,
+    /// The voters that this host does not reach at their peer URLs, each with the next step. They are no
+    /// precondition, because etcd may run in another network than its agent.
+    pub(super) unreachable: Vec<String>,
 }
 
 /// Builds a condition that holds unless there is an `obstacle`.
@@ -65,7 +69,8 @@ impl Joiner {
             stale.extend(cluster.members().iter().filter(is_own).cloned());
             conditions.extend(self.cluster_conditions(&cluster, &stale));
         }
-        Checked { conditions, cluster, site, stale }
+        let unreachable = cluster.unreachable().await;
+        Checked { conditions, cluster, site, stale, unreachable }
     }
 
     async fn member_down(&self, site: &Site<'_>, answers: bool) -> Precondition {
@@ -113,7 +118,11 @@ impl Joiner {
             )
         });
         let taken = stale.iter().find(|member| is_living(member)).map(|member| {
-            format!("the running member {} has this name or peer URL; correct them", member.name)
+            format!(
+                "the running member {} has this name or peer URL; correct them, or {}",
+                member.name,
+                cure(member)
+            )
         });
         let down = others().find(|member| !member.is_learner && !is_living(member)).map(|member| {
             let why = cluster.absent.get(&member.name);
@@ -174,6 +183,7 @@ impl Checked<'_> {
         let removed =
             |member: &Member| format!("the old entry {:x} is removed from etcd", member.id);
         preflight.warnings.extend(self.stale.iter().map(removed));
+        preflight.warnings.extend(self.unreachable);
         preflight.estimate = Some(USUAL + self.cluster.transfer_time());
         preflight.needed_bytes = Some(self.cluster.size().saturating_add(LOG_BYTES));
         preflight.free_bytes = free_bytes(gate);

@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 
 use super::super::EtcdAdapter;
 use super::super::client::CallFailed;
+use super::super::peer_url::{accept, cure};
 use super::super::roster::Roster;
 use super::Joiner;
 use crate::action::{Measure, Witness};
@@ -45,6 +46,19 @@ impl Cluster {
     /// Returns a living member that the first one does not list, and so belongs to another cluster.
     pub(super) fn stranger(&self) -> Option<&Living> {
         self.living.iter().find(|one| self.members().iter().all(|member| member.id != one.id))
+    }
+
+    /// Describes each living member whose peer URLs accept no connection from this host.
+    pub(super) async fn unreachable(&self) -> Vec<String> {
+        let living =
+            self.members().iter().filter(|it| self.living.iter().any(|one| one.id == it.id));
+        let tried = living.map(|member| async move {
+            let (name, urls) = (&member.name, member.peer_urls.join(","));
+            let fact =
+                format!("etcd lists {name} at {urls}, which accepts no connection from here");
+            (!accept(&member.peer_urls).await).then(|| format!("{fact}; {}", cure(member)))
+        });
+        futures::future::join_all(tried).await.into_iter().flatten().collect()
     }
 
     /// Returns the member list to change. It has no contacts if two clusters answered.

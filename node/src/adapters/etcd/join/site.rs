@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use super::super::super::forensic::REFUTED;
 use super::super::super::service::Service;
+use super::super::peer_url::{self, ADVERTISED};
 use super::super::store::Store;
 use super::Joiner;
 use crate::action::Action;
@@ -13,8 +14,6 @@ use crate::host::Place;
 use crate::host::join::{JoinFile, Storage, joining};
 use crate::host::launch::EtcdSettings;
 use crate::host::place::{entries, resolved};
-
-const ADVERTISED: &str = "initial-advertise-peer-urls";
 
 /// The member's start settings, checked to allow a join.
 #[derive(Debug)]
@@ -65,8 +64,7 @@ impl Joiner {
             (None, Some(voted)) => voted.to_owned(),
             (None, None) => return Err(format!("set {ADVERTISED}, or add --param peer-url=URL")),
         };
-        let peer_urls: Vec<String> =
-            urls.split(',').map(|url| url.trim().trim_end_matches('/').to_owned()).collect();
+        let peer_urls = peer_url::urls(&urls);
         let is_url = |url: &&String| url.starts_with("http://") || url.starts_with("https://");
         if let Some(url) = peer_urls.iter().find(|url| !is_url(url)) {
             return Err(format!(

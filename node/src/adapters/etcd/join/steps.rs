@@ -23,7 +23,8 @@ impl Joiner {
     /// Joins the member, or undoes the attempt.
     pub(super) async fn join(&self, prepared: &Prepared, order: &Order) -> Execution {
         let begin = Instant::now();
-        let Checked { conditions, cluster, site, stale } = self.check(&prepared.action, ASK).await;
+        let Checked { conditions, cluster, site, stale, unreachable } =
+            self.check(&prepared.action, ASK).await;
         let unmet = conditions.iter().find(|condition| condition.held != Held::Yes);
         let (None, Some(site)) = (unmet, site) else {
             let why = unmet.map(|unmet| format!("{}: {}", unmet.name, unmet.fact));
@@ -41,7 +42,7 @@ impl Joiner {
             () = order.stop.cancelled() => "the decision was abandoned".to_owned(),
             done = steps => match done {
                 Ok(found) => return Execution::new(Answer::Applied, found),
-                Err(why) => why,
+                Err(why) => [unreachable, vec![why]].concat().join("; "),
             },
         };
         match self.undo(&site, &roster, &stale).await {
@@ -128,7 +129,8 @@ impl Joiner {
             tokio::time::sleep(BETWEEN_STARTS).await;
         }
         Err(format!(
-            "etcd or its gate exited at each of {STARTS} starts: see the member's log for the cause"
+            "etcd or its gate exited at each of {STARTS} starts: see the member's log for the cause, \
+             and check the peer URLs in `etcdctl member list`"
         ))
     }
 

@@ -6,6 +6,7 @@ use quorate_attest::agent_statement::Effect;
 use tokio::time::Instant;
 
 use super::super::client::{CallFailed, Client};
+use super::super::repair::SEND_SNAPSHOTS;
 use super::super::roster::ASK;
 use super::Joiner;
 use super::cluster::REVISION;
@@ -13,6 +14,7 @@ use crate::action::{Prepared, Verdict};
 
 /// The pause between two attempts, each of which may scan all keys on two members.
 const AGAIN: Duration = Duration::from_millis(500);
+const DIVERGED: &str = "if the cluster was once started alone, its log may lack entries:";
 
 impl Joiner {
     /// Measures the effect. A member that may be a voter is never reported as ineffective, because that
@@ -66,7 +68,8 @@ impl Joiner {
             (header.revision, witnessed.ok_or("the witness has no revision")?);
         if revision < witnessed {
             return Err(format!(
-                "{member} is at revision {revision}, the cluster was at {witnessed}"
+                "{member} is at revision {revision}, the cluster was at {witnessed}; {DIVERGED} \
+                 {SEND_SNAPSHOTS}"
             ));
         }
         // The other member's list shows that both are in one cluster.
@@ -85,7 +88,8 @@ impl Joiner {
         let (here, there) = (here.map_err(failed)?, there.map_err(theirs)?);
         if here != there {
             return Err(format!(
-                "at revision {revision}, {member} has {here:?} and {name} {there:?}"
+                "at revision {revision}, {member} has {here:?} and {name} {there:?}; {DIVERGED} \
+                 {SEND_SNAPSHOTS}"
             ));
         }
         Ok(format!(

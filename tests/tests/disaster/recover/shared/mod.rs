@@ -34,6 +34,24 @@ fn a_second_disaster_on_one_day_takes_six_commands_and_one_signature_each() {
 
 #[test]
 #[ignore = "two minutes; needs etcd and etcdctl"]
+fn members_rejoin_a_survivor_that_was_killed_and_has_moved() {
+    run("killed_and_moved");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl, best from 3.5.1 to 3.5.19"]
+fn a_founder_survives_the_members_that_were_added_one_by_one() {
+    run("one_by_one");
+}
+
+#[test]
+#[ignore = "three minutes; needs etcd and etcdctl, best with an etcdutl that bumps revisions"]
+fn a_plan_bumps_the_revision_or_is_made_again_without() {
+    run("bump");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
 fn a_rejoined_member_with_a_rotated_key_survives_under_rules_version_2() {
     run("version_2");
 }

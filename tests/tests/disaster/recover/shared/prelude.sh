@@ -33,8 +33,8 @@ holds_all() {
     while read -r key; do eventually prints "value of $key" etcd_at "$1" get "$key"; done < acknowledged
 }
 
-# Founds host1 to host3 with the charter of `init`, to which any arguments are applied with sed.
-found() {
+# Writes host1 to host3 with the charter of `init`, to which any arguments are applied with sed.
+install_hosts() {
     local n who
     quorate init prod --network "$NETWORK" --port "$PORT" --cluster kv --adapter etcd --shared-hosts \
         --members "n1=$(at 20),n2=$(at 22),n3=$(at 24)"
@@ -52,8 +52,14 @@ found() {
         mkdir "host$n"
         cp -a "prod/coordinator-$n" "host$n/coordinator"
         cp -a "prod/agent-n$n" "host$n/agent"
-        boot "host$n"
     done
+}
+
+# Installs the hosts with these arguments, and starts them.
+found() {
+    local n
+    install_hosts "$@"
+    boot host1 host2 host3
     for n in 1 2 3; do eventually start_member "host$n"; done
     write 1 first
     holds_all 2
@@ -92,6 +98,28 @@ replace_disk() {
     rejoin "$1"
     eventually everyone_is_known
 }
+
+# Joins two new hosts, each given as NUMBER:MEMBER, and rejoins their members.
+grow_back() {
+    local pair
+    for pair in "$@"; do
+        quorate join request "host${pair%:*}" --network "$NETWORK" --agent "n${pair#*:}" \
+            --coordinator "$(at $((2 * ${pair%:*} + 2)))"
+    done
+    quorate join approve "host${1%:*}/join.request" "host${2%:*}/join.request" \
+        --replace "agent/n${1#*:},agent/n${2#*:}" "${KEYS[@]}"
+    for pair in "$@"; do
+        quorate join accept "host${pair%:*}" "host${pair%:*}/join.grant"
+        boot "host${pair%:*}"
+    done
+    eventually has_two_followers
+    for pair in "$@"; do
+        eventually prints "rejoin member:n${pair#*:}" quorate status
+        rejoin "${pair#*:}"
+    done
+}
+
+has_two_followers() { [ "$(quorate quorum list | grep -ci follower)" = 2 ]; }
 
 everyone_is_known() {
     quorate doctor > doctor.out || true

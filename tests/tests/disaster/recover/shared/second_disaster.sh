@@ -19,27 +19,6 @@ follow_the_how_to() {
     done
 }
 
-# Joins two new hosts, each given as NUMBER:MEMBER, and rejoins their members.
-grow_back() {
-    local pair
-    for pair in "$@"; do
-        quorate join request "host${pair%:*}" --network "$NETWORK" --agent "n${pair#*:}" \
-            --coordinator "$(at $((2 * ${pair%:*} + 2)))"
-    done
-    quorate join approve "host${1%:*}/join.request" "host${2%:*}/join.request" \
-        --replace "agent/n${1#*:},agent/n${2#*:}" "${KEYS[@]}"
-    for pair in "$@"; do
-        quorate join accept "host${pair%:*}" "host${pair%:*}/join.grant"
-        boot "host${pair%:*}"
-    done
-    eventually has_two_followers
-    for pair in "$@"; do
-        eventually prints "rejoin member:n${pair#*:}" quorate status
-        rejoin "${pair#*:}"
-    done
-}
-
-has_two_followers() { [ "$(quorate quorum list | grep -ci follower)" = 2 ]; }
 overrides() { quorate log entries --from 0 --limit 1000 | grep -c 'override of' || true; }
 
 found

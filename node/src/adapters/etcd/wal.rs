@@ -1,0 +1,247 @@
+//! Records in a stopped member's write-ahead log that the entries in its store are committed.
+//!
+//! etcd applies an entry before its log records the commit, and a killed member never catches up on
+//! that. `force-new-cluster` then drops the entry from the log, while the store keeps it. Members that
+//! join replay the log, so they differ from the survivor. Before 3.5.22 and 3.6.1, etcd does not
+//! correct this itself.
+//!
+//! A log is a series of files of frames. Each frame is a length and a [`Record`], whose checksum
+//! continues that of the one before. The last file begins with the checksum and the Raft state so far.
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read as _};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use prost::Message as _;
+use rustix::fs::{FlockOperation, fcntl_lock};
+
+use super::bolt::damaged;
+use super::store::crc32c;
+
+/// The log's default place, relative to the data directory.
+pub(super) const WAL: &str = "member/wal";
+const ENTRY: i64 = 2;
+const STATE: i64 = 3;
+const CHECKSUM: i64 = 4;
+const SNAPSHOT: i64 = 5;
+/// The size of a frame's length, to which records are padded.
+const WORD: u64 = 8;
+/// The unit in which a disk writes.
+const SECTOR: u16 = 512;
+
+/// etcd's decoder expects every number, even a zero.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Record {
+    #[prost(int64, required, tag = "1")]
+    kind: i64,
+    #[prost(uint32, required, tag = "2")]
+    checksum: u32,
+    #[prost(bytes = "vec", tag = "3")]
+    data: Vec<u8>,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct HardState {
+    #[prost(uint64, required, tag = "1")]
+    term: u64,
+    #[prost(uint64, required, tag = "2")]
+    vote: u64,
+    #[prost(uint64, required, tag = "3")]
+    commit: u64,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct Entry {
+    #[prost(uint64, tag = "3")]
+    index: u64,
+    #[prost(bytes = "vec", tag = "4")]
+    data: Vec<u8>,
+}
+
+/// The data of an entry.
+#[derive(Clone, PartialEq, prost::Message)]
+struct Request {
+    #[prost(bytes = "vec", optional, tag = "8")]
+    lease_grant: Option<Vec<u8>>,
+}
+
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct Snapshot {
+    #[prost(uint64, tag = "1")]
+    index: u64,
+}
+
+/// The log after its last whole record.
+#[derive(Debug, Default)]
+struct Tail {
+    offset: u64,
+    checksum: u32,
+    state: Option<HardState>,
+    last_index: u64,
+    /// The indexes of the entries that grant a lease.
+    grants: BTreeSet<u64>,
+}
+
+impl Tail {
+    /// An entry replaces the one at its index, and all later ones.
+    fn append(&mut self, Entry { index, data }: Entry) {
+        self.last_index = index;
+        drop(self.grants.split_off(&index));
+        if Request::decode(data.as_slice()).is_ok_and(|it| it.lease_grant.is_some()) {
+            self.grants.insert(index);
+        }
+    }
+}
+
+/// Returns the last file of the log in `folder`, opened for writing, and the index of its first entry.
+pub(super) fn open(folder: &Path) -> io::Result<(File, u64)> {
+    let first_index = |path: &PathBuf| {
+        let (_, index) = path.file_name()?.to_str()?.strip_suffix(".wal")?.split_once('-')?;
+        u64::from_str_radix(index, 16).ok()
+    };
+    let paths = fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
+    let paths = paths.collect::<io::Result<Vec<_>>>()?;
+    let last = paths.into_iter().filter_map(|path| first_index(&path).map(|it| (path, it))).max();
+    let (path, index) = last.ok_or_else(|| io::Error::other("it holds no log"))?;
+    Ok((File::options().read(true).write(true).open(path)?, index))
+}
+
+/// Raises the commit index of the log in `folder` to `applied`. Returns by how much.
+pub(super) fn commit_up_to(folder: &Path, applied: u64) -> io::Result<u64> {
+    let (file, first_index) = open(folder)?;
+    // A running etcd holds this lock.
+    fcntl_lock(&file, FlockOperation::NonBlockingLockExclusive)?;
+    let length = file.metadata()?.len();
+    let tail = read(&file, length, first_index)?;
+    let state = tail.state.ok_or_else(|| damaged("it has no Raft state"))?;
+    // etcd 3.4 stores a lease without advancing the store's index. If it had not come to that, the
+    // lease has no keys and expires.
+    let mut applied = applied.max(state.commit);
+    while tail.grants.contains(&applied.wrapping_add(1)) {
+        applied += 1;
+    }
+    if applied == state.commit {
+        return Ok(0);
+    }
+    if applied > tail.last_index {
+        return Err(damaged("it ends before the last entry in the store"));
+    }
+    let data = HardState { commit: applied, ..state }.encode_to_vec();
+    let record = Record { kind: STATE, checksum: crc32c(tail.checksum, &data), data };
+    // This clears a torn record, as etcd would.
+    file.set_len(tail.offset)?;
+    file.set_len(length)?;
+    file.write_all_at(&frame(&record), tail.offset)?;
+    file.sync_all()?;
+    Ok(applied - state.commit)
+}
+
+fn read(file: &File, length: u64, first_index: u64) -> io::Result<Tail> {
+    let mut tail = Tail { last_index: first_index.saturating_sub(1), ..Tail::default() };
+    let mut file = BufReader::new(file);
+    while tail.offset + WORD <= length {
+        let (mut word, start) = ([0; 8], tail.offset + WORD);
+        file.read_exact(&mut word)?;
+        let padding = if word[7] & 0x80 == 0 { 0 } else { word[7] & 7 };
+        let size = u64::from_le_bytes(word) & (u64::MAX >> 8);
+        let end = start + size + u64::from(padding);
+        if size == 0 || end > length {
+            break;
+        }
+        let mut bytes = vec![0; usize::try_from(end - start).map_err(io::Error::other)?];
+        file.read_exact(&mut bytes)?;
+        let record = Record::decode(&bytes[..bytes.len() - usize::from(padding)]).ok();
+        let continues =
+            |it: &Record| it.kind == CHECKSUM || it.checksum == crc32c(tail.checksum, &it.data);
+        let Some(record) = record.filter(continues) else {
+            if is_torn(start, &bytes) {
+                break;
+            }
+            return Err(damaged("a record has a wrong checksum"));
+        };
+        let data = record.data.as_slice();
+        match record.kind {
+            ENTRY => tail.append(Entry::decode(data)?),
+            SNAPSHOT => tail.last_index = tail.last_index.max(Snapshot::decode(data)?.index),
+            STATE => tail.state = Some(HardState::decode(data)?),
+            _ => {}
+        }
+        (tail.offset, tail.checksum) = (end, record.checksum);
+    }
+    Ok(tail)
+}
+
+/// Checks whether a sector of the record at `start` was never written. The file begins as zeros.
+fn is_torn(start: u64, bytes: &[u8]) -> bool {
+    let used = u16::try_from(start % u64::from(SECTOR)).unwrap_or(0);
+    let (first, rest) = bytes.split_at(bytes.len().min((SECTOR - used).into()));
+    rest.chunks(SECTOR.into()).chain([first]).any(|sector| sector.iter().all(|byte| *byte == 0))
+}
+
+fn frame(record: &Record) -> Vec<u8> {
+    let size = record.encoded_len() as u64;
+    let padding = size.next_multiple_of(WORD) - size;
+    let word = if padding == 0 { size } else { size | (0x80 | padding) << 56 };
+    let mut frame = [&word.to_le_bytes()[..], &record.encode_to_vec()].concat();
+    frame.resize(frame.len().next_multiple_of(8), 0);
+    frame
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NAME: &str = "0000000000000001-0000000000000005.wal";
+
+    /// Writes a second log file with the entries 5 to 8, and then `rest`. 5 is committed, and 8 a lease.
+    fn log(rest: &[u8]) -> tempfile::TempDir {
+        let state = (STATE, HardState { term: 2, vote: 0, commit: 5 }.encode_to_vec());
+        let data = |index| Request { lease_grant: (index == 8).then(Vec::new) }.encode_to_vec();
+        let entries =
+            (5..=8).map(|index| (ENTRY, Entry { index, data: data(index) }.encode_to_vec()));
+        let mut checksum = 1234;
+        let mut bytes = frame(&Record { kind: CHECKSUM, checksum, data: Vec::new() });
+        for (kind, data) in entries.chain([state]) {
+            checksum = crc32c(checksum, &data);
+            bytes.extend(frame(&Record { kind, checksum, data }));
+        }
+        bytes.extend(rest);
+        bytes.resize(4096, 0);
+        let folder = tempfile::tempdir().expect("a folder");
+        fs::write(folder.path().join(NAME), bytes).expect("a file");
+        fs::write(folder.path().join("0000000000000000-0000000000000000.wal"), "").expect("a file");
+        fs::write(folder.path().join("1.tmp"), "").expect("a file");
+        folder
+    }
+
+    fn large() -> Vec<u8> {
+        frame(&Record { kind: ENTRY, checksum: 1, data: vec![7; 1500] })
+    }
+
+    #[test]
+    fn the_commit_is_raised_once_and_over_a_following_lease() {
+        let log = log(&[]);
+        let raised = [4, 6, 6, 7].map(|index| commit_up_to(log.path(), index).expect("a log"));
+        assert_eq!(raised, [0, 1, 0, 2]);
+    }
+
+    #[test]
+    fn a_torn_record_is_replaced() {
+        let log = log(&large()[..600]);
+        let raised = [7, 7].map(|index| commit_up_to(log.path(), index).expect("a log"));
+        assert_eq!(raised, [3, 0]);
+    }
+
+    #[test]
+    fn a_damaged_or_short_log_is_left_as_it_is() {
+        for (log, applied, cause) in [(log(&large()), 7, "checksum"), (log(&[]), 9, "ends before")]
+        {
+            let before = fs::read(log.path().join(NAME)).expect("a file");
+            let error = commit_up_to(log.path(), applied).expect_err("a refusal");
+            assert!(error.to_string().contains(cause), "{error}");
+            assert_eq!(fs::read(log.path().join(NAME)).expect("a file"), before);
+        }
+    }
+}
