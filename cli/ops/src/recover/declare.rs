@@ -43,7 +43,8 @@ pub struct Declare {
 
 /// Adds a declaration for each etcd cluster of which one member is left, with the overrides that it
 /// needs, and an abandon for each action that waits for a lost executor. `proposer` names the
-/// operator who will open them, and is called only if there is one.
+/// operator who will open them, and is called only if there is one. A plan that was read from its file
+/// lacks the kept log, and gets only the declarations.
 ///
 /// # Errors
 /// The choices fit no cluster, or a declaration is invalid or would be refused.
@@ -54,10 +55,9 @@ pub fn declare(
     proposer: impl FnOnce() -> Result<KeyName, Failure>,
 ) -> Result<(), Failure> {
     choices.params.iter().try_for_each(check_param)?;
-    let kept = plan.kept.clone().ok_or_else(|| {
-        Failure::usage("a plan that was read from a file lacks the kept log")
-            .help("make the plan again from its collections; writing it keeps the signatures")
-    })?;
+    let Some(kept) = plan.kept.clone() else {
+        return super::redeclare::declare(plan, choices, reason, proposer);
+    };
     let mut forecast = Forecast::new(plan, &kept.ledger)?;
     let waits = end_actions(&mut forecast, plan)?;
     let survivors = survivors::choose(plan, choices, (&kept.ledger, forecast.ledger()))?;

@@ -19,6 +19,7 @@ mod host;
 mod obstacles;
 mod plan;
 mod plan_file;
+mod redeclare;
 mod report;
 mod roster;
 mod settled;

@@ -38,6 +38,19 @@ pub(super) fn choose(
     choices: &Declare,
     (kept, after): (&Ledger, &Ledger),
 ) -> Result<Vec<(ClusterId, MemberId)>, Failure> {
+    let is_dead = |cluster: &ClusterId, member: &MemberId| {
+        after.tombstone(cluster, member).is_some() && !after.history().may_survive(cluster, member)
+    };
+    choose_by(plan, choices, |cluster| default(plan, cluster, (kept, after)), is_dead)
+}
+
+/// Like [`choose`], given each cluster's `default` survivor and the members that cannot be one.
+pub(super) fn choose_by(
+    plan: &Plan,
+    choices: &Declare,
+    default: impl Fn(&ClusterId) -> Option<MemberId>,
+    is_dead: impl Fn(&ClusterId, &MemberId) -> bool,
+) -> Result<Vec<(ClusterId, MemberId)>, Failure> {
     let charter = plan.charter();
     let clusters = charter.cluster.iter().map(|line| &line.name).filter(|cluster| {
         bundle::is_supported(charter, cluster)
@@ -47,10 +60,10 @@ pub(super) fn choose(
     for cluster in clusters {
         let survivor = match &choices.survivor {
             Some(member) => Some(member.clone()).filter(|it| charter.member(cluster, it).is_some()),
-            None => default(plan, cluster, (kept, after)),
+            None => default(cluster),
         };
         if let Some(member) = survivor {
-            check(plan, cluster, &member, after)?;
+            check(plan, cluster, &member, is_dead(cluster, &member))?;
             found.push((cluster.clone(), member));
         }
     }
@@ -105,7 +118,7 @@ fn check(
     plan: &Plan,
     cluster: &ClusterId,
     member: &MemberId,
-    after: &Ledger,
+    is_dead: bool,
 ) -> Result<(), Failure> {
     if let Fate::Removed(id) = plan.fate_of(cluster, member) {
         return Err(Failure::usage(format!(
@@ -117,7 +130,7 @@ fn check(
              its collection; if its coordinator's store is lost, add `--from COLLECTION` there",
         ));
     }
-    if after.tombstone(cluster, member).is_some() && !after.history().may_survive(cluster, member) {
+    if is_dead {
         return Err(Failure::usage(format!("{member} is declared dead, so it cannot be the survivor"))
             .help("choose another --survivor, or plan with --no-declaration and then follow `quorate status`"));
     }
