@@ -37,6 +37,7 @@ mod late_undo;
 mod late_vote;
 mod lone_signer;
 mod no_show;
+mod obstacles;
 mod offline;
 mod old_majority;
 mod open_checks;
@@ -203,6 +204,7 @@ pub const ALL: &[Scene] = &[
         "a recovery carries over a report of lost leaves",
         offline::carried::lost_report,
     ),
+    scene("obstacles", "a recovery plan meets a newcomer, a rule and a held slot", obstacles::play),
     scene(
         "newcomer",
         "a member that the others have not heard of is to be the survivor",

@@ -74,10 +74,13 @@ pub(super) fn statements(chance: Seed) -> Vec<String> {
 
 /// A member comes back while two others are cut off, and is then to be the survivor.
 pub(super) fn newcomer(chance: Seed) -> Vec<String> {
-    choose_newcomer(Hosts::new(chance))
+    let mut hosts = Hosts::new(chance);
+    let informed = &["n3", "n1"][..usize::try_from(hosts.council.chance.below(3)).expect("few")];
+    choose_newcomer(hosts, informed)
 }
 
-fn choose_newcomer(mut hosts: Hosts) -> Vec<String> {
+/// Only the agents of the `informed` members learn that n2 has come back.
+fn choose_newcomer(mut hosts: Hosts, informed: &[&'static str]) -> Vec<String> {
     let first = hosts.declaration("n1", &[]);
     hosts.carry_out("n1", &first);
     hosts.readmit("n3");
@@ -86,7 +89,6 @@ fn choose_newcomer(mut hosts: Hosts) -> Vec<String> {
     }
     hosts.readmit("n2");
     // The agent that answers as n2 is always the one on its former host.
-    let informed = &["n3", "n1"][..usize::try_from(hosts.council.chance.below(3)).expect("few")];
     let is_reported = !informed.is_empty();
     for member in informed {
         hosts.learn(member);

@@ -15,8 +15,9 @@ pub(in crate::scenes) fn lost_report(chance: Seed) -> Vec<String> {
     let kept = Council::found(chance.clone(), |charter| charter.set_version(Version::V3));
     let history = kept.machine().state().ledger().expect("a charter").history();
     let known = roster_known(history, &cluster(), None, |_| LeafIndex::new(1_000).ok());
-    super::choose_newcomer(Hosts::under(chance, |charter| {
+    let hosts = Hosts::under(chance, |charter| {
         charter.set_version(Version::V3);
         charter.set_roster_known(&cluster(), known);
-    }))
+    });
+    super::choose_newcomer(hosts, &[])
 }
