@@ -5,6 +5,7 @@ mod build;
 pub mod bundle;
 pub mod declare;
 pub mod executors;
+pub mod former;
 pub(crate) mod overrides;
 pub mod place;
 pub mod preflight;

@@ -305,6 +305,17 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
     let is_isolated =
         || Gate::of(config, Clock::system()).is_ok_and(|gate| gate.isolated_by().is_some());
     let failure = match refusal {
+        replaced if replaced.is_replaced() => closed("replaced", &words).help(
+            "leave the member stopped here. To use this host again, give it a new key with \
+             `quorate join request`; after a change of key on this host, restart its agent",
+        ),
+        Refusal::NoFreshHead { cause, .. } if cause.is_unlisted() => {
+            let permit = permit::next_step(config);
+            closed("unlisted", &words).help(format!(
+                "give the host a new key with `quorate join request`, or after a restore run \
+                 `quorate recover settle`. Or, for one start: {permit}"
+            ))
+        }
         unsettled if unsettled.is_unsettled() => closed("unsettled", &words).help(SETTLE),
         Refusal::NoFreshHead { cause, .. } if cause.is_unsettled() => {
             let permit = permit::next_step(config);

@@ -74,6 +74,10 @@ impl BundleView {
             ),
             format!("You accept a data loss of {accepted_loss} in {cluster}."),
         ];
+        let former =
+            self.params.iter().filter_map(|it| it.strip_prefix("former ")?.split(' ').next());
+        lines
+            .extend(former.map(|host| format!("You attest that the replaced host {host} is off.")));
         let overrides = self.overrides.iter();
         lines.extend(overrides.map(|it| format!("You override {}: {}.", it.rule, it.reason)));
         lines

@@ -165,8 +165,15 @@ impl Observations {
             |cluster: &ClusterId, member: &MemberId| charter.member(cluster, member).is_some();
         self.alive.keep(|(cluster, member), _| known(cluster, member));
         self.up_until.keep(|(cluster, member), _| known(cluster, member));
+        // A stop covers only the host of the key that signed it (*one-writer*).
+        let binds_keys = charter.version() >= quorate_attest::charter::Version::V3
+            && !quorate_attest::mutant::is("stop-outlives-its-key");
+        let is_gone = |signed: &&Signed<Observe>| {
+            charter.agent(&signed.statement.agent).is_none()
+                || binds_keys && signed.lines.iter().any(|it| charter.agent_of_line(it).is_none())
+        };
         let gone: Vec<KeyName> =
-            self.latest.keys().filter(|agent| charter.agent(agent).is_none()).cloned().collect();
+            self.signed().filter(is_gone).map(|signed| signed.statement.agent.clone()).collect();
         for agent in gone {
             self.forget(&agent, now);
         }

@@ -55,6 +55,7 @@ use crate::gate::stopper::Stopper;
 use crate::gate::{Gatekeeper, GatekeeperContext, Holding, Who};
 use crate::host::clock::Clock;
 use crate::host::hold::Standstill;
+use crate::host::identity::HostIdentity;
 use crate::journal::{Journal, JournalFault, JournalHandle, Owner};
 use crate::log::link::Link;
 use crate::log::tail::TrustKeeper;
@@ -211,7 +212,9 @@ impl Agent {
         let quorum = Arc::new(link.clone());
         let newest = trust.view().history().map_or(&charter.statement, |it| it.charter()).clone();
         steps::warn(&shelf, (&newest, &config.cluster), &adapters);
-        let offline = OfflineTasks::new(&config, &tls, coordinators.client(), &newest)?;
+        let identity = parts::host_identity(&config, &signer, &charter.statement);
+        let (client, known) = (coordinators.client(), (&newest, &trust.view()));
+        let offline = OfflineTasks::new(&config, &tls, client, known, identity.clone())?;
         let (journal, thread) = JournalHandle::spawn(journal).map_err(AgentError::Thread)?;
         let (keeper, inbox, view) =
             TrustKeeper::new(trust, config.cluster.clone(), journal.clone(), clock.clone());
@@ -242,6 +245,7 @@ impl Agent {
             .map_err(|source| AgentError::Gate { path: config.data_dir.clone(), source })?
             .holding(Some(holding))
             .for_fenceable(config.is_fenceable())
+            .identified(identity.clone())
             .confirming(offline.wait());
 
         let mut running = Running {
@@ -272,7 +276,7 @@ impl Agent {
         running.answer_inspections(&config, &shared, link.clone());
         running.schedule_backups(&config, &shared);
         let telemetry = shared.telemetry(&config, &running.reloader.tls, &link, probed);
-        running.work(shared.executor(&config, nonce), stopper, link);
+        running.work(shared.executor(&config, nonce), stopper, link, identity);
         let monitor = {
             let fenced = running.fences(&config);
             offline.start(&mut running, &shared, fenced.clone(), telemetry);
@@ -359,14 +363,14 @@ impl Running {
         fenced
     }
 
-    fn work(&mut self, executor: Executor, stopper: Stopper, link: Link) {
+    fn work(&mut self, executor: Executor, stopper: Stopper, link: Link, identity: HostIdentity) {
         let (stop, following) =
             (self.stop.clone(), link.clone().follow_charter(executor.view.clone()));
         self.spawn("coordinators", async move {
             stop.run_until_cancelled(following).await;
             Ok(())
         });
-        let preflighter = Preflighter::new(&executor, link, &stopper.data_dir);
+        let preflighter = Preflighter::new(&executor, link, &stopper.data_dir).identified(identity);
         let stop = self.stop.clone();
         self.spawn("preflight", async move {
             preflighter.run(stop).await;

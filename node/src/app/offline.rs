@@ -2,6 +2,7 @@
 //! confirming shared hosts.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use quorate_attest::charter::Charter;
@@ -15,6 +16,8 @@ use super::shared::Shared;
 use super::{AgentError, Running};
 use crate::config::Config;
 use crate::host::GateConfig;
+use crate::host::identity::HostIdentity;
+use crate::log::trust::View;
 use crate::offline::{Confirmer, Giver, PermitFiles, Server, Statements, TlsPeers, log_permits};
 use crate::telemetry::Telemetry;
 
@@ -25,6 +28,7 @@ pub(super) struct OfflineTasks {
     permits: PermitFiles,
     client: Client,
     place: GateConfig,
+    key_file: PathBuf,
     confirmer: Confirmer,
 }
 
@@ -34,19 +38,24 @@ impl OfflineTasks {
         config: &Config,
         tls: &TlsMaterial,
         client: Client,
-        charter: &Charter,
+        (charter, view): (&Charter, &View),
+        identity: HostIdentity,
     ) -> Result<Self, AgentError> {
         let statements = Statements::new(&config.data_dir);
         let path = config.data_dir.clone();
         statements.restart().map_err(|source| AgentError::Read { path, source })?;
         let table = config.peer_statements.as_ref();
+        let wait = Wait::new(config.name.clone(), charter, &config.data_dir);
+        wait.set_listed(identity.standing(view.history()).is_current());
         Ok(Self {
+            key_file: config.vote_key.clone(),
             server: table.map(|table| Server::new(table.listen, tls)).transpose()?,
             statements,
             permits: PermitFiles::new(&config.data_dir),
             confirmer: Confirmer {
                 name: config.name.clone(),
-                wait: Wait::new(config.name.clone(), charter, &config.data_dir),
+                identity,
+                wait,
                 client: client.clone(),
                 peers: TlsPeers::of(config).map(Arc::new),
             },
@@ -68,8 +77,8 @@ impl OfflineTasks {
         fenced: watch::Receiver<BTreeMap<MemberId, Digest>>,
         telemetry: Telemetry,
     ) {
-        let Self { server, statements, permits, client, place, confirmer } = self;
-        let peers = confirmer.peers.clone();
+        let Self { server, statements, permits, client, place, key_file, confirmer } = self;
+        let (peers, identity) = (confirmer.peers.clone(), confirmer.identity.clone());
         let (stop, wait, view) = (running.stopper(), confirmer.wait.clone(), shared.view.clone());
         running.spawn("hosts", async move {
             stop.run_until_cancelled(Box::pin(confirmer.run(view))).await;
@@ -82,7 +91,7 @@ impl OfflineTasks {
         });
         let Some(server) = server else { return };
         let giver = Giver::new(Arc::clone(&shared.signer), statements, shared.view.clone(), fenced);
-        let giver = giver.among(peers);
+        let giver = giver.among(peers).identified(identity, key_file);
         let stop = running.stopper();
         running.spawn("statements", async move {
             stop.run_until_cancelled(server.run(giver.on_host(place), wait, telemetry)).await;

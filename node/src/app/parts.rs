@@ -21,6 +21,7 @@ use crate::gate::Gate;
 use crate::gate::stopper::{Brake, Means, Stopper};
 use crate::host::clock::Clock;
 use crate::host::hold::{Standstill, Told};
+use crate::host::identity::HostIdentity;
 use crate::journal::JournalHandle;
 use crate::playbook::{Playbook, Registry};
 use crate::voter::vote::Guard;
@@ -66,6 +67,19 @@ pub(super) fn identify(
         cluster: config.cluster.clone(),
         member: config.member.clone(),
     })
+}
+
+/// Returns the host's identity, and records it for the gate.
+pub(super) fn host_identity(
+    config: &Config,
+    signer: &NoteSigner,
+    pinned: &Charter,
+) -> HostIdentity {
+    let identity = HostIdentity::new(&config.data_dir, signer.vkey().clone(), pinned);
+    if let Err(why) = identity.record() {
+        tracing::error!(%why, "cannot write host.identity; trying again with gate.state");
+    }
+    identity
 }
 
 /// Returns the agent's vote guard, which lies in its data directory.

@@ -139,6 +139,7 @@ pub(super) fn kept_trust(
             Err(_) => Trust::new(anchor),
         },
     };
+    trust = trust.pinning(&charter.statement);
     if let Some(heads) = journal.alarm() {
         trust = trust.alarmed(heads.clone());
     }

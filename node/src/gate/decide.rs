@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::failpoint::Failpoint;
-use quorate_attest::history::Readmitted;
+use quorate_attest::history::{FormerHost, History, Readmitted};
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::mutant;
@@ -22,11 +22,12 @@ use super::offline::{Authorization, Offline, Outdated, draw_nonce};
 use super::refusal::{AloneRefused, Refusal};
 use super::state::{GateState, Known, NotKnown};
 use super::wire::Answer;
-use super::{unsettled, used};
+use super::{by_key, unsettled, used};
 use crate::config::Config;
 use crate::host::clock::Clock;
 use crate::host::held::{self, HeldFile, Starting};
 use crate::host::hold::Hold;
+use crate::host::identity::{HostIdentity, KeyStanding};
 use crate::host::{GateConfig, Place, returning};
 use crate::log::trust::{Anchor, View};
 use crate::offline::{PeerAgents, TlsPeers, Uptime};
@@ -130,6 +131,10 @@ impl Gate {
     pub fn check_hosts(&self) -> WaitStatus {
         let known = self.known(LogTime::MAX).ok();
         let history = known.as_ref().and_then(|known| known.view.history());
+        // No confirmation would help, and `decide` says why.
+        if self.standing(history).is_ok_and(|it| it == KeyStanding::Replaced) {
+            return WaitStatus::NotShared;
+        }
         let charter = history.map_or(&self.charter.statement, |history| history.charter());
         super::hosts::check(&self.who.agent, charter, &self.data_dir, self.other_hosts.as_ref())
     }
@@ -159,8 +164,12 @@ impl Gate {
         let place = Place::look(&self.place).map_err(|source| Refusal::Place { source })?;
         place.check_whole().map_err(|source| Refusal::Place { source })?;
         let now = self.clock.now();
-        let (view, warning, outdated) =
-            self.judged(&place, now, asked.is_ok()).map_err(|why| self.explained(why))?;
+        let judged = self.judged(&place, now, asked.is_ok());
+        let (view, warning, outdated) = judged.map_err(|why| self.explained(why))?;
+        let standing = self.standing(view.history())?;
+        if standing == KeyStanding::Replaced {
+            return Err(by_key::replaced(&self.who));
+        }
         self.not_held(&asked)?;
         let mut warnings: Vec<String> = warning.iter().map(ToString::to_string).collect();
         warnings.extend(place.marker_damage());
@@ -193,6 +202,7 @@ impl Gate {
         };
         let authorization =
             outdated.map(|outdated| self.authorization(outdated, &view)).transpose()?;
+        let authorization = self.unless_unlisted(authorization, &view, standing)?;
         let authorization = match start {
             Start::Ordinary => self.unless_unsettled(authorization, &view, &place)?,
             Start::Alone(_) => authorization,
@@ -280,6 +290,37 @@ impl Gate {
     ) -> Result<Option<(Authorization, Outdated)>, Refusal> {
         let cause = unsettled::judge(&self.who, view, place, self.offline.peers.as_deref())?;
         let (Some(cause), Some(history)) = (cause, view.history()) else { return Ok(grounds) };
+        self.by_permit(cause, history)
+    }
+
+    /// Returns the `grounds` of a start, which must be a permit if the host's key is not listed.
+    fn unless_unlisted(
+        &self,
+        grounds: Option<(Authorization, Outdated)>,
+        view: &View,
+        standing: KeyStanding,
+    ) -> Result<Option<(Authorization, Outdated)>, Refusal> {
+        let has_permits =
+            |log: &&History| log.charter().is_v2() && log.charter().fails_closed(&self.who.cluster);
+        match view.history().filter(has_permits) {
+            Some(history) if !standing.is_current() => {
+                self.by_permit(by_key::unlisted(&self.who), history)
+            }
+            Some(_) | None => Ok(grounds),
+        }
+    }
+
+    fn standing(&self, history: Option<&History>) -> Result<KeyStanding, Refusal> {
+        let identity = HostIdentity::read(&self.data_dir, &self.who.agent, &self.charter.statement);
+        let identity = identity.map_err(|source| Refusal::Place { source })?;
+        Ok(identity.map_or(KeyStanding::Listed, |identity| identity.standing(history)))
+    }
+
+    fn by_permit(
+        &self,
+        cause: Refusal,
+        history: &History,
+    ) -> Result<Option<(Authorization, Outdated)>, Refusal> {
         let open = Outdated { cause, is_heard: true };
         match self.offline.permit(history) {
             Ok(Some(permit)) => Ok(Some((permit, open))),
@@ -289,10 +330,12 @@ impl Gate {
     }
 
     fn explained(&self, refused: Refusal) -> Refusal {
-        match self.known(LogTime::MAX) {
-            Ok(known) => unsettled::explain(&self.who, &known.view, refused),
-            Err(_) => refused,
+        let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
+        // The way back of a dead or isolated member does not lead through its former host.
+        if self.standing(view.history()).is_ok_and(|it| it == KeyStanding::Replaced) {
+            return by_key::replaced(&self.who);
         }
+        unsettled::explain(&self.who, &view, refused)
     }
 
     /// Neither the agent nor what it left says that a person keeps the member stopped.
@@ -325,6 +368,14 @@ impl Gate {
             return Err(Refusal::DeclaredDead { cluster, member, decision, dead_since: None });
         }
         judge_start(&self.who, known, &self.charter.statement, place, now)
+    }
+
+    /// Lists the member's former hosts on which it may still run, by the state that its agent last wrote.
+    #[must_use]
+    pub fn former_hosts(&self) -> Vec<FormerHost> {
+        let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
+        let all = view.history().into_iter().flat_map(|log| log.former_hosts(&self.who.cluster));
+        all.filter(|host| host.member == self.who.member).cloned().collect()
     }
 
     /// Returns the decision that keeps the member isolated, by the state that its agent last wrote.

@@ -27,6 +27,7 @@ use crate::action::Permits;
 use crate::action::permit::Pending;
 use crate::host::Boot;
 use crate::host::clock::Clock;
+use crate::host::identity::HostIdentity;
 use crate::journal::{JournalClosed, JournalError, JournalFault, JournalHandle};
 use crate::log::trust::View;
 
@@ -72,6 +73,7 @@ pub struct Gatekeeper {
     written: Option<Written>,
     holding: Option<Holding>,
     hosts: Option<Wait>,
+    identity: Option<HostIdentity>,
 }
 
 /// The current content of `gate.state`.
@@ -121,6 +123,7 @@ impl Gatekeeper {
             written,
             holding: None,
             hosts: None,
+            identity: None,
         })
     }
 
@@ -140,6 +143,12 @@ impl Gatekeeper {
     /// Lets gates ask for the confirmations that `wait` holds.
     pub(crate) fn confirming(self, wait: Wait) -> Self {
         Self { hosts: Some(wait), ..self }
+    }
+
+    /// Keeps the record of `identity` current for the gates.
+    #[must_use]
+    pub fn identified(self, identity: HostIdentity) -> Self {
+        Self { identity: Some(identity), ..self }
     }
 
     /// Serves until `stop`.
@@ -223,7 +232,11 @@ impl Gatekeeper {
             heard: now.heard.clone(),
         };
         let path = GateState::path(&self.data_dir);
-        let wrote = tokio::task::spawn_blocking(move || state.write(&path)).await;
+        let identity = self.identity.clone();
+        let _standing = identity.as_ref().map(|identity| identity.standing(Some(history)));
+        // The state is written even if the record is not: it shows a replacement too.
+        let write = move || identity.map_or(Ok(()), |it| it.record()).and(state.write(&path));
+        let wrote = tokio::task::spawn_blocking(write).await;
         match wrote.unwrap_or_else(|failure| Err(io::Error::other(failure))) {
             Ok(()) => {
                 self.written = Some(now);

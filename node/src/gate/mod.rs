@@ -13,6 +13,7 @@
 //! [`judge_start`] and [`judge_alone`].
 
 mod ask;
+mod by_key;
 mod decide;
 mod hold_requests;
 mod hosts;

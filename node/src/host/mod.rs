@@ -6,6 +6,7 @@ pub mod clock;
 pub(crate) mod durable;
 pub(crate) mod held;
 pub mod hold;
+pub mod identity;
 pub(crate) mod join;
 pub mod launch;
 pub(crate) mod place;

@@ -1,17 +1,21 @@
 //! Decides whether this agent gives a statement to another member's gate, and signs it.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
-use quorate_attest::history::ClusterHistory;
+use quorate_attest::charter::AgentLine;
+use quorate_attest::history::{ClusterHistory, History};
 use quorate_attest::id::{Digest, KeyName, MemberId};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::mutant;
 use quorate_attest::offline_start::PeerStatement;
 use quorate_attest::remediation::Kind;
+use quorate_proto::key_file;
 use tokio::sync::watch;
 
 use super::{Recalled, StatementReply, StatementRequest, Statements, TlsPeers};
+use crate::host::identity::HostIdentity;
 use crate::host::{GateConfig, Place};
 use crate::log::trust::View;
 
@@ -24,6 +28,8 @@ pub struct Giver {
     fenced: watch::Receiver<BTreeMap<MemberId, Digest>>,
     place: Option<GateConfig>,
     peers: Option<Arc<TlsPeers>>,
+    /// The host's identity, and its key file.
+    host: Option<(HostIdentity, PathBuf)>,
 }
 
 impl Giver {
@@ -35,13 +41,37 @@ impl Giver {
         view: watch::Receiver<View>,
         fenced: watch::Receiver<BTreeMap<MemberId, Digest>>,
     ) -> Self {
-        Self { signer, statements, view, fenced, place: None, peers: None }
+        Self { signer, statements, view, fenced, place: None, peers: None, host: None }
     }
 
     /// Names this agent's host. It gives no statements once its member is readmitted on another.
     #[must_use]
     pub fn on_host(self, place: GateConfig) -> Self {
         Self { place: Some(place), ..self }
+    }
+
+    /// Names this host. It gives no statements once it is replaced, and after a rotation it signs
+    /// with the key that it finds in `key_file`.
+    #[must_use]
+    pub fn identified(self, identity: HostIdentity, key_file: PathBuf) -> Self {
+        Self { host: Some((identity, key_file)), ..self }
+    }
+
+    /// Returns the signer of the key that the charter lists in `own`, if that is this host's.
+    fn signer(&self, history: &History, own: &AgentLine) -> Result<Arc<NoteSigner>, String> {
+        let Some((identity, path)) = &self.host else { return Ok(Arc::clone(&self.signer)) };
+        if !identity.standing(Some(history)).is_current() {
+            return Err("it is not the host whose key the charter lists".to_owned());
+        }
+        if *self.signer.vkey() == own.key {
+            return Ok(Arc::clone(&self.signer));
+        }
+        let key = key_file::load(path).map_err(|why| why.to_string())?;
+        let signer = NoteSigner::new(own.key.name().clone(), key);
+        if *signer.vkey() != own.key {
+            return Err(format!("its key was rotated; put the new one in {}", path.display()));
+        }
+        Ok(Arc::new(signer))
     }
 
     /// Names the other agents, whose addresses it passes on with its testimony.
@@ -108,9 +138,10 @@ impl Giver {
                 return Err(format!("it runs on {here}, and its member was readmitted on {host}"));
             }
         }
+        let signer = self.signer(history, own)?;
         giving.record(history)?;
         let statement = PeerStatement::new(history, own, member.clone(), nonce);
-        Ok(StatementReply::Given { note: self.signer.signed(statement).note().to_string() })
+        Ok(StatementReply::Given { note: signer.signed(statement).note().to_string() })
     }
 }
 

@@ -16,6 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::TlsPeers;
+use crate::host::identity::HostIdentity;
 use crate::log::trust::View;
 
 /// The interval between two exchanges with one peer, while this agent waits and otherwise.
@@ -28,6 +29,7 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub(crate) struct Confirmer {
     pub(crate) name: KeyName,
+    pub(crate) identity: HostIdentity,
     pub(crate) wait: Wait,
     pub(crate) client: Client,
     pub(crate) peers: Option<Arc<TlsPeers>>,
@@ -42,6 +44,7 @@ impl Confirmer {
         let mut logged = WaitStatus::NotShared;
         loop {
             if let Some(history) = view.borrow_and_update().history() {
+                self.wait.set_listed(self.identity.standing(Some(history)).is_current());
                 self.wait.follow(history.charter());
             }
             // Amendments add endpoints to the shared client.

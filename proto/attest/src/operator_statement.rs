@@ -62,7 +62,7 @@ impl Override {
     pub fn operators_needed(rule: &RuleName) -> Option<u32> {
         match rule.as_str() {
             "one-survivor" | "tombstone" | "dead-stays-dead" | "fail-closed" | "ladder"
-            | "stop-proven" | "held" | "planned" => None,
+            | "stop-proven" | "former-hosts" | "held" | "planned" => None,
             "quorum-floor" | "partition-not-death" | "once-open" | "survivor-known" => Some(2),
             _ => Some(1),
         }

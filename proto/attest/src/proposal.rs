@@ -30,6 +30,10 @@ pub const TTL_PARAM: &str = "ttl-ms";
 /// The parameter `planned yes`, with which operators restart a member that may be working.
 pub const PLANNED_PARAM: &str = "planned";
 
+/// The parameter `former <member>/<key id> attest:<how>`, with which operators attest that a member is
+/// stopped on a host that was replaced (rules version 3).
+pub const FORMER_PARAM: &str = "former";
+
 /// `quorate-proposal/v1`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "the fields are the lines of the grammar")]
@@ -80,6 +84,14 @@ impl Proposal {
     pub fn is_planned_restart(&self) -> bool {
         self.kind == Kind::Restart
             && self.single(PLANNED_PARAM).is_some_and(|param| param.value.as_str() == "yes")
+    }
+
+    /// Lists the former hosts that it attests, each as `<member>/<key id>`.
+    pub fn attested_hosts(&self) -> impl Iterator<Item = &str> {
+        self.params(FORMER_PARAM).filter_map(|param| {
+            let how = param.extra.as_ref()?.as_str().strip_prefix("attest:")?;
+            (!how.is_empty()).then_some(param.value.as_str())
+        })
     }
 
     /// Returns the values of one parameter, in order.

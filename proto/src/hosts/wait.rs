@@ -74,6 +74,8 @@ struct State {
     last_used: Option<Duration>,
     /// Whether `charter` has been the charter in force.
     is_current: bool,
+    /// Whether the charter means this process by its name, and no other host.
+    is_listed: bool,
 }
 
 impl Wait {
@@ -107,7 +109,7 @@ impl Wait {
                 return;
             }
             if charter.origin != state.charter.origin {
-                *state = State::new(&self.name, charter);
+                *state = State { is_listed: state.is_listed, ..State::new(&self.name, charter) };
                 return;
             }
             // No recovery has happened while this process was confirmed, so none can involve a host
@@ -120,6 +122,13 @@ impl Wait {
                 state.confirmed.extend(hosts_of(charter));
             }
         });
+    }
+
+    /// Says whether the charter lists this agent's key. If not, it confirms nothing. Call it before
+    /// [`Self::follow`], which may give its name another host.
+    pub fn set_listed(&self, is_listed: bool) {
+        let is_listed = is_listed || mutant::is("replaced-agent-confirms");
+        self.state.send_modify(|state| state.is_listed = is_listed);
     }
 
     /// Notes that a coordinator has caught up with the log. From now on, an amendment that adds a
@@ -246,6 +255,7 @@ impl State {
             record: Ok(None),
             last_used: None,
             is_current: false,
+            is_listed: true,
         }
     }
 
@@ -309,7 +319,7 @@ impl State {
             origin: self.charter.origin.to_string(),
             epoch: self.epoch,
             hosts: self.hosts.iter().copied().collect(),
-            confirmed: confirmed.into_iter().collect(),
+            confirmed: confirmed.into_iter().filter(|_| self.is_listed).collect(),
             status: status.code().into(),
             message: status.to_string(),
             nonce: self.nonce.to_string(),

@@ -119,6 +119,11 @@ const CLUSTER: &[Field] = &[
     ("gate", Syntax::OneOf(&["closed", "open"]), "gates' behaviour without coordinators"),
 ];
 const HOST: &[Field] = &[("", Syntax::Member, "member on this coordinator's host (version 2)")];
+const RETIRED: &[Field] = &[(
+    "",
+    Syntax::OneOf(&[quorate_attest::charter::RETIRED_OFF]),
+    "member of a replaced host, until operators attest that it is powered off",
+)];
 const DOMAIN: &[Field] = &[("domain", Syntax::Domain, "failure domain")];
 const MODE: &[Field] =
     &[("agent", Syntax::OneOf(&["observer", "mute"]), "whether the member's agent votes")];
@@ -245,6 +250,10 @@ pub(super) fn lines(charter: &Charter) -> Vec<Line> {
             let prefix = format!("rule {cluster} host-{id} ");
             Line::new(format!("{cluster}/host-{id}"), prefix, HOST).optional()
         }));
+    }
+    for (cluster, key, _) in charter.retired_keys() {
+        let prefix = format!("rule {cluster} retired-{key} ");
+        all.push(Line::new(format!("{cluster}/retired-{key}"), prefix, RETIRED).optional());
     }
     for line in &charter.member {
         let (cluster, member) = (&line.cluster, &line.member);

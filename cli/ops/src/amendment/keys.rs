@@ -21,15 +21,16 @@ pub fn rotate_key(charter: &Charter, name: &str, new: &VerifierKey) -> Result<Ch
             .help(format!("create it with `quorate key generate --name {name} --out FILE`")));
     }
     let mut draft = next(charter)?;
-    let operators = draft.operator.iter_mut().map(|line| &mut line.key);
-    for key in operators.chain(draft.agent.iter_mut().map(|line| &mut line.key)) {
+    let operators = charter.operator.iter().map(|line| &line.key);
+    for key in operators.chain(charter.agent.iter().map(|line| &line.key)) {
         if key.public() == new.public() {
             let message = format!("the charter already lists the new key, as {}", key.name());
             return Err(Failure::usage(message).help("create a key with `quorate key generate`"));
         }
-        if *key.name() == name {
-            key.clone_from(new);
-        }
+    }
+    match draft.operator.iter_mut().find(|line| *line.key.name() == name) {
+        Some(line) => line.key.clone_from(new),
+        None => draft.rotate_agent(new),
     }
     finish(&draft)
 }

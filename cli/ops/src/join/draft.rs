@@ -6,7 +6,7 @@ use std::str::FromStr;
 
 use quorate_attest::charter::{
     AgentLine, AgentMode, Charter, ClusterLine, CoordinatorAddress, Gate, MemberAddress,
-    MemberLine, OperatorLine, RuleLine,
+    MemberLine, OperatorLine, RETIRED_OFF, RuleLine, Version,
 };
 use quorate_attest::id::{ClusterId, KeyName, MemberId, NetworkName, Origin};
 use quorate_attest::key::{KeyType, PublicKey, VerifierKey};
@@ -347,7 +347,25 @@ impl Editor<'_> {
             key: self.key(Role::Agent, id, keys)?,
         };
         self.charter.agent.push(line);
+        if let Some(old) = former.filter(|it| self.old.is_v2() && !self.charter.agent.contains(it))
+        {
+            self.charter.retire_agent(old);
+            self.warn_of_former_host(old);
+        }
         Ok(())
+    }
+
+    fn warn_of_former_host(&mut self, old: &AgentLine) {
+        let AgentLine { cluster, member, key, .. } = old;
+        if self.old.version() >= Version::V3 {
+            let off = format!("{cluster}/retired-{}={RETIRED_OFF}", key.id());
+            self.warnings.push(format!(
+                "{member} may still run on its former host. Unless it is declared dead or isolated \
+                 now, the next failover or declaration in {cluster} needs two operators' word that \
+                 this host is off. Give it in advance with `{}`",
+                shell::quorate("charter set").argument(off)
+            ));
+        }
     }
 
     /// Adds a cluster with its members, its floor and its playbooks, as `init` does.

@@ -84,6 +84,8 @@ pub fn declare(
         let mut request = Request::new(cluster, survivor, proposer.clone(), reason.clone());
         (request.accept_loss, request.valid_for) = (choices.accept_loss, valid_for);
         request.params.clone_from(&choices.params);
+        let former = forecast.ledger().history().former_hosts(&request.cluster);
+        request.params.extend(former.filter_map(|host| host.attested("powered-off")));
         let mut bundle = build(request, plan, &kept)?;
         found.extend(obstacles::lift(&mut bundle, &forecast, &kept.reports)?);
         declarations.push(bundle);

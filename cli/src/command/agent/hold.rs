@@ -87,7 +87,20 @@ pub(super) fn hold(args: &HoldArgs, env: &Env) -> Done {
     let config = load(&args.config)?;
     let reason = signing::reason("--reason", &args.reason)?;
     let answered = ask_hold(&config.data_dir, reason.as_str());
+    tell_former_hosts(&config, env);
     settle(&config, answered, Progress::Signed, &args.wait, env)
+}
+
+/// Says what the hosts need on which the member ran before.
+fn tell_former_hosts(config: &Config, env: &Env) {
+    let gate = quorate_node::gate::Gate::of(config, quorate_node::clock::Clock::system());
+    for host in gate.map(|gate| gate.former_hosts()).unwrap_or_default() {
+        env.printer.say(format!(
+            "This stop covers only this host. {} may still run on its former host {host}, so two \
+             operators must attest that it is off: --param 'former={host} attest:powered-off'",
+            host.member
+        ));
+    }
 }
 
 /// Releases the member.

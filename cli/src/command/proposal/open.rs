@@ -12,7 +12,7 @@ use quorate_node::adapters::carrier_of;
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::proposal::declare::{DeclareOptions, add_default_method};
 use quorate_ops::proposal::preflight::DryRun;
-use quorate_ops::proposal::{Draft, executors, fetch, open_draft, step};
+use quorate_ops::proposal::{Draft, executors, fetch, former, open_draft, step};
 use quorate_ops::session::Session;
 use quorate_ops::signing::{Signer, sentence};
 use quorate_proto::error_code::ErrorCode;
@@ -189,7 +189,13 @@ async fn assess(
             None,
         ))
     };
-    let assessed = validate(&proposal).await?;
+    let assessed = match validate(&proposal).await.map_err(Failure::from) {
+        Err(refusal) if former::attest_hosts(&mut draft, &refusal) => {
+            proposal = open_draft(draft.clone(), charter, proposer.clone())?;
+            validate(&proposal).await?
+        }
+        assessed => assessed?,
+    };
     if !args.submit.mutation.dry_run && proposal.kind.class() != Class::Irreversible {
         return Ok((proposal, DryRun::default(), assessed));
     }
@@ -360,6 +366,9 @@ pub(in crate::command) fn warn_of_attestations(
     use quorate_attest::declaration::{Declaration, How};
     let attested = Declaration::hows(proposal).filter(|(_, how)| matches!(how, How::Attest(_)));
     let members: Vec<String> = attested.map(|(member, _)| member.to_string()).collect();
+    for host in proposal.attested_hosts() {
+        env.printer.explain(format!("You attest that the replaced host {host} runs no member."));
+    }
     if !members.is_empty() {
         env.printer.explain(format!(
             "You attest that these members are stopped: {}. That must stay true until the survivor \

@@ -13,6 +13,7 @@
 //! | `ban-cap` | `<bans>` | more banned peers than that at once |
 //! | `executor-silent` | | a decision for an agent without a fresh observation |
 //! | `fail-closed` | | declare-dead where the gates fail open |
+//! | `former-hosts` | | a new writer while a member may still run on a replaced host (version 3) |
 //! | `freshness` | `<ms>` | (how old a fact may be; the charter's max-age where missing) |
 //! | `gap` | `<ms>` | two decisions of one cluster in quicker succession |
 //! | `grace` | `<ms>` | (how long silence must last before it may count; max-age where missing) |
@@ -47,6 +48,7 @@ mod context;
 mod executor_silent;
 mod fail_closed;
 mod floor;
+mod former_hosts;
 mod gap;
 mod held;
 mod hold;
@@ -118,6 +120,7 @@ const RULES: &[Rule] = &[
     ("survivor-known", survivor_known::check),
     ("partition-not-death", partition_not_death::check),
     ("stop-proven", stop_proven::check),
+    ("former-hosts", former_hosts::check),
     ("left-alone", left_alone::check),
     ("executor-silent", executor_silent::check),
     ("held", held::check),
@@ -145,7 +148,8 @@ const ON_FACTS: &[&str] =
 
 /// The rules checked when a proposal is opened: neither time nor an operator changes their result,
 /// or the proposal itself cites their facts.
-const AT_OPENING: &[&str] = &["fail-closed", "left-alone", "stop-proven", "view-forward"];
+const AT_OPENING: &[&str] =
+    &["fail-closed", "former-hosts", "left-alone", "stop-proven", "view-forward"];
 
 /// Returns the refusals of all rules that are not overridden.
 pub(crate) fn refusals(context: &Context<'_>) -> Vec<Rejection> {

@@ -29,6 +29,7 @@ pub(crate) use self::loss::{Positions, position_of};
 use self::measure::Measurer;
 pub(crate) use self::measure::measure;
 use crate::execute::Executor;
+use crate::host::identity::{HostIdentity, KeyStanding};
 use crate::log::link::Link;
 use crate::log::quorum::Quorum as _;
 use crate::log::trust::View;
@@ -66,6 +67,7 @@ pub struct Preflighter {
     cluster: ClusterId,
     view: watch::Receiver<View>,
     link: Link,
+    identity: Option<HostIdentity>,
 }
 
 impl Preflighter {
@@ -82,7 +84,18 @@ impl Preflighter {
             deadline: executor.deadlines.measure,
             statements: Statements::new(data_dir),
         };
-        Self { measurer, cluster: executor.cluster.clone(), view: executor.view.clone(), link }
+        let (cluster, view) = (executor.cluster.clone(), executor.view.clone());
+        Self { measurer, cluster, view, link, identity: None }
+    }
+
+    /// Checks in only while the charter lists this host: coordinators know a caller by its name.
+    pub(crate) fn identified(self, identity: HostIdentity) -> Self {
+        Self { identity: Some(identity), ..self }
+    }
+
+    fn standing(&self) -> KeyStanding {
+        let identity = self.identity.as_ref();
+        identity.map_or(KeyStanding::Listed, |it| it.standing(self.view.borrow().history()))
     }
 
     /// Runs until `stop`.
@@ -134,7 +147,13 @@ impl Preflighter {
                 _ = tick.tick() => {
                     let now = Instant::now();
                     jobs.retain(|_, job| !matches!(job, Job::Done { until, .. } if *until <= now));
-                    let note = position.borrow().as_ref().map(Signed::to_bytes).unwrap_or_default();
+                    let standing = self.standing();
+                    if !standing.is_current() {
+                        continue;
+                    }
+                    // A position under a rotated key would have the whole check-in refused.
+                    let note = position.borrow().as_ref().map(Signed::to_bytes);
+                    let note = note.filter(|_| standing == KeyStanding::Listed).unwrap_or_default();
                     let listed = self.link.coordinators().into_iter();
                     for coordinator in listed.filter(|id| busy.insert(*id)) {
                         let (link, note) = (self.link.clone(), note.clone());

@@ -11,8 +11,8 @@
 //!   starts until it is proven consistent or becomes an alarm.
 //! * A coordinator whose leaves are invalid or do not give the cosigned root is dropped; the others
 //!   continue.
-//! * Charters and incarnations are leaves, so epochs advance one by one. At the pinned epoch the
-//!   log's charter must be the pinned one.
+//! * Charters and incarnations are leaves, so epochs advance one by one. The log must contain
+//!   the pinned charter (`pin`).
 //! * A restored log replaces the verified one if its operators signed that (`successor`). What the
 //!   old one held stays as `memory`, until operators settle it (`draft`).
 //!
@@ -26,6 +26,7 @@ mod draft;
 mod hearing;
 mod isolations;
 mod memory;
+mod pin;
 mod refused;
 mod registers;
 mod source;
@@ -36,6 +37,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use borsh::BorshDeserialize as _;
+use quorate_attest::charter::Charter;
 use quorate_attest::head::{CosignedHead, HeadRefused, VerifiedHead};
 use quorate_attest::history::History;
 use quorate_attest::id::Digest;
@@ -95,6 +97,9 @@ pub enum Growth {
 #[derive(Debug)]
 pub struct Trust {
     anchor: Anchor,
+    pinned_charter: Option<Arc<Charter>>,
+    /// Whether the verified log contains the pinned charter, or has rightly replaced one that did.
+    has_pin: bool,
     trusted: Option<VerifiedLog>,
     sources: BTreeMap<u64, Source>,
     roots: VecDeque<(TreeSize, Hash)>,
@@ -122,6 +127,8 @@ impl Trust {
     pub fn new(anchor: Anchor) -> Self {
         Self {
             anchor,
+            pinned_charter: None,
+            has_pin: false,
             trusted: None,
             sources: BTreeMap::new(),
             roots: VecDeque::new(),
@@ -159,7 +166,7 @@ impl Trust {
         let verified = verify(&history, &head, CosignTime::MAX, OWN)?;
         check_root(&history, &head, OWN)?;
         let mut trust = Self { amendments, remembered, ..Self::new(anchor) };
-        trust.check_anchor(&history)?;
+        trust.has_pin = trust.check_stored(&history)?;
         trust.adopt(VerifiedLog { history, head, verified, bans, isolations, registers });
         Ok(trust)
     }
@@ -304,7 +311,7 @@ impl Trust {
             self.alarm.get_or_insert(alarm.clone());
             return Err(TrustRefused::Alarm(alarm));
         }
-        if size < trusted.history.size() {
+        if size < trusted.history.size() || !self.has_pin {
             return Ok(Advance::default());
         }
         let mut grew = Growth::None;
@@ -343,7 +350,8 @@ impl Trust {
             self.doubt(&reached.history, &reached.head, now);
             return Err(refused);
         }
-        self.check_anchor(&reached.history)?;
+        self.check_pin(&reached.history, &reached.registers)?;
+        self.has_pin = true;
         self.roots.extend(reached.roots);
         self.hearing.note(id, reached.history.charter());
         let (history, head, bans) = (reached.history, reached.head, reached.bans);
@@ -367,24 +375,6 @@ impl Trust {
         for source in self.sources.values_mut() {
             source.overtaken(head.size);
         }
-    }
-
-    /// Checks that the log's charter of the pinned epoch is the pinned one. Each charter names its predecessor's
-    /// digest, so this covers the earlier ones too.
-    fn check_anchor(&self, history: &History) -> Result<(), TrustRefused> {
-        let pinned = self.anchor.origin.clone();
-        let found = history.origin().clone();
-        if found.network != pinned.network || found.incarnation < pinned.incarnation {
-            return Err(TrustRefused::OtherOrigin { found, pinned });
-        }
-        if history.epoch() == self.anchor.epoch && history.charter_id() != self.anchor.id {
-            return Err(TrustRefused::OtherCharter {
-                epoch: history.epoch(),
-                found: history.charter_id(),
-                pinned: self.anchor.id,
-            });
-        }
-        Ok(())
     }
 }
 

@@ -63,8 +63,11 @@ pub enum TrustRefused {
     /// The keys of the charter in force cannot verify a head.
     #[error("cannot verify heads with the charter in force: {0}")]
     Policy(#[from] HeadPolicyError),
-    /// The log's charter of the pinned epoch is another one.
-    #[error("the log has charter {found} in epoch {epoch}, but {pinned} is pinned")]
+    /// The log does not contain the pinned charter.
+    #[error(
+        "the log has charter {found} in epoch {epoch}, but {pinned} is pinned and not in it; check \
+         `endpoints` and `charter` in the agent's configuration"
+    )]
     OtherCharter {
         /// The epoch.
         epoch: Epoch,
@@ -73,8 +76,8 @@ pub enum TrustRefused {
         /// Pinned.
         pinned: CharterId,
     },
-    /// The log is of another network.
-    #[error("the log is {found}, but {pinned} is pinned")]
+    /// The log is of another deployment, or of an earlier incarnation.
+    #[error("the log is {found}, but {pinned} is pinned; check `endpoints` and `charter`")]
     OtherOrigin {
         /// In the log.
         found: Origin,

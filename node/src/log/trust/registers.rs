@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use borsh::BorshDeserialize as _;
 use quorate_attest::history::History;
-use quorate_attest::id::ClusterId;
+use quorate_attest::id::{CharterId, ClusterId};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::memory::{Entry, Memory, Subject, Topic};
 use quorate_attest::operator_statement::IncarnationStatement;
@@ -26,6 +26,8 @@ pub(super) struct Registers {
     before: Memory,
     /// The incarnations that this process has read. They are not stored.
     pub(super) incarnations: Vec<Signed<IncarnationStatement>>,
+    /// The same for charters.
+    pub(super) charters: Vec<CharterId>,
 }
 
 fn values(history: &History, bans: &Bans, isolations: &Isolations, of: &ClusterId) -> Values {
@@ -61,6 +63,7 @@ impl Registers {
         if let Leaf::Incarnation(signed) = leaf {
             self.incarnations.push(signed.clone());
         } else if let Leaf::Charter(_) = leaf {
+            self.charters.push(history.charter_id());
             self.amended(history, bans, isolations);
         } else if let (Leaf::Decision(_) | Leaf::Outcome(_) | Leaf::Void(_), Some(cluster)) =
             (leaf, leaf.cluster())
@@ -160,7 +163,7 @@ impl Registers {
         let Some(rest) = bytes.strip_prefix(HEADER) else { return Ok(None) };
         *bytes = rest;
         let (now, before) = (Arc::new(read_memory(bytes)?), read_memory(bytes)?);
-        Ok(Some(Self { now, before, incarnations: Vec::new() }))
+        Ok(Some(Self { now, before, ..Self::default() }))
     }
 }
 

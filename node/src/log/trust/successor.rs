@@ -61,7 +61,7 @@ impl Trust {
             None => take(self),
         };
         if judged.is_err() && self.successors.claiming.contains(&source) {
-            self.successors.replaying.insert(source, Self::new(self.anchor.clone()));
+            self.successors.replaying.insert(source, self.for_successor());
         }
         judged
     }

@@ -6,6 +6,7 @@
 //! that the loss of one operator or member would block.
 
 mod address;
+mod agent_keys;
 mod hosts;
 mod limits;
 mod line;
@@ -23,6 +24,7 @@ use std::collections::BTreeMap;
 
 pub use crate::capacity::ClusterLimits;
 pub use address::{CoordinatorAddress, MemberAddress};
+pub use agent_keys::RETIRED_OFF;
 pub use hosts::HOST_RULE_PREFIX;
 pub use limits::{Excess, Limit};
 pub use line::{

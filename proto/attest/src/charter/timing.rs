@@ -39,7 +39,12 @@ impl Charter {
         if mutant::is("one-stop-skips-the-wait") {
             return !stopped.any(|stopped| stopped);
         }
-        !(self.is_v2() && stopped.all(|stopped| stopped))
+        !(self.is_v2() && stopped.all(|stopped| stopped)) || self.attests_hosts(proposal)
+    }
+
+    /// Returns whether the proposal attests a former host, which takes two operators.
+    pub fn attests_hosts(&self, proposal: &Proposal) -> bool {
+        self.version() >= super::Version::V3 && proposal.attested_hosts().next().is_some()
     }
 
     /// Returns how long a gate or self-fencing member may act on cached state under this charter.

@@ -201,6 +201,7 @@ pub(super) fn validate_authority_known(
     }
     validate_times(charter, decision, &electorate, &approvers)?;
     let attests = Declaration::of(charter, proposal)?.is_some_and(|told| told.needs_attestation());
+    let attests = attests || charter.attests_hosts(proposal);
     if attests && tally.operators_have < 2 {
         return Err(LeafRefused::AttestationUnsupported { found: tally.operators_have });
     }

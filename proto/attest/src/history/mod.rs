@@ -16,6 +16,7 @@ mod authority;
 mod cluster;
 mod decision;
 mod evidence;
+mod former;
 mod incident;
 mod last;
 mod operator;
@@ -46,6 +47,7 @@ pub use amend::verify_amendment;
 pub use authority::{effect_of_veto, excludes, judge_authority, judge_proposal};
 pub use cluster::ClusterStatus as Standing;
 pub use cluster::{ClusterHistory, ClusterStatus, Orders, Readmitted, Slot, Survivor};
+pub use former::FormerHost;
 pub use incident::{
     Attempt, AttemptEnd, Escalation, Incident, RungNotDue, UNVERIFIED_MAX, Unverified,
 };
@@ -271,6 +273,7 @@ impl History {
         self.incidents.take((leaf, opener), slot, freed.is_some());
         self.note_supersession(leaf);
         self.note_roster(leaf, &change, index);
+        self.note_hosts(leaf);
         self.remember_statement(leaf, &change);
         self.apply(change);
         nodes.extend(self.frontier.append(hash));
@@ -367,6 +370,7 @@ impl History {
             Change::Charter(charter) => {
                 self.note_former_ages(&charter);
                 self.reset_time(&charter);
+                self.amend_hosts(&charter);
                 self.settle(&charter);
                 self.charter_id = charter.id();
                 self.outdated = std::mem::take(&mut self.outdated).take(&charter);

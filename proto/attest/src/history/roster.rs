@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::{Change, ClusterHistory, History};
-use crate::charter::{AgentLine, Charter};
+use crate::charter::{AgentLine, Charter, Version};
 use crate::declaration::Declaration;
 use crate::id::{ClusterId, KeyName, ProposalId};
 use crate::leaf::Leaf;
@@ -33,8 +33,9 @@ impl Roster {
         self.joined.keep(|name, _| new.agent(name).is_some());
         for line in &new.agent {
             let is_same = |before: &AgentLine| {
-                (&before.key, &before.cluster, &before.member)
-                    == (&line.key, &line.cluster, &line.member)
+                let is_same_host = before.key == line.key
+                    || new.version() >= Version::V3 && new.is_host_key(line, &before.key);
+                is_same_host && (&before.cluster, &before.member) == (&line.cluster, &line.member)
             };
             if !old.agent(line.key.name()).is_some_and(is_same) {
                 self.joined.insert(line.key.name().clone(), index);

@@ -53,4 +53,6 @@ macro_rules! sections {
     };
 }
 
-sections! {}
+sections! {
+    1 => hosts: std::collections::BTreeMap<crate::id::ClusterId, super::former::Hosts>,
+}

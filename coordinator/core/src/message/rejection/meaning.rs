@@ -214,6 +214,13 @@ impl RuleRefused {
             let open = self.fact("open")?.split(',');
             return Some(open.fold(close, |close, check| close.option("--sign-off", check)).into());
         }
+        if let Some(hosts) = self.fact("hosts").filter(|_| self.rule.as_str() == "former-hosts") {
+            let option = |host| format!("--param 'former={host} attest:powered-off'");
+            let options = hosts.split(',').map(option).collect::<Vec<_>>().join(" ");
+            return Some(format!(
+                "make sure that these replaced hosts are off, and propose it again with {options}"
+            ));
+        }
         let proposal = self.proposal?;
         match self.rule.as_str() {
             "stop-proven" => return Some(self.stop_or_attest()),

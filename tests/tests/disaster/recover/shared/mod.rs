@@ -73,3 +73,15 @@ fn a_plan_abandons_the_lost_survivors_declaration_and_names_a_tombstoned_member(
 fn an_old_host_that_returned_is_recovered_after_the_first_survivor_is_destroyed() {
     run("old_host");
 }
+
+#[test]
+#[ignore = "three minutes; needs etcd and etcdctl"]
+fn a_replaced_host_confirms_nothing_stays_closed_and_needs_an_attestation() {
+    run("former_host");
+}
+
+#[test]
+#[ignore = "a minute; needs etcd and etcdctl"]
+fn a_rotated_key_keeps_its_host_and_a_revoked_one_starts_by_a_permit() {
+    run("agent_keys");
+}

@@ -1,0 +1,52 @@
+# shellcheck shell=bash
+# Host 3 is replaced by host 4, and boots again with its old disk and key.
+
+gate() { quorate gate --config "$1/agent/agent.toml"; }
+
+found "$SHORT"
+power_off host3
+quorate join request host4 --network "$NETWORK" --agent "n3=$(at 26)" --coordinator "$(at 10)" \
+    --agent-port $((PORT + 14))
+eventually quorate charter next
+quorate join approve host4/join.request --replace coordinator/3,agent/n3 "${KEYS[@]}" > approve.out 2>&1
+key=$(grep -oE -m 1 'retired-[0-9a-f]{8}=attest:off' approve.out | cut -c 9-16)
+quorate join accept host4 host4/join.grant
+sed -i '1i automation = "off"' host4/agent/agent.toml
+boot host4
+eventually voters 1 2 4
+eventually reports n3 down
+approve rejoin member:n3
+holds_all 4
+eventually prints ' effective readmit' quorate decision list
+
+# After a power loss, the former host returns before the new one. It confirms nothing for it.
+power_off host1 host2 host4
+boot host1 host2 host3
+eventually refused 'another host has replaced this one' gate host3
+sleep 6
+[ "$( (quorate hosts status || true) | grep -Ec '^coordinator [12] +waiting')" = 2 ]
+boot host4
+for host in host1 host2 host4; do eventually start_member "$host"; done
+write 4 replaced
+
+# Its gate stays closed when its agent has forgotten the log.
+power_off host3
+rm host3/agent/data/gate.state
+quorate agent enrol --new-journal host3/agent/agent.toml --replace
+refused 'another host has replaced this one' gate host3
+
+# The new host's stop does not cover it.
+quorate agent hold --config host2/agent/agent.toml --reason test --wait
+prints "former host n3/$key" quorate agent hold --config host4/agent/agent.toml --reason test --wait
+declare=(declare-dead --survivor n1 --fenced n2=stop)
+refused "former=n3/$key attest:powered-off" \
+    quorate proposal create "${declare[@]}" --fenced n3=stop --reason test --dry-run
+
+# An attestation about the member does, by name.
+eventually prints 'n2 . down .* n3 . down' bash -c 'quorate status || true'
+id=$(approve "${declare[@]}" --fenced n3=attest:powered-off)
+prints "former n3/$key attest:powered-off" quorate proposal show "$id"
+write 1 alone
+holds_all 1
+audit
+echo passed
