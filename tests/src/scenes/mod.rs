@@ -28,6 +28,7 @@ mod fast_clocks;
 mod fence;
 mod flood;
 mod forgery;
+mod former_host;
 mod funeral;
 mod gates;
 mod homecoming;
@@ -213,6 +214,7 @@ pub const ALL: &[Scene] = &[
     scene("permits", "operators are asked for a permit for a dead member", offline::permits),
     scene("wiped-disk", "a coordinator's disk is wiped, and its key survives", joining::wiped_disk),
     scene("false-successor", "coordinators show `join` forged charters", joining::false_successor),
+    scene("former-host", "a host is replaced or gets a new key, and returns", former_host::play),
     scene("old-majority", "two of three shared hosts return after a recovery", old_majority::play),
     scene("restored", "a backup lacks a failover, new keys or an incarnation", restored::play),
     scene("two-recoveries", "two survivors plan a recovery each", two_recoveries::play),

@@ -1,0 +1,266 @@
+//! A host is replaced or gets a new key, and its old disk returns (*one-writer*). Verifiers, gates,
+//! waits and state machines are the product's.
+
+use quorate_attest::agent_statement::{Effect, Observe};
+use quorate_attest::charter::{Charter, Version};
+use quorate_attest::id::Digest;
+use quorate_attest::key::{NoteSigner, VerifierKey};
+use quorate_attest::log_time::Span;
+use quorate_attest::number::Sequence;
+use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
+use quorate_core::Body;
+use quorate_node::clock::Clock;
+use quorate_node::config::Config;
+use quorate_node::gate::{Boot, Gate, GateState, Means, Refusal};
+use quorate_node::host::identity::HostIdentity;
+use quorate_node::trust::{Anchor, Trust};
+use quorate_proto::hosts::Wait;
+use quorate_world::{CLUSTER, NETWORK, World, agent_secret, note_signer};
+use tempfile::TempDir;
+
+use super::council::Council;
+use crate::seed::Seed;
+use crate::sim::draft::Draft;
+use crate::sim::founding::{MEMBERS, OPERATORS, cluster};
+
+/// Plays the scene.
+pub(super) fn play(mut chance: Seed) -> Vec<String> {
+    let member = ["n2", "n3", "n4"][usize::try_from(chance.below(3)).expect("few")];
+    let checks = [
+        foreign_log(),
+        old_disk(member),
+        rotation(member),
+        confirmation(member),
+        asked_once(member),
+    ];
+    checks.into_iter().flatten().chain(declarations(chance)).collect()
+}
+
+fn world() -> World {
+    let mut world = World::new();
+    world.amend_to(Version::V3);
+    world
+}
+
+fn new_signer(of: &VerifierKey, tag: &str) -> NoteSigner {
+    NoteSigner::new(of.name().clone(), agent_secret(tag))
+}
+
+fn key_of(member: &str) -> VerifierKey {
+    note_signer("agent", member).vkey().clone()
+}
+
+fn give_key(charter: &mut Charter, new: &VerifierKey) {
+    let line = charter.agent.iter_mut().find(|line| line.key.name() == new.name());
+    line.expect("an agent").key = new.clone();
+}
+
+fn amend(world: &mut World, change: impl FnOnce(&mut Charter)) {
+    let mut charter = world.next_charter();
+    change(&mut charter);
+    world.enact(charter, &["ana", "ben"].map(|id| note_signer("operator", id)));
+}
+
+fn replace(world: &mut World, member: &str) {
+    amend(world, |charter| give_key(charter, new_signer(&key_of(member), "new host").vkey()));
+}
+
+/// The files of a member's first host.
+struct Host {
+    config: Config,
+    _folder: TempDir,
+}
+
+impl Host {
+    fn of(member: &str) -> Self {
+        let folder = tempfile::tempdir().expect("a folder");
+        let file = folder.path().join("agent.toml");
+        let text = format!(
+            "name = \"{NETWORK}/agent/{member}\"\ncluster = \"{CLUSTER}\"\nmember = \"{member}\"\n\
+             data_dir = \"data\"\ncharter = \"charter.leaf\"\nvote_key = \"vote.pem\"\n\
+             endpoints = [{{ id = 1, address = \"127.0.0.1:1\" }}]\n\
+             [tls]\ncertificate = \"tls.pem\"\nkey = \"tls.key\"\nca = \"ca.pem\"\n"
+        );
+        std::fs::write(&file, text).expect("agent.toml");
+        let config = Config::load(&file).expect("a configuration");
+        std::fs::write(&config.charter, World::new().charter.to_bytes()).expect("a pin");
+        std::fs::create_dir(&config.data_dir).expect("a data directory");
+        Self { config, _folder: folder }
+    }
+
+    /// Starts its agent with a new journal, and lets it verify `world`. Returns whether it is listed.
+    fn follow(&self, world: &World) -> bool {
+        let Config { cluster, member, data_dir, .. } = &self.config;
+        let identity =
+            HostIdentity::new(data_dir, key_of(member.as_str()), &world.charter.statement);
+        let standing = identity.standing(Some(&world.history));
+        identity.record().expect("host.identity");
+        let state = GateState {
+            cluster: cluster.clone(),
+            member: member.clone(),
+            pinned: world.trust().pinned().expect("a head"),
+            alarm: None,
+            dead_since: None,
+            heard: Boot::current(),
+        };
+        state.write(&GateState::path(data_dir)).expect("gate.state");
+        standing.is_current()
+    }
+
+    fn start(&self, world: &World) -> Result<(), Refusal> {
+        self.follow(world);
+        let now = world.now;
+        let gate = Gate::of(&self.config, Clock::new(move || now)).expect("a gate");
+        gate.decide(Means::Ordinary).map(drop)
+    }
+}
+
+/// A log has the pinned origin and a later epoch, but another charter in the pinned one.
+fn foreign_log() -> Option<String> {
+    let (mut own, mut other) = (world(), world());
+    replace(&mut own, "n1");
+    let pin = Signed::new(own.history.charter().clone(), Vec::new());
+    let agent = || Trust::new(Anchor::of(&pin)).pinning(&pin.statement);
+    let mut restored = world();
+    restored.restore(2);
+    restored.show(&mut agent()).expect("the pinned charter's operators signed the restore");
+    other.amend();
+    other.amend();
+    let follows = other.show(&mut agent()).is_ok();
+    follows.then(|| "authority: an agent follows a log without its pinned charter".to_owned())
+}
+
+/// A primary is isolated, replaced and unisolated. Later the log is restored to before all that.
+fn old_disk(member: &str) -> Option<String> {
+    let (mut lost, mut restored, host) = (world(), world(), Host::of(member));
+    let target = format!("member:{member}");
+    lost.carry_out(Kind::IsolateMember, &target, "n1", &["gate closed"]);
+    lost.carry_out(Kind::UnisolateMember, &target, "n1", &[]);
+    host.start(&lost).expect("it is still the member's host");
+    replace(&mut lost, member);
+    restored.restore(2);
+    let starts = [&lost, &restored].map(|log| host.start(log).is_ok());
+    starts.contains(&true).then(|| format!("one-writer: {member} starts on its replaced host"))
+}
+
+/// The charter has a host's next key but one, and its agent still has the first. Then it is revoked.
+fn rotation(member: &str) -> Option<String> {
+    let (mut world, host, key) = (world(), Host::of(member), key_of(member));
+    for tag in ["second", "third"] {
+        amend(&mut world, |charter| charter.rotate_agent(new_signer(&key, tag).vkey()));
+    }
+    let cluster = CLUSTER.parse().expect("a cluster");
+    if host.start(&world).is_err() || world.history.former_hosts(&cluster).next().is_some() {
+        return Some(format!("no-harm: a rotation makes the host of {member} a former one"));
+    }
+    amend(&mut world, |charter| charter.agent.retain(|line| line.key.name() != key.name()));
+    match host.start(&world) {
+        Err(Refusal::NoFreshHead { cause, .. }) if cause.is_unlisted() => None,
+        other => Some(format!("one-writer: a revoked host does not wait for a permit: {other:?}")),
+    }
+}
+
+/// A replaced agent is asked for the confirmation of the host that now has its name.
+fn confirmation(member: &str) -> Option<String> {
+    let (mut world, host) = (world(), Host::of(member));
+    replace(&mut world, member);
+    amend(&mut world, |it| it.set_host(3, &host.config.cluster, &host.config.member));
+    let wait = Wait::new(host.config.name.clone(), world.history.charter(), &host.config.data_dir);
+    wait.set_listed(host.follow(&world));
+    let confirms = !wait.report().confirmed.is_empty();
+    confirms.then(|| format!("one-writer: the replaced agent of {member} confirms its successor"))
+}
+
+/// A former host needs an attestation until an action with one is effective, and none if its member
+/// was isolated.
+fn asked_once(member: &str) -> Option<String> {
+    let (cluster, closed) = (CLUSTER.parse().expect("a cluster"), "gate closed");
+    let is_asked = |world: &World| world.history.former_hosts(&cluster).next().is_some();
+    let target = format!("member:{member}");
+    let mut isolated = world();
+    isolated.carry_out(Kind::IsolateMember, &target, "n1", &[closed]);
+    replace(&mut isolated, member);
+    assert!(!is_asked(&isolated), "an isolated member is stopped on its host");
+    let mut world = world();
+    replace(&mut world, member);
+    let former = format!("former {member}/{} attest:off", key_of(member).id());
+    for effect in [Effect::None, Effect::Effective] {
+        if !is_asked(&world) {
+            return Some(format!("one-writer: nobody asks about the former host of {member}"));
+        }
+        let proposal = world.proposal(Kind::Failover, &target, &["n1"], &[closed, &former]);
+        world.decide(&proposal, None);
+        world.finish("n1", effect);
+    }
+    assert!(!is_asked(&world), "one attestation is enough");
+    None
+}
+
+/// The hosts of the survivor and of a member with a signed stop are replaced.
+fn declarations(chance: Seed) -> Vec<String> {
+    let mut council = Council::found(chance, |charter| charter.set_version(Version::V3));
+    council.down.insert("n2".to_owned(), council.now);
+    council.dark.insert("n2".to_owned());
+    council.live(Span::from_secs(5));
+    let stop = format!("stop:{}", sign_stop(&mut council));
+    let [survivor, stopped] = ["n1", "n2"].map(|member| replace_in(&mut council, member));
+    let mut broken = Vec::new();
+    let mut refuse = |council: &mut Council, former: &[&str], what: &str| {
+        if opens(council, &stop, former) {
+            broken.push(format!("one-writer: a declaration opens {what}"));
+        }
+    };
+    refuse(&mut council, &[&survivor, &stopped], "on the stop of a replaced key");
+    council.pass(Span::from_secs(1));
+    sign_stop(&mut council);
+    refuse(&mut council, &[&survivor], "without the former host of a stopped member");
+    refuse(&mut council, &[&stopped], "without the former host of its survivor");
+    assert!(opens(&mut council, &stop, &[&survivor, &stopped]) || !broken.is_empty());
+    broken
+}
+
+/// Has the agent of n2 sign a stop, and returns the digest of its hold.
+fn sign_stop(council: &mut Council) -> Digest {
+    let hold = Digest::of(b"hold");
+    let (signer, charter) = (&council.founding.signers["n2"], &council.founding.charter.statement);
+    let stop = signer.signed(Observe {
+        origin: charter.origin.clone(),
+        epoch: charter.epoch,
+        cluster: cluster(),
+        agent: signer.vkey().name().clone(),
+        sequence: Sequence::new(council.now.get()).expect("a sequence"),
+        observed: council.now,
+        fact: vec![format!("stopped n2 {hold}").parse().expect("a fact")],
+    });
+    council.apply(Body::Observe(stop)).expect("a fresh observation");
+    hold
+}
+
+/// Replaces the host of `member`, and returns the parameter that attests the former one.
+fn replace_in(council: &mut Council, member: &str) -> String {
+    let founding = &mut council.founding;
+    let (old, former) = (founding.signers[member].vkey().clone(), &founding.charter.statement);
+    let epoch = former.epoch.next().expect("an epoch");
+    let mut next = Charter { epoch, previous: Some(former.id()), ..former.clone() };
+    let new = new_signer(&old, member);
+    give_key(&mut next, new.vkey());
+    founding.signers.insert(member.to_owned(), new);
+    let lines = OPERATORS.iter().map(|name| founding.signers[*name].sign(&next)).collect();
+    founding.charter = Signed::new(next, lines);
+    council.apply(Body::Amend(council.founding.charter.clone())).expect("an amendment");
+    format!("former {member}/{} attest:off", old.id())
+}
+
+/// Returns whether a declaration with the survivor n1 opens. `how` says how n2 was stopped.
+fn opens(council: &mut Council, how: &str, former: &[&str]) -> bool {
+    let mut params = vec!["survivor n1".to_owned(), format!("fenced n2 {how}")];
+    params.extend(MEMBERS[2..].iter().map(|member| format!("fenced {member} attest:off")));
+    params.extend(MEMBERS[1..].iter().map(|member| format!("identity {member} -")));
+    let params: Vec<&str> =
+        params.iter().map(String::as_str).chain(former.iter().copied()).collect();
+    let (kind, target) = (Kind::DeclareDead, "cluster:east");
+    let draft = Draft { by: "ana", kind, target, executors: &["n1"], params: &params };
+    let proposal = council.draft(&draft, Span::from_secs(150));
+    council.apply(Body::Open(proposal)).is_ok()
+}
