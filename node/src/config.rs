@@ -19,7 +19,7 @@ use thiserror::Error;
 
 use crate::action::Permits;
 use crate::adapters::{
-    self, AdapterConfigError, Adapters, EvidenceCheck, EvidenceTable, ProcessAdapter, Site,
+    self, AdapterConfigError, Adapters, EvidenceCheck, EvidenceTable, ProcessAdapter, Remains, Site,
 };
 use crate::host::{GateConfig, ProcessConfig};
 use crate::probe::{Fence, ProbeAddressInvalid};
@@ -301,6 +301,15 @@ impl Config {
         let (cluster, member) = (self.cluster.as_str(), self.member.as_str());
         let process = self.member_process.clone()?;
         Some(ProcessAdapter::new(cluster, member, process, self.probe.own.clone()))
+    }
+
+    /// Returns what must be gone before this agent's member counts as stopped.
+    pub(crate) fn remains(&self) -> Remains {
+        let Self { cluster, member, probe, file, gate, .. } = self;
+        let (process, verify) = (self.member_process.as_ref(), self.verify);
+        let permits = &Permits::default();
+        let site = Site { cluster, member, file, probe, process, verify, gate, permits };
+        Remains::of(&site, self.adapter.get("systemd"))
     }
 
     /// Returns whether decisions can fence this agent's member.

@@ -93,6 +93,7 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> Done {
     let mut gate = Gate::of(&config, Clock::system())
         .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
     let launch = Launch::new(&args.command, std::env::vars_os(), None);
+    check_directory(&config, &launch)?;
     // Built first, so that the single-use permission is not spent on a start that would be an
     // ordinary one.
     let alone = alone_launch(args, &config, &launch);
@@ -138,6 +139,22 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> Done {
     Failpoint::MemberToStart.reach();
     // `exec` keeps the process id, so a pid file stays valid.
     Err(Failure::file(program.as_ref(), launch.exec()))
+}
+
+/// Refuses a start on another data directory than the one that the gate judges. It comes first, so
+/// that no permission is spent on such a start.
+fn check_directory(config: &Config, launch: &Launch) -> Result<(), Failure> {
+    let Some(own) = &config.gate.directory else { return Ok(()) };
+    launch.check_data_directory(own).map_err(|other| {
+        Failure::local(LocalReason::GateClosed, chain(&other))
+            .with("why", "directory")
+            .with("cluster", &config.cluster)
+            .with("member", &config.member)
+            .help(
+                "correct whichever does not name the member's data; for a unit, `systemctl cat` \
+                 shows the command, and its last ExecStart= counts",
+            )
+    })
 }
 
 /// Returns whether an alone argument is etcd's own.

@@ -458,6 +458,17 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         false
     }
 
+    /// Returns the size of that copy, from which its deadline follows. Without one, the copy may take
+    /// the rest of the decision's window. No effect.
+    async fn bytes_to_copy(&self, _action: &Action) -> Option<u64> {
+        None
+    }
+
+    /// Returns the time that slow devices may add to the order's deadline.
+    fn device_time(&self, _action: &Action) -> Duration {
+        Duration::ZERO
+    }
+
     /// Returns the system's own way to make a consistent copy of its member's data, if it has one.
     fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
         None

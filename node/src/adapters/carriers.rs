@@ -16,6 +16,7 @@ use super::restart::JudgedRestart;
 use super::{EvidenceCheck, ReadmitAdapter};
 use crate::action::{Adapter, Carrier, Description, PrepareRefused};
 use crate::host::GateConfig;
+use crate::log::trust::View;
 use crate::probe::Probe;
 
 /// An agent's adapters, by the kinds they execute.
@@ -33,7 +34,7 @@ pub struct Adapters {
     /// The table `[adapter.data]`.
     data: Option<Arc<Data>>,
     /// The connection from these adapters to the running agent.
-    pub(crate) agent: AgentState,
+    pub(super) agent: AgentState,
 }
 
 /// An adapter for a kind, and the place where it is configured.
@@ -45,6 +46,11 @@ struct Listed {
 }
 
 impl Adapters {
+    /// Connects the adapters to the verified log and the data directory of their agent.
+    pub fn attach(&self, view: tokio::sync::watch::Receiver<View>, data_dir: &std::path::Path) {
+        self.agent.attach(view, data_dir);
+    }
+
     /// Returns an empty set, for an agent that only monitors and votes.
     #[must_use]
     pub fn none() -> Self {

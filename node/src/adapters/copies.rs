@@ -85,6 +85,12 @@ impl Copies {
         forensic::space(&self.data_dir, &self.forensic_dir)
     }
 
+    /// Returns the bytes that a copy needs, if they can be counted.
+    pub(super) async fn bytes(&self) -> Option<u64> {
+        let here = self.clone();
+        Some(quorate_proto::blocking::run(move || here.space()).await.ok()?.ok()?.0)
+    }
+
     /// Returns the data directory inside the most recent copy.
     pub(super) fn newest(&self) -> Option<PathBuf> {
         let copies = std::fs::read_dir(&self.forensic_dir).ok()?.flatten().map(|it| it.path());

@@ -72,7 +72,8 @@ pub(super) enum ForensicError {
     },
     /// It takes longer than there is.
     #[error(
-        "the copy did not finish within {} s, the time that the decision's window leaves for it",
+        "the copy did not finish within {} s; propose it again with a longer --expires, and raise \
+         action.execute_ms if the disk is slow",
         within.as_secs()
     )]
     TooSlow {

@@ -35,6 +35,7 @@ mod qfs;
 mod readmit;
 mod registry;
 pub(crate) mod rehearsal;
+mod remains;
 mod restart;
 mod revoke_key;
 mod service;
@@ -61,6 +62,7 @@ pub use self::registry::{
     AdapterConfigError, Site, Table, build, carrier_of, carriers_of, is_out_of_reach,
 };
 pub(crate) use self::registry::{AgentSettings, build_for};
+pub(crate) use self::remains::Remains;
 pub use self::undo_timer::run_undo_timer;
 
 // Released paths.

@@ -12,10 +12,11 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use tokio::time::Instant;
 
+use super::remains::Remains;
 use super::startup::Startup;
 use crate::action::{
-    Action, Adapter, Description, Execution, Held, Measure, Observation, Order, Parameters, Plan,
-    Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Halted, Held, Measure, Observation, Order, Parameters,
+    Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::host::supervisor::KILL_GRACE_MS;
 use crate::host::{ProcessConfig, Running, Supervisor, SupervisorError, procfs};
@@ -131,9 +132,16 @@ impl ProcessAdapter {
         before: Option<Running>,
         deadline: Duration,
     ) -> Result<Running, SupervisorError> {
+        let grace = deadline.saturating_sub(Duration::from_millis(KILL_GRACE_MS)).max(deadline / 2);
+        let begin = Instant::now();
         if let Some(running) = before {
-            let grace = deadline.saturating_sub(Duration::from_millis(KILL_GRACE_MS));
-            self.supervisor.stop_for_restart(running, grace.max(deadline / 2)).await?;
+            self.supervisor.stop_for_restart(running, grace).await?;
+        }
+        // A container that outlived its client would keep the new one from starting.
+        let (remains, ended) = (Remains::of_process(&self.supervisor), async { Halted::Stopped });
+        let rest = grace.saturating_sub(begin.elapsed());
+        if let Halted::Runs(why) = Box::pin(remains.stop(rest, ended)).await {
+            tracing::warn!(why, "the member may not have stopped");
         }
         self.supervisor.start().await
     }

@@ -8,11 +8,10 @@ use quorate_attest::id::AdapterName;
 use quorate_attest::remediation::Kind;
 use quorate_proto::pb::v1::{HostCheck, HostCheckResult, Inspection};
 
-use super::service::Service;
-use super::systemd::unit_in;
+use super::remains::Remains;
+use super::service::{Manager, Service};
 use super::{Adapters, Site, carrier_of};
 use crate::action::{Action, Held, Precondition, Preflight, PrepareRefused, plan_of};
-use crate::host::Supervisor;
 use crate::host::launch::Launch;
 
 /// The deadline of each of the adapter's calls.
@@ -55,11 +54,7 @@ impl Rehearsal<'_> {
     }
 
     fn service(&self) -> Option<Service> {
-        let Some(process) = self.site.process else {
-            return unit_in(self.systemd?).map(Service::Unit);
-        };
-        let member = format!("{}/{}", self.site.cluster, self.site.member);
-        Some(Service::Process(Box::new(Supervisor::new(process.clone(), &member))))
+        Service::leaving(Remains::of(&self.site, self.systemd))
     }
 
     /// Checks that the member's start passes the gate. Only a declaration depends on that.
@@ -74,10 +69,10 @@ impl Rehearsal<'_> {
             Ok(command) => command,
             Err(why) => return unreadable(why),
         };
-        let has_condition = match (&service, command.behind_gate()) {
+        let has_condition = match (&service.manager, command.behind_gate()) {
             (_, Some(_)) => Ok(true),
-            (Service::Process(_), None) => Ok(false),
-            (Service::Unit(unit), None) => unit.has_gate_condition().await,
+            (Manager::Process(_), None) => Ok(false),
+            (Manager::Unit(unit), None) => unit.has_gate_condition().await,
         };
         let fix = format!(
             "put `quorate gate --config FILE --` in front of the member's command in {setting}"

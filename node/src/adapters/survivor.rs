@@ -120,7 +120,11 @@ pub(super) async fn verify_put_back(
     };
     if let Some(service) = service {
         match service.running().await {
-            Ok(None) => {}
+            Ok(None) => {
+                if let Err(why) = service.remains.check().await {
+                    return verdict(Effect::Inconclusive, why);
+                }
+            }
             Ok(Some(_)) => return verdict(Effect::Harmful, "the survivor still runs".to_owned()),
             Err(why) => return verdict(Effect::Inconclusive, why),
         }

@@ -81,12 +81,7 @@ struct Unit {
     probe: Option<Probe>,
 }
 
-/// Returns the member's own unit, for the adapter of another `table`. [`build`] reports mistakes.
-pub(super) fn member_unit(table: &Table) -> Option<MemberUnit> {
-    unit_in(table.sibling("systemd")?)
-}
-
-/// Returns the member's own unit from the table `[adapter.systemd]`.
+/// Returns the member's own unit from the table `[adapter.systemd]`. [`build`] reports mistakes.
 pub(super) fn unit_in(table: &config::Value) -> Option<MemberUnit> {
     let mut keys = table.clone().into_table().ok()?;
     let mut text = |key: &str| keys.remove(key)?.into_string().ok();

@@ -219,7 +219,7 @@ impl Agent {
         let (keeper, inbox, view) =
             TrustKeeper::new(trust, config.cluster.clone(), journal.clone(), clock.clone());
 
-        adapters.agent.attach(view.clone(), &config.data_dir);
+        adapters.attach(view.clone(), &config.data_dir);
         let who = Who {
             cluster: config.cluster.clone(),
             member: config.member.clone(),
@@ -244,6 +244,7 @@ impl Agent {
         let gate = Gatekeeper::bind(context, config.data_dir.clone(), view.clone())
             .map_err(|source| AgentError::Gate { path: config.data_dir.clone(), source })?
             .holding(Some(holding))
+            .explaining(stopper.brake.obstacle())
             .for_fenceable(config.is_fenceable())
             .identified(identity.clone())
             .confirming(offline.wait());

@@ -139,7 +139,7 @@ pub(super) fn stopper(
     told: watch::Receiver<Option<Told>>,
 ) -> Stopper {
     let brake =
-        Brake::new(config.member.clone(), means(config, adapters), config.probe.own.clone());
+        Brake::new(config.member.clone(), means(config, adapters), None).checking(config.remains());
     if !brake.is_there() {
         let keys = "[member_process] or [adapter.systemd] unit";
         tracing::warn!(member = %config.member, keys, "this agent cannot stop a member that is declared dead");

@@ -18,7 +18,10 @@ use super::report::{Outcome, phase_after, summary};
 use super::versions::Versions;
 use super::{Executor, Halt, Order, Settled};
 use crate::action::plan::undo_of;
-use crate::action::{self, Armed, Carried, Execution, PrepareRefused, Prepared, Verdict, plan_of};
+use crate::action::{
+    self, Action, Adapter, Armed, Carried, Execution, Measure, PrepareRefused, Prepared, Verdict,
+    plan_of,
+};
 use crate::adapters::kill_orphans;
 use crate::host::{Contents, GateConfig, Place};
 use crate::journal::{ArmedUndo, Phase};
@@ -32,6 +35,12 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
 /// How many calls an adapter may need, one after the other, before it has its witness.
 const CALLS: u32 = 6;
+
+/// The witness's deadline of a forensic copy. It is journaled, so it is known after a reboot.
+const COPY_MS: &str = "copy-ms";
+
+/// The slowest speed that a forensic copy is given time for: a tenth of the estimated one.
+const COPY_BYTES_PER_SECOND_MIN: u64 = 5 << 20;
 
 /// The reason why preparation failed. Nothing was changed.
 #[derive(Debug)]
@@ -77,6 +86,10 @@ impl Executor {
             Ok(prepared) => {
                 let mut prepared = prepared?;
                 prepared.witness = versions.add_to(prepared.witness);
+                if let Some(limit) = self.copy_limit(&*adapter, &order.action).await {
+                    let limit = Measure::Value(limit.as_millis().to_string());
+                    prepared.witness = prepared.witness.with(COPY_MS, limit);
+                }
                 // A rollback must not wait for an upgrade to end.
                 if order.orders == Orders::Action {
                     versions.check(&order.action, &mut prepared.preconditions);
@@ -184,7 +197,8 @@ impl Executor {
                 return (Execution::new(Answer::RefusedPrecondition, refused.to_string()), None);
             }
         };
-        let copy = self.time_to_copy(order, self.clock.now()..order.decision().expires);
+        let copy =
+            self.time_to_copy(order, Some(prepared), self.clock.now()..order.decision().expires);
         let under = action::Order {
             proposal: order.decision().proposal.id(),
             token: order.token(),
@@ -209,7 +223,7 @@ impl Executor {
             }
         };
         // Adapters keep the deadline themselves; this holds also for one that does not.
-        let limit = self.deadlines.execute.saturating_add(copy).saturating_add(REST);
+        let limit = self.time_to_act(order, copy);
         let execution = tokio::time::timeout(limit, executing).await.unwrap_or_else(|_| {
             kill_orphans(&under.proposal);
             Execution::new(Answer::Unknown, "no answer within the deadline")
@@ -224,19 +238,46 @@ impl Executor {
         }
     }
 
-    /// Returns the time allowed for a copy. A single-node start must fall within the decision's window, so a copy gets
-    /// the `rest` of the window, and a rollback its full length.
-    pub(super) fn time_to_copy(&self, order: &Order, rest: Range<LogTime>) -> Duration {
+    /// Returns the time after which an execution is dropped, if `copy` is allowed for a copy.
+    pub(super) fn time_to_act(&self, order: &Order, copy: Duration) -> Duration {
+        let adapter = self.adapters.of(order.action.kind);
+        let devices = adapter.map_or(Duration::ZERO, |it| it.device_time(&order.action));
+        self.deadlines.execute.saturating_add(copy).saturating_add(devices + REST)
+    }
+
+    /// Returns the deadline that the size of the action's forensic copy calls for, if that is known.
+    async fn copy_limit(&self, adapter: &dyn Adapter, action: &Action) -> Option<Duration> {
+        if !adapter.copies(action.kind) {
+            return None;
+        }
+        let bytes = tokio::time::timeout(self.deadlines.measure, adapter.bytes_to_copy(action));
+        let seconds = bytes.await.ok()??.div_ceil(COPY_BYTES_PER_SECOND_MIN);
+        Some(self.deadlines.execute / 2 + Duration::from_secs(seconds))
+    }
+
+    /// Returns the time allowed for a copy: the deadline in the witness, if it has one. A single-node start must fall
+    /// within the decision's window, so a copy gets at most the `rest` of the window, and a rollback its full length.
+    pub(super) fn time_to_copy(
+        &self,
+        order: &Order,
+        prepared: Option<&Prepared>,
+        rest: Range<LogTime>,
+    ) -> Duration {
         let kind = order.action.kind;
         if !self.adapters.of(kind).is_ok_and(|adapter| adapter.copies(kind)) {
             return Duration::ZERO;
         }
         let decision = order.decision();
-        let left = match order.orders {
-            Orders::Action => rest.end.since(rest.start),
-            Orders::Rollback => decision.expires.since(decision.not_before),
+        let limit = prepared.and_then(|it| it.witness.get(COPY_MS).value()?.parse().ok());
+        let limit = limit.map_or(Duration::MAX, Duration::from_millis);
+        let (left, limit) = match order.orders {
+            Orders::Action => (rest.end.since(rest.start), limit),
+            // A rollback checks the copy before it copies it back.
+            Orders::Rollback => {
+                (decision.expires.since(decision.not_before), limit.saturating_mul(2))
+            }
         };
-        Duration::from_millis(left.get()).saturating_sub(self.deadlines.execute)
+        Duration::from_millis(left.get()).saturating_sub(self.deadlines.execute).min(limit)
     }
 
     /// Verifies the effect against the witness taken before.

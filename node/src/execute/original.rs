@@ -71,7 +71,8 @@ impl Executor {
         // A continuation has a later window than the entry that it continues.
         let expires = order.decision().expires.min(entry.forget_after);
         let started = entry.started.unwrap_or(expires);
-        let acting = self.deadlines.execute + self.time_to_copy(order, started..expires) + REST;
+        let copy = self.time_to_copy(order, entry.prepared.as_ref(), started..expires);
+        let acting = self.time_to_act(order, copy);
         let limit = (acting + self.deadlines.verify + REST).as_millis();
         started.saturating_add(Span::from_millis(u64::try_from(limit).unwrap_or(u64::MAX)))
     }

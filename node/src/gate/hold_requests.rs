@@ -53,6 +53,8 @@ pub(super) struct HoldRequests<'a> {
     pub(super) clock: &'a Clock,
     pub(super) view: &'a watch::Receiver<View>,
     pub(super) holding: Option<&'a Holding>,
+    /// Why the stop stays unconfirmed.
+    pub(super) obstacle: Option<String>,
 }
 
 impl HoldRequests<'_> {
@@ -144,6 +146,10 @@ impl HoldRequests<'_> {
             Stage::Holding | Stage::Buried if is_told => Progress::Signed,
             Stage::Holding | Stage::Buried => Progress::Stopped,
         };
+        if let (Progress::Stopping, Some(obstacle)) = (progress, &self.obstacle) {
+            let why = format!("{obstacle}; {} stays held, without a signed stop", self.who.member);
+            return Ok(Answer::Failed { why });
+        }
         Ok(Answer::Hold { progress, hold: Some(hold.text()) })
     }
 

@@ -72,6 +72,7 @@ pub struct Gatekeeper {
     heard: Option<Boot>,
     written: Option<Written>,
     holding: Option<Holding>,
+    obstacle: Option<watch::Receiver<Option<String>>>,
     hosts: Option<Wait>,
     identity: Option<HostIdentity>,
 }
@@ -122,6 +123,7 @@ impl Gatekeeper {
             heard,
             written,
             holding: None,
+            obstacle: None,
             hosts: None,
             identity: None,
         })
@@ -131,6 +133,11 @@ impl Gatekeeper {
     #[must_use]
     pub fn holding(self, holding: Option<Holding>) -> Self {
         Self { holding, ..self }
+    }
+
+    /// Lets it tell operators why a hold does not lead to a signed stop.
+    pub(crate) fn explaining(self, obstacle: watch::Receiver<Option<String>>) -> Self {
+        Self { obstacle: Some(obstacle), ..self }
     }
 
     /// Forgets that an earlier agent process heard the coordinators, if the member can be fenced:
@@ -179,6 +186,7 @@ impl Gatekeeper {
                                         context: self.context.clone(),
                                         view: self.view.clone(),
                                         holding: self.holding.clone(),
+                                        obstacle: self.obstacle.clone(),
             hosts: self.hosts.clone(),
                                     };
                                     talks.spawn(converse(stream, place, flush.clone()));
@@ -255,6 +263,7 @@ struct Place {
     context: GatekeeperContext,
     view: watch::Receiver<View>,
     holding: Option<Holding>,
+    obstacle: Option<watch::Receiver<Option<String>>>,
     hosts: Option<Wait>,
 }
 
@@ -280,6 +289,7 @@ impl Place {
             clock: &self.context.clock,
             view: &self.view,
             holding: self.holding.as_ref(),
+            obstacle: self.obstacle.as_ref().and_then(|it| it.borrow().clone()),
         }
     }
 }

@@ -9,6 +9,7 @@ pub mod hold;
 pub mod identity;
 pub(crate) mod join;
 pub mod launch;
+pub(crate) mod locks;
 pub(crate) mod place;
 pub(crate) mod procfs;
 pub(crate) mod reserve;

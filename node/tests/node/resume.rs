@@ -88,6 +88,27 @@ async fn an_agent_that_comes_back_after_an_abandon_journals_it_and_does_not_resu
     assert_eq!(phase, Some(Phase::Abandoned));
 }
 
+#[tokio::test]
+async fn a_reboot_during_a_copy_costs_its_deadline_and_not_the_decisions_window() {
+    let mut play = Stageplay::declared(Play::Hangs);
+    let has_started = async {
+        while play.phase(1).await != Some(Phase::Started) {
+            tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        }
+    };
+    tokio::select! {
+        settled = play.carry_out() => panic!("the copy does not end: {settled:?}"),
+        () = has_started => {}
+    }
+    play.stage.executor.nonce = quorate_node::execute::nonce_under(b"another boot", [1; 16]);
+    // The deadlines come to 17 s, and the copy's to 22.5 s. The window has most of an hour left.
+    play.at(Span::from_secs(35));
+    let early = play.carry_out().await;
+    assert!(matches!(&early, Settled::Waits(why) if why.contains("rebooted")), "{early:?}");
+    play.at(Span::from_secs(15));
+    assert_eq!(outcome(play.carry_out().await), (Answer::Failed, Effect::Ineffective));
+}
+
 fn number(number: u64) -> DecisionNumber {
     DecisionNumber::new(number).expect("a number")
 }

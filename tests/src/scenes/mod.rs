@@ -52,6 +52,7 @@ mod returning;
 mod rush;
 mod second_thoughts;
 mod shortcuts;
+mod stops;
 mod twin;
 mod two_recoveries;
 mod wrong_clocks;
@@ -174,6 +175,13 @@ pub const ALL: &[Scene] = &[
         "a fenced primary starts at each moment of a failover and its return",
         offline::failover::play,
     ),
+    scene(
+        "slow-device",
+        "a device is told to power off, and still reports on",
+        offline::failover::slow_device,
+    ),
+    scene("wrapper", "a held member's wrapper ends, and the member goes on", stops::wrapper),
+    scene("lost-flags", "a member's command has lost its data directory", stops::lost_flags),
     scene("gates", "every member starts again after a declaration", gates::play),
     scene(
         "one-stop",

@@ -7,6 +7,7 @@ mod hosts;
 mod join;
 mod recover;
 mod shared_hosts;
+mod stops;
 mod tls;
 mod tutorial;
 mod upgrade;

@@ -118,3 +118,62 @@ fn an_installed_folder_has_its_state_where_the_unit_may_write_and_its_keys_elsew
     let drop_in = std::fs::read_to_string(drop_in).expect("etcd's drop-in");
     assert!(drop_in.contains("gate --config /etc/quorate/agent/agent.toml -- /usr/bin/etcd"));
 }
+
+/// Installs an agent beside an `etcd.service` with these files below `systemd/system`. Returns the
+/// gate's drop-in, or the refusal.
+fn install_beside(folder: &Path, files: &[(&str, &str)]) -> Result<String, String> {
+    let root = tempfile::tempdir().expect("a directory");
+    let unit = ("lib/etcd.service", "ExecStart=/usr/bin/etcd --name=packaged");
+    for (name, text) in [&[unit], files].concat() {
+        let path = root.path().join(name.replacen('/', "/systemd/system/", 1));
+        std::fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
+        std::fs::write(path, format!("[Service]\n{text}\n")).expect("a file");
+    }
+    let mut command = Command::new(deploy().join("systemd/install"));
+    let output = command.env("DESTDIR", root.path()).arg("etcd").arg(folder).output();
+    let output = output.expect("the script runs");
+    if !output.status.success() {
+        assert!(!root.path().join("etc/quorate").exists(), "a refusal changes nothing");
+        return Err(String::from_utf8_lossy(&output.stderr).into_owned());
+    }
+    let drop_in = root.path().join("etc/systemd/system/etcd.service.d/quorate-gate.conf");
+    Ok(std::fs::read_to_string(drop_in).expect("the drop-in"))
+}
+
+#[test]
+fn installing_the_gate_keeps_the_units_own_command_or_refuses() {
+    const GATE: &str = "/usr/bin/quorate gate --config /etc/quorate/agent/agent.toml --";
+    const OVERRIDE: &str = "etc/etcd.service.d/override.conf";
+    let folder = tempfile::tempdir().expect("a directory");
+    std::fs::write(folder.path().join("agent.toml"), "").expect("a file");
+    let install = |files: &[(&str, &str)]| install_beside(folder.path(), files);
+    let flags = "ExecStart=\nExecStart = -/opt/etcd \\\n# a comment\n--config-file '/a b' $MORE %H";
+    let hidden = ("lib/etcd.service.d/override.conf", "ExecStart=\nExecStart=/hidden");
+    let earlier = ("run/etcd.service.d/10.conf", "ExecStart=\nExecStart=/earlier");
+    for (files, expected) in [
+        (&[][..], format!("{GATE} /usr/bin/etcd --name=packaged")),
+        (&[("etc/etcd.service", "ExecStart=/own/etcd")], format!("{GATE} /own/etcd")),
+        (
+            &[(OVERRIDE, flags), hidden, earlier],
+            format!("-{GATE} /opt/etcd  --config-file '/a b' $MORE %H"),
+        ),
+    ] {
+        let drop_in = install(files).expect("it is installed");
+        assert!(drop_in.contains(&format!("\nExecStart=\nExecStart={expected}\n")), "{drop_in}");
+    }
+    install(&[(OVERRIDE, "Environment=ETCD_NAME=n1\nUnsetEnvironment=ETCD_NAME")])
+        .expect("no conflict");
+    let gated = format!("TimeoutSec=0\nExecStart=\nExecStart={GATE} /opt/etcd");
+    let drop_in = install(&[(OVERRIDE, &gated)]).expect("it is installed");
+    assert!(!drop_in.contains("\nExecStart") && !drop_in.contains("\nTimeout"), "{drop_in}");
+    for (file, next_step) in [
+        (("etc/etcd.service.d/zz.conf", flags), "rename that file to 50-zz.conf"),
+        ((OVERRIDE, "ExecStart=/second"), "exactly one ExecStart="),
+        ((OVERRIDE, "ExecStart=\nExecStart=@/opt/etcd name"), "remove it"),
+        ((OVERRIDE, "Environment=A=b ETCD_NAME=n1"), "add UnsetEnvironment=ETCD_NAME"),
+        ((OVERRIDE, "User=kv"), "give it User=etcd"),
+    ] {
+        let refusal = install(&[file]).expect_err(next_step);
+        assert!(refusal.contains(next_step), "{refusal}");
+    }
+}

@@ -114,7 +114,7 @@ impl EtcdAdapter {
         supervisor: Option<Supervisor>,
         permits: Permits,
     ) -> Result<Self, EtcdConfigInvalid> {
-        let service = supervisor.map(|supervisor| Service::Process(Box::new(supervisor)));
+        let service = supervisor.and_then(|it| Service::leaving(super::Remains::of_process(&it)));
         Self::with(member, config, &Access::default(), service, PermitOffers::new(permits))
     }
 
@@ -434,6 +434,12 @@ impl Adapter for EtcdAdapter {
 
     fn starts_alone(&self) -> bool {
         true
+    }
+
+    async fn bytes_to_copy(&self, action: &Action) -> Option<u64> {
+        // A restore downloads a backup, whose size says nothing about its time.
+        let is_copied = matches!(Act::of(action), Ok(Act::Declare(it)) if !it.restores);
+        if is_copied { self.copies.bytes().await } else { None }
     }
 
     fn copies(&self, kind: Kind) -> bool {

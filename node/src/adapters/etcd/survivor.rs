@@ -208,6 +208,7 @@ impl EtcdAdapter {
 
     /// Checks that this agent can stop the member, and that its gate can start it alone.
     pub(super) async fn startable(&self, service: &Service, own: &Own) -> Result<String, String> {
+        service.remains.can_stop().await?;
         let (running, setting) = (service.running().await?, service.command_setting());
         let is_absent = matches!(
             own.has_leader,

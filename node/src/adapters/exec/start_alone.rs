@@ -115,6 +115,7 @@ impl StartAlone {
     /// Checks that the agent can stop the member, and that its gate can start it alone.
     async fn startable(&self) -> Result<String, String> {
         let setting = self.service.command_setting();
+        self.service.remains.can_stop().await?;
         let running = self.service.running().await?;
         if running.is_none() && self.own.presence(PROBE).await == Presence::Somebody {
             return Err(format!("the member answers, but no process of {setting} runs; stop it"));
@@ -257,6 +258,10 @@ impl Adapter for StartAlone {
 
     fn starts_alone(&self) -> bool {
         true
+    }
+
+    async fn bytes_to_copy(&self, _action: &Action) -> Option<u64> {
+        self.copies.bytes().await
     }
 
     fn copies(&self, kind: Kind) -> bool {

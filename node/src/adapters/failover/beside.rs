@@ -72,6 +72,10 @@ impl Adapter for FenceBeside {
         self.system.find(kind, deadline).await
     }
 
+    fn device_time(&self, action: &Action) -> Duration {
+        self.of(action).device_time(action)
+    }
+
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         self.of(&prepared.action).execute(prepared, order).await
     }

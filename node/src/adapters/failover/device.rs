@@ -9,11 +9,24 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::Deserialize;
+use tokio::time::Instant;
 
 use crate::action::Order;
 use crate::adapters::command::{Output, SiteCommand};
 use crate::adapters::registry::{AdapterConfigError, Site, Table};
 use crate::transport::secret;
+
+/// The default time limit of a `status`.
+const STATUS: Duration = Duration::from_secs(40);
+/// The default time for a switch. The slowest standard agent, `fence_azure_arm`, waits 150 s.
+const SWITCH: Duration = Duration::from_secs(180);
+/// The time that a fence agent needs besides its waits, to start and log in.
+const LOGIN: Duration = Duration::from_secs(30);
+/// The fence agents' options that make a switch wait, in seconds.
+const WAITS: [&str; 3] = ["delay", "power_timeout", "power_wait"];
+const TIMEOUT_MS_MAX: u64 = 3_600_000;
+/// The pause between two readings of a device that is switching.
+const POLL: Duration = Duration::from_secs(2);
 
 /// The table `[adapter.fence.devices.MEMBER]`.
 #[derive(Debug, Deserialize)]
@@ -46,7 +59,8 @@ pub(super) struct Device {
     command: SiteCommand,
     options: BTreeMap<String, String>,
     secret_files: BTreeMap<String, PathBuf>,
-    timeout: Duration,
+    status_timeout: Duration,
+    switch_timeout: Duration,
 }
 
 impl Device {
@@ -72,16 +86,20 @@ impl Device {
         if let Some((key, _)) = options.iter().find(|(_, value)| value.contains(char::is_control)) {
             return Err(table.refuse("options", key, "its value must be one line of text"));
         }
-        let timeout_ms = timeout_ms.unwrap_or(40_000);
-        if !(100..=3_600_000).contains(&timeout_ms) {
+        if let Some(timeout_ms) = timeout_ms.filter(|it| !(100..=TIMEOUT_MS_MAX).contains(it)) {
             let why = "it must be between 100 and 3600000";
             return Err(table.refuse("timeout_ms", timeout_ms.to_string(), why));
         }
+        let timeout = timeout_ms.map(Duration::from_millis);
+        let waits = WAITS.iter().filter_map(|name| options.get(*name)?.parse::<u32>().ok());
+        let waits = LOGIN + Duration::from_secs(waits.map(u64::from).sum());
+        let default = waits.clamp(SWITCH, Duration::from_millis(TIMEOUT_MS_MAX));
         Ok(Self {
             command: SiteCommand::new(site, table, "agent", &[agent])?,
             options,
             secret_files: secret_files.into_iter().map(|(key, at)| (key, site.path(&at))).collect(),
-            timeout: Duration::from_millis(timeout_ms),
+            status_timeout: timeout.unwrap_or(STATUS),
+            switch_timeout: timeout.unwrap_or(default),
         })
     }
 
@@ -99,24 +117,41 @@ impl Device {
         }
     }
 
-    /// Switches the power, and confirms the result with `status`.
+    /// Returns the longest time of a [`switch`](Self::switch).
+    pub(super) fn longest(&self) -> Duration {
+        self.switch_timeout + self.status_timeout
+    }
+
+    /// Switches the power, and waits until `status` confirms it. A fence agent that fails may have
+    /// reached the device, so the device gets its full time in any case.
     pub(super) async fn switch(&self, to: Power, order: &Order) -> Result<(), String> {
-        let action = to.to_string();
-        let output = self.call(&action, Some(order)).await?;
-        if !output.status.success() {
-            return Err(self.failed(&action, &output));
-        }
-        match self.status().await? {
-            now if now == to => Ok(()),
-            now => Err(format!("{} accepted `{to}`, but its status is {now}", self.name())),
+        let (action, end) = (to.to_string(), Instant::now() + self.switch_timeout);
+        let sent = match self.call(&action, Some(order)).await {
+            Ok(output) if output.status.success() => format!("{} accepted `{to}`", self.name()),
+            Ok(output) => self.failed(&action, &output),
+            Err(why) => why,
+        };
+        loop {
+            let seen = match self.status().await {
+                Ok(now) if now == to => return Ok(()),
+                Ok(now) => format!("its status is {now}"),
+                Err(why) => why,
+            };
+            if Instant::now() >= end || order.stop.is_cancelled() {
+                let limit = self.switch_timeout.as_millis();
+                return Err(format!("{sent}, and after {limit} ms (timeout_ms) {seen}"));
+            }
+            tokio::time::sleep_until(end.min(Instant::now() + POLL)).await;
         }
     }
 
     async fn call(&self, action: &str, order: Option<&Order>) -> Result<Output, String> {
         let command = self.command.with_input(self.input(action)?);
         let ended = match order {
-            Some(order) => command.run(Some(&order.proposal), self.timeout, &order.stop).await,
-            None => command.ask(self.timeout).await,
+            Some(order) => {
+                command.run(Some(&order.proposal), self.switch_timeout, &order.stop).await
+            }
+            None => command.ask(self.status_timeout).await,
         };
         ended.map_err(|why| format!("{} {action}: {why}", self.name()))
     }

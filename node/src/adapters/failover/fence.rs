@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::mutant;
 use serde::Deserialize;
 use tokio::time::Instant;
 
@@ -120,7 +121,7 @@ impl Fence {
         Some(self.probes.get(member)?.confirms_health(deadline).await)
     }
 
-    pub(super) async fn presence(&self, member: &MemberId) -> Presence {
+    async fn presence(&self, member: &MemberId) -> Presence {
         match self.probes.get(member) {
             Some(probe) => probe.presence(LOOK).await,
             None => Presence::Unknown,
@@ -158,8 +159,13 @@ impl Fence {
         Ok(format!("{} reports {member} as {power}", device.name()))
     }
 
-    /// Powers off those of `members` that are not fenced yet. The error is a refusal only if nothing
-    /// has changed, because a refusal opens the gates again.
+    /// Returns the longest time that the devices of `members` take to switch, one after the other.
+    pub(super) fn device_time(&self, members: &[MemberId]) -> Duration {
+        members.iter().filter_map(|it| self.device(it).ok()).map(|it| it.longest() + FADE).sum()
+    }
+
+    /// Powers off those of `members` that are not fenced yet. A refusal opens the gates again, so the
+    /// error is one only before the first `off`: a device that reports on may still be switching.
     pub(super) async fn cut(&self, members: &[MemberId], order: &Order) -> Result<(), Execution> {
         let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         let failed = |why: String| Execution::new(Answer::Failed, why);
@@ -169,12 +175,16 @@ impl Fence {
             }
             self.can_fence(member).await.map_err(refused)?;
         }
-        let unfenced: Vec<&MemberId> = members.iter().filter(|it| !self.is_fenced(it)).collect();
-        for (at, member) in unfenced.into_iter().enumerate() {
+        for member in members.iter().filter(|it| !self.is_fenced(it)) {
             let device = self.device(member).map_err(failed)?;
             if let Err(why) = device.switch(Power::Off, order).await {
-                let is_unchanged = at == 0 && device.status().await == Ok(Power::On);
-                return Err(if is_unchanged { refused(why) } else { failed(why) });
+                if mutant::is("sent-power-off-is-refused") {
+                    return Err(refused(why));
+                }
+                return Err(failed(format!(
+                    "{why}; {member} may still go off, and its gate stays closed; check the \
+                     device, then propose this again"
+                )));
             }
         }
         for member in members {

@@ -22,7 +22,6 @@ use crate::action::{
 use crate::adapters::service::Service;
 use crate::host::{held, returning};
 use crate::log::trust::Succession;
-use crate::probe::Presence;
 
 pub(in crate::adapters) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::IsolateMember, Kind::UnisolateMember],
@@ -93,7 +92,8 @@ impl Isolate {
         let is_own = *member == self.fence.own;
         if action.kind == Kind::IsolateMember {
             return if is_own {
-                self.service().map(|_| format!("this agent stops {member}"))
+                let can_stop = self.service()?.remains.can_stop().await;
+                can_stop.map(|()| format!("this agent stops {member}"))
             } else if fencing::is_attested(action) {
                 self.fence.is_gone(member).await.map(|()| "operators attest it".to_owned())
             } else {
@@ -143,15 +143,10 @@ impl Isolate {
             return Err(format!("{own} is running or starting"));
         }
         // A process that the agent cannot find may still run, so its address must confirm the stop.
-        match self.fence.presence(own).await {
-            Presence::Nobody => {
-                Ok(format!("{own} is stopped, and its address refuses connections"))
-            }
-            Presence::Somebody => Err(format!("the address of {own} still accepts connections")),
-            Presence::Unknown => Err(format!(
-                "the stop of {own} is unconfirmed; it needs a `probe.address` with a port"
-            )),
+        if self.service()?.remains.check().await.map_err(|why| format!("{own}: {why}"))? {
+            return Ok(format!("{own} is stopped, and its address refuses connections"));
         }
+        Err(format!("the stop of {own} is unconfirmed; it needs a `probe.address` with a port"))
     }
 
     async fn stop(&self, order: &Order) -> Result<(), String> {
@@ -302,6 +297,11 @@ impl Adapter for Isolate {
         let member = self.member(action)?;
         preconditions.push(Precondition::of("means", self.can_execute(action, &member).await));
         Ok(Preflight::new(preconditions))
+    }
+
+    fn device_time(&self, action: &Action) -> Duration {
+        let member = fencing::target_member(action).filter(|_| !fencing::is_attested(action));
+        self.fence.device_time(member.as_slice())
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

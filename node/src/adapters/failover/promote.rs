@@ -305,6 +305,10 @@ impl Adapter for Promote {
         target.map(finding).into_iter().collect()
     }
 
+    fn device_time(&self, action: &Action) -> Duration {
+        self.fence.device_time(&self.lost(action).unwrap_or_default())
+    }
+
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         match Box::pin(self.run(&prepared.action, order)).await {
             Ok(detail) => Execution::new(Answer::Applied, detail),

@@ -16,6 +16,7 @@ use super::cluster::{Node, Vault};
 use super::declare::{Declare, Sample};
 use super::recover::Copier;
 use crate::action::Adapter;
+use crate::adapters::Remains;
 use crate::host::Supervisor;
 use crate::transport::Server;
 
@@ -140,6 +141,7 @@ fn declare(
         full_check: config.full_check,
         procedure: procedure.transpose()?,
         supervisor: Supervisor::new(process.clone(), &member),
+        remains: Remains::of(site, None),
         permits: site.permit_offers(),
         place: site.gate.clone(),
     })

@@ -409,6 +409,10 @@ impl Adapter for LedgerAdapter {
         }
     }
 
+    async fn bytes_to_copy(&self, _action: &Action) -> Option<u64> {
+        self.declare.as_ref()?.copies.bytes().await
+    }
+
     fn copies(&self, kind: Kind) -> bool {
         kind == Kind::DeclareDead
     }

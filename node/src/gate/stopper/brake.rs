@@ -1,23 +1,24 @@
 //! Stops the agent's member and confirms the stop (*dead-stays-dead*).
 //!
 //! A member that cannot be found does not count as stopped: a wrong, missing or stale pid file, or
-//! an inactive unit, says nothing about a process started by other means. A stop is confirmed if
-//! this agent saw the process run and end, or if the probe's address refuses connections. If that
-//! address accepts one, the member is running, healthy or not.
+//! an inactive unit, says nothing about a process started by other means. A stop is confirmed if nothing
+//! of the member [remains](Remains), and this agent saw it end or the probe's address refuses connections.
 
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::MemberId;
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
+use tokio::time::Instant;
 
 use crate::action::{Adapter, Halted};
+use crate::adapters::Remains;
 use crate::host::{Found, Supervisor};
-use crate::probe::{Presence, Probe};
+use crate::probe::Probe;
 
-/// How long one look at a member that should be gone may take.
-const LOOK: Duration = Duration::from_secs(1);
+/// How long a stop stays unconfirmed before a waiting operator is told why.
+const PATIENCE: Duration = Duration::from_secs(10);
 /// The time that another program, such as systemd, may take to stop the member.
 const STOP: Duration = Duration::from_secs(100);
 
@@ -36,9 +37,9 @@ pub enum Means {
 pub struct Brake {
     member: MemberId,
     means: Means,
-    /// The member's probe, if it has one.
-    probe: Option<Probe>,
+    remains: Remains,
     known: Mutex<Known>,
+    obstacle: watch::Sender<Option<String>>,
 }
 
 /// The progress so far.
@@ -48,6 +49,8 @@ struct Known {
     stopped: bool,
     /// The last warning, so that it is not logged at every tick.
     said: String,
+    /// Since when the stop is unconfirmed.
+    since: Option<Instant>,
 }
 
 impl fmt::Debug for Brake {
@@ -60,7 +63,18 @@ impl Brake {
     /// Creates a brake. Without a probe, a pid file is neither confirmed nor contradicted.
     #[must_use]
     pub fn new(member: MemberId, means: Means, probe: Option<Probe>) -> Self {
-        Self { member, means, probe, known: Mutex::default() }
+        let (remains, obstacle) = (Remains::at(probe), watch::Sender::new(None));
+        Self { member, means, remains, known: Mutex::default(), obstacle }
+    }
+
+    /// Sets what else must be gone before the member counts as stopped.
+    pub(crate) fn checking(self, remains: Remains) -> Self {
+        Self { remains, ..self }
+    }
+
+    /// Returns the lasting reason, if there is one, why the stop is not confirmed.
+    pub(crate) fn obstacle(&self) -> watch::Receiver<Option<String>> {
+        self.obstacle.subscribe()
     }
 
     /// Returns whether this agent has a means of stopping the member.
@@ -71,14 +85,20 @@ impl Brake {
 
     /// Stops the member if it is running, and returns whether the stop is confirmed.
     pub async fn stands_still(&self) -> bool {
+        self.confirms(false).await
+    }
+
+    /// Like [`Self::stands_still`]. If the log `tracks_hosts`, a stop covers only this host, so it may
+    /// also be confirmed where the member has never run.
+    pub(super) async fn confirms(&self, tracks_hosts: bool) -> bool {
         let mut known = self.known.lock().await;
-        match self.stop().await {
+        match Box::pin(self.remains.stop(STOP, self.end_processes(tracks_hosts))).await {
             Halted::Stopped => known.stopped = true,
             Halted::Runs(why) => {
                 known.stopped = false;
                 self.complain(
                     &mut known,
-                    format!("the member must be stopped but is running: {why}"),
+                    format!("the member must be stopped but may be running: {why}"),
                 );
             }
             // A member that was seen to stop stays stopped when its process is no longer found.
@@ -88,40 +108,30 @@ impl Brake {
                 self.complain(&mut known, why);
             }
         }
+        known.since = (!known.stopped).then(|| known.since.unwrap_or_else(Instant::now));
+        let lasts = known.since.is_some_and(|since| since.elapsed() >= PATIENCE);
+        self.obstacle.send_replace(lasts.then(|| known.said.clone()));
         known.stopped
     }
 
     /// Discards the confirmation, because the member may run again.
     pub async fn let_go(&self) {
         *self.known.lock().await = Known::default();
+        self.obstacle.send_replace(None);
     }
 
-    /// Stops the member if it runs. At every look its address is asked, too: it may have been started by
-    /// hand since the last one.
-    async fn stop(&self) -> Halted {
-        let halted = match &self.means {
-            Means::Process(supervisor) => self.stop_process(supervisor).await,
+    async fn end_processes(&self, tracks_hosts: bool) -> Halted {
+        match &self.means {
+            Means::Process(supervisor) => self.stop_process(supervisor, tracks_hosts).await,
             Means::Adapter(adapter) => adapter.stop_member(STOP).await,
             Means::None => {
                 let why = "neither [member_process] nor [adapter.systemd] unit can stop it";
                 Halted::Unknown(why.to_owned())
             }
-        };
-        let at_its_address = match &self.probe {
-            Some(probe) => probe.presence(LOOK).await,
-            None => Presence::Unknown,
-        };
-        match (halted, at_its_address) {
-            (Halted::Runs(why), _) => Halted::Runs(why),
-            (_, Presence::Somebody) => Halted::Runs(
-                "its process was not found, but its address accepts connections".to_owned(),
-            ),
-            (Halted::Ended(_), Presence::Nobody) => Halted::Stopped,
-            (halted, Presence::Nobody | Presence::Unknown) => halted,
         }
     }
 
-    async fn stop_process(&self, supervisor: &Supervisor) -> Halted {
+    async fn stop_process(&self, supervisor: &Supervisor, tracks_hosts: bool) -> Halted {
         match supervisor.look() {
             Found::Running(running) => {
                 tracing::warn!(member = %self.member, "the member must be stopped but is running; stopping it");
@@ -139,8 +149,20 @@ impl Brake {
                 ))
             }
             Found::Unknown => {
-                let file = supervisor.config().pid_file.display();
-                Halted::Unknown(format!("{file} names no process of it"))
+                let file = &supervisor.config().pid_file;
+                let is_missing = file.try_exists().is_ok_and(|exists| !exists);
+                let file = file.display();
+                match (is_missing, tracks_hosts) {
+                    (true, true) => Halted::Ended(format!(
+                        "{file} is missing; a `probe.address` that refuses connections would \
+                         confirm that the member does not run here"
+                    )),
+                    (true, false) => Halted::Unknown(format!(
+                        "{file} is missing, so the member may never have run on this host, and \
+                         may still run on a former one"
+                    )),
+                    (false, _) => Halted::Unknown(format!("{file} names no process of it")),
+                }
             }
         }
     }
@@ -209,6 +231,31 @@ mod tests {
             assert!(!brake.stands_still().await, "{text:?}");
         }
         assert!(!brake(Means::None, None).stands_still().await);
+    }
+
+    #[tokio::test]
+    async fn a_member_that_never_ran_here_has_stopped_only_if_the_log_tracks_former_hosts() {
+        let base = tempfile::tempdir().unwrap();
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let probe: Probe = format!("tcp://{}", listener.local_addr().unwrap()).parse().unwrap();
+        let brake = brake(Means::Process(supervisor(base.path())), Some(probe));
+        assert!(!brake.confirms(true).await, "somebody listens");
+        drop(listener);
+        assert!(!brake.confirms(false).await);
+        assert!(brake.confirms(true).await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_lasting_obstacle_is_published_until_the_member_is_let_go() {
+        let base = tempfile::tempdir().unwrap();
+        let brake = brake(Means::Process(supervisor(base.path())), None);
+        assert!(!brake.confirms(true).await);
+        assert_eq!(*brake.obstacle().borrow(), None, "it may pass");
+        tokio::time::advance(PATIENCE).await;
+        assert!(!brake.confirms(true).await);
+        assert!(brake.obstacle().borrow().as_ref().unwrap().contains("probe.address"));
+        brake.let_go().await;
+        assert_eq!(*brake.obstacle().borrow(), None);
     }
 
     fn old_pid_file(base: &Path) -> Means {

@@ -5,6 +5,7 @@ mod brake;
 use std::io;
 use std::path::PathBuf;
 
+use quorate_attest::charter::Version;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
@@ -58,10 +59,11 @@ impl Stopper {
             && !mutant::is("unsettled-stops-member");
         let dead = dead.filter(|_| !is_spared);
         let is_dead = dead == Some(true);
+        let tracks_hosts = view.history().is_some_and(|log| log.charter().version() >= Version::V3);
         let Some(hold) = self.adopted().await? else {
-            let stopped = is_dead && self.brake.stands_still().await;
+            let stopped = is_dead && self.brake.confirms(tracks_hosts).await;
             if self.is_isolated(view) && !is_spared {
-                self.brake.stands_still().await;
+                self.brake.confirms(tracks_hosts).await;
             } else if dead == Some(false) {
                 self.brake.let_go().await;
             }
@@ -86,7 +88,7 @@ impl Stopper {
             }
             (Stage::Holding, _) | (Stage::Buried, _) | (Stage::Releasing(_), None) => {}
         }
-        let is_so = self.gates_know() && self.brake.stands_still().await;
+        let is_so = self.gates_know() && self.brake.confirms(tracks_hosts).await;
         let said = Standstill::Stopped(Some(hold.digest()));
         self.say(if is_so { said } else { Standstill::Free });
         Ok(!is_dead)

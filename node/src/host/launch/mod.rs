@@ -3,6 +3,8 @@
 //! The gate inspects them for a start-alone setting, and overrides them for one start. The agent
 //! reads them to check, before it stops a member, that the gate will be able to do so.
 
+mod container;
+mod directory;
 mod etcd;
 pub(crate) mod yaml;
 
@@ -20,6 +22,7 @@ use quorate_attest::mutant;
 use quorate_proto::file;
 use thiserror::Error;
 
+pub(crate) use self::container::Container;
 pub use self::etcd::{EtcdSettings, FORCE_NEW_CLUSTER};
 
 /// The reason why start settings cannot be read or overridden.
@@ -46,6 +49,14 @@ pub enum LaunchError {
     /// The in-memory copy of the configuration file cannot be created.
     #[error("cannot create an in-memory copy of etcd's configuration file: {0}")]
     Copy(io::Error),
+    /// The command's data directory is not the one that the gate judges.
+    #[error("the start command keeps the member's data in {used}, but [gate] directory is {own}")]
+    OtherDirectory {
+        /// The command's.
+        used: PathBuf,
+        /// The gate's.
+        own: PathBuf,
+    },
 }
 
 /// A command with its complete environment.

@@ -191,6 +191,14 @@ impl Adapter for Target {
         Execution::new(Answer::Applied, ["one line"].repeat(length).join(", "))
     }
 
+    fn copies(&self, kind: Kind) -> bool {
+        kind == Kind::DeclareDead && self.play == Play::Hangs
+    }
+
+    async fn bytes_to_copy(&self, _: &Action) -> Option<u64> {
+        Some(100 << 20)
+    }
+
     async fn verify(&self, prepared: &Prepared, _: Duration) -> Verdict {
         if self.play == Play::DieInVerify {
             die();

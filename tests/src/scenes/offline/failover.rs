@@ -1,14 +1,22 @@
 //! A fenced primary's host comes back at each moment of a failover and of the way back
 //! (*dead-stays-dead*).
 
+use std::time::Duration;
+
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
+use quorate_node::action::{Action, Order, plan_of};
 use quorate_node::clock::Clock;
-use quorate_node::gate::{Gate, Means};
+use quorate_node::config::Config;
+use quorate_node::gate::{Gate, Means, Permits};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
 
 use super::{Hosts, LONG};
+use crate::process::write_executable;
+use crate::scenes::stops::real_time;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
 use crate::sim::founding::MEMBERS;
@@ -53,10 +61,51 @@ pub(in crate::scenes) fn play(chance: Seed) -> Vec<String> {
     hosts.council.court.verdict()
 }
 
+/// The real fence adapter tells a FAKE device to power a member off, and it stays on for now
+/// (*honest-outcome*).
+pub(in crate::scenes) fn slow_device(chance: Seed) -> Vec<String> {
+    let mut hosts = Hosts::new(chance);
+    let decision = decide(&mut hosts, Kind::IsolateMember, "n2", "n1");
+    let file = configure(&hosts.council.founding, "n1").file;
+    let device = file.with_file_name("device");
+    write_executable(&device, "#!/bin/sh\nif grep -q action=off; then touch \"$0.told\"; fi\n");
+    let tables = format!(
+        "[[peer]]\nmember = \"n2\"\nprobe = \"process:///n2.pid\"\n\
+         [adapter.fence.devices.n2]\nagent = {device:?}\ntimeout_ms = 1000\n"
+    );
+    let text = std::fs::read_to_string(&file).expect("agent.toml");
+    std::fs::write(&file, text + &tables).expect("agent.toml");
+    let config = Config::load(&file).expect("a configuration");
+    let adapters = config.adapters(&Permits::default()).expect("its adapters");
+    adapters.attach(watch::channel(hosts.council.trust().view()).1, &config.data_dir);
+    let fence = adapters.of(Kind::IsolateMember).expect("a fence");
+    let action = Action::of(&decision.proposal);
+    let order = Order {
+        proposal: decision.proposal.id(),
+        token: decision.token(),
+        deadline: Duration::from_secs(5),
+        copy: Duration::ZERO,
+        stop: CancellationToken::new(),
+    };
+    let answer = real_time().block_on(async {
+        let plan = plan_of(&"fence".parse().expect("a name"), &action);
+        let prepared = fence.prepare(&action, &plan, order.deadline).await.expect("a witness");
+        fence.execute(&prepared, &order).await.answer
+    });
+    let effect = if answer == Answer::Failed { Effect::Ineffective } else { Effect::None };
+    hosts.council.report("n1", &decision, answer, effect);
+    hosts.live(LONG);
+    hosts.learn("n2");
+    if hosts.start("n2") && device.with_extension("told").exists() {
+        return vec![format!("honest-outcome: a sent power-off is {answer}, and the gate opens")];
+    }
+    hosts.council.court.verdict()
+}
+
 /// Decides an action on `member`, and lets `executor` claim it.
 fn decide(hosts: &mut Hosts, kind: Kind, member: &str, executor: &str) -> Decision {
     let target = format!("member:{member}");
-    let params: &[&str] = if kind == Kind::Failover { &["gate closed"] } else { &[] };
+    let params: &[&str] = if kind == Kind::UnisolateMember { &[] } else { &["gate closed"] };
     let draft = Draft { by: "ana", kind, target: &target, executors: &[executor], params };
     let proposal = hosts.council.draft(&draft, Span::from_secs(120));
     assert!(hosts.decide(&proposal), "everybody approved");
@@ -70,7 +119,7 @@ fn start_without_agent(hosts: &mut Hosts, member: &str) {
     let (now, mut config) = (hosts.council.now, configure(&hosts.council.founding, member));
     let text = std::fs::read_to_string(&config.file).expect("agent.toml");
     std::fs::write(&config.file, text + "[adapter.fence]\n").expect("agent.toml");
-    config = quorate_node::config::Config::load(&config.file).expect("a configuration");
+    config = Config::load(&config.file).expect("a configuration");
     let gate = Gate::of(&config, Clock::new(move || now)).expect("a gate");
     hosts.started(member, gate.decide(Means::Ordinary).is_ok());
 }

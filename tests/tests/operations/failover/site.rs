@@ -62,6 +62,8 @@ impl Site {
         for name in MEMBERS {
             let file = guarded.deployment.agent_config(name).with_file_name("postgres.toml");
             let text = std::fs::read_to_string(&file).expect("postgres.toml");
+            // A broken device gets its full time, which by default is three minutes.
+            let text = text.replace("\nagent = ", "\ntimeout_ms = 10000\nagent = ");
             std::fs::write(file, text + TABLES).expect("postgres.toml");
         }
         guarded.start();

@@ -228,8 +228,7 @@ impl LedgerAdapter {
 
 impl Declare {
     async fn kill(&self) -> Result<(), String> {
-        let Some(running) = self.supervisor.find() else { return Ok(()) };
-        self.supervisor.kill(running).await.map_err(|error| error.to_string())
+        self.remains.stop_within(std::time::Duration::ZERO).await
     }
 }
 

@@ -53,6 +53,7 @@ use super::cluster::{Vault, heights};
 use crate::action::{
     Action, Execution, Order, PermitOffers, Plan, PrepareRefused, Prepared, Verdict, Witness,
 };
+use crate::adapters::Remains;
 use crate::host::{GateConfig, Supervisor};
 
 /// How often a state that is waited for is looked at.
@@ -78,6 +79,7 @@ pub(super) struct Declare {
     pub(super) full_check: bool,
     pub(super) procedure: Option<ExecAdapter>,
     pub(super) supervisor: Supervisor,
+    pub(super) remains: Remains,
     pub(super) permits: PermitOffers,
     pub(super) place: GateConfig,
 }

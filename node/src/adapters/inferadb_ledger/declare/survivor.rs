@@ -145,19 +145,16 @@ impl Declare {
 
     /// Stops the member gracefully. One that is still draining at the deadline is left to it.
     pub(super) async fn stop(&self, end: Instant) -> Result<(), Execution> {
-        let Some(running) = self.supervisor.find() else { return Ok(()) };
         let unknown = |why: String| Err(Execution::new(Answer::Unknown, why));
-        match tokio::time::timeout_at(end, self.supervisor.stop(running)).await {
+        match tokio::time::timeout_at(end, self.remains.stop_within(Duration::MAX)).await {
             Ok(Ok(())) => Ok(()),
-            Ok(Err(failure)) => unknown(failure.to_string()),
+            Ok(Err(why)) => unknown(why),
             Err(_) => unknown("it did not stop within the deadline; nothing was started".into()),
         }
     }
 
     pub(super) async fn abandoned(&self) -> Execution {
-        if let Some(running) = self.supervisor.find()
-            && let Err(failure) = self.supervisor.kill(running).await
-        {
+        if let Err(failure) = self.remains.stop_within(Duration::ZERO).await {
             tracing::error!(%failure, "the member cannot be stopped");
         }
         Execution::new(Answer::Unknown, "abandoned; the member was killed")
