@@ -84,7 +84,8 @@ impl Drop for SmallDisk {
     }
 }
 
-/// Replacements for `fsync` and `fdatasync` that fail while a file exists, and record each failure.
+/// Replacements for `fsync` and `fdatasync` that fail while a file exists, and record each failure. They
+/// wait while another file exists.
 const SOURCE: &str = r#"
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -95,6 +96,8 @@ const SOURCE: &str = r#"
 
 static int fails(void) {
     const char *path = getenv("FAILING_SYNC");
+    const char *held = getenv("HELD_SYNC");
+    while (held && access(held, F_OK) == 0) usleep(10000);
     int file = path ? open(path, O_WRONLY | O_APPEND | O_CLOEXEC) : -1;
     if (file < 0) return 0;
     if (write(file, "x", 1) < 0) { /* it fails all the same */ }
@@ -106,7 +109,7 @@ int fsync(int fd) { return fails() ? -1 : ((int (*)(int))dlsym(RTLD_NEXT, "fsync
 int fdatasync(int fd) { return fails() ? -1 : ((int (*)(int))dlsym(RTLD_NEXT, "fdatasync"))(fd); }
 "#;
 
-/// A process whose fsyncs can be made to fail.
+/// A process whose fsyncs can be made to fail or to wait.
 #[derive(Debug)]
 pub struct FailingSync {
     file: PathBuf,
@@ -122,8 +125,19 @@ impl FailingSync {
         run("cc", &["-shared", "-fPIC", "-O1", "-o", &library, &source, "-ldl"])?;
         let failing = Self { file: base.with_extension("fails") };
         let file = failing.file.display().to_string();
-        process.runs_with(&[("LD_PRELOAD", library), ("FAILING_SYNC", file)]);
+        let held = failing.file.with_extension("held").display().to_string();
+        process.runs_with(&[("LD_PRELOAD", library), ("FAILING_SYNC", file), ("HELD_SYNC", held)]);
         Ok(failing)
+    }
+
+    /// Every sync waits from now on.
+    pub fn hold(&self) {
+        std::fs::write(self.file.with_extension("held"), "").expect("the file that makes it wait");
+    }
+
+    /// The waiting syncs go on.
+    pub fn release(&self) {
+        std::fs::remove_file(self.file.with_extension("held")).expect("the file that made it wait");
     }
 
     /// Every sync fails from now on.

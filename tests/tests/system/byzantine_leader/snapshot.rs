@@ -1,10 +1,14 @@
 //! A snapshot has leaves and a state, and the state may contradict the leaves.
 
+use std::time::Duration;
+
 use borsh::to_vec;
 use quorate_attest::id::{ClusterId, JournalInstance, KeyName};
 use quorate_core::{Body, Machine};
+use quorate_tests::robustness::disk::FailingSync;
+use quorate_tests::wait;
 
-use crate::byzantine_leader::stage::{HONEST, Stage};
+use crate::byzantine_leader::stage::{HONEST, Stage, WITHIN};
 use crate::byzantine_leader::withheld::restart_of_n3;
 
 /// The state in which the journal of `agent` is enrolled as `instance`, though no operator signed so:
@@ -47,6 +51,37 @@ async fn a_snapshot_that_fits_its_leaves_is_taken_and_cosigned() {
     stage.faulty.sends_snapshot(2, &branch, &state).await.expect("it is taken");
     stage.applied(branch.size(), &[2]).await;
     stage.cosigned(&branch.checkpoint(branch.size()), &[2]).await;
+}
+
+/// A leader counts the answer as a durable copy (*acknowledged-never-lost*), so it must wait for the disk even if the
+/// follower has applied these entries already.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_snapshot_of_known_entries_is_acknowledged_only_after_their_fsync() {
+    let mut stage = Stage::begin().await;
+    let process = &mut stage.deployment.coordinators.get_mut(&2).expect("it").process;
+    process.kill();
+    let disk = FailingSync::of(process).expect("a C compiler");
+    process.start();
+    stage.faulty.feed_of(2).beats(3).await;
+    let mut branch = stage.base.clone();
+    let state = branch.machine().snapshot();
+    stage.faulty.sends_snapshot(2, &branch, &state).await.expect("it is taken on a working disk");
+
+    // This entry adds no leaf, so that only the Raft log waits for the disk.
+    drop(branch.take(Body::Open(stage.halt("service:a"))));
+    disk.hold();
+    stage.faulty.give(&[2], &branch);
+    let last = branch.entries().len() as u64 - 1;
+    wait::until("it applies the entry before its fsync", WITHIN, async || {
+        stage.status(2).await.read.filter(|read| read.applied_index >= last)
+    })
+    .await;
+    let state = branch.machine().snapshot();
+    let mut answer = Box::pin(stage.faulty.sends_snapshot(2, &branch, &state));
+    let early = tokio::time::timeout(Duration::from_secs(3), &mut answer).await;
+    assert!(early.is_err(), "answered before the fsync: {early:?}");
+    disk.release();
+    answer.await.expect("it is taken after the fsync");
 }
 
 /// A decision's inputs are in no leaf, so a snapshot can omit or alter them. Regression: a snapshot without them got a
