@@ -7,6 +7,7 @@
 pub mod access;
 pub(crate) mod permits;
 mod retry_delay;
+mod unread;
 pub(crate) mod write_limit;
 
 use std::{
@@ -163,6 +164,10 @@ where
             .get(header::CONTENT_TYPE)
             .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
         let path = request.uri().path().to_owned();
+        // Raft's streams never end by themselves.
+        if is_grpc && !path.starts_with("/quorate.raft.") {
+            request = request.map(unread::drained_on_drop);
+        }
         match self.layer.admit(&path, request.extensions().get::<Connection>()) {
             // axum would answer 404 without a gRPC status.
             Ok((Admitted::Unrouted, _)) if is_grpc => {
