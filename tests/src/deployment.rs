@@ -11,6 +11,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use futures::{StreamExt as _, stream};
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, KeyName, NetworkName};
 use quorate_attest::key::CosignSigner;
@@ -29,6 +30,7 @@ use crate::{binary, wait};
 
 /// How long a cluster may take to find a leader, after whatever happened to it.
 pub const LEADER_WITHIN: Duration = Duration::from_secs(30);
+const LEADER_POLL: Duration = Duration::from_millis(40);
 
 /// One coordinator.
 #[derive(Debug)]
@@ -197,19 +199,31 @@ impl Deployment {
     pub async fn leader(&self) -> u64 {
         let majority = self.coordinators.len() / 2 + 1;
         let what = || format!("a leader\n{}", self.logs());
-        let found = wait::until_or(LEADER_WITHIN, async || {
-            let mut named: BTreeMap<u64, usize> = BTreeMap::new();
-            let mut leads = None;
-            for status in self.statuses().await.into_values() {
-                *named.entry(status.leader_id).or_default() += 1;
-                if status.role() == CoordinatorRole::Leader {
-                    leads = Some(status.coordinator_id);
+        // Each coordinator is polled on one connection and at its own pace. On a busy machine a new
+        // connection takes seconds, and a stopped coordinator must not hold up the others.
+        let client = &self.operator(&self.operators[0]).client.with_deadline(LEADER_WITHIN);
+        let mut answers = stream::select_all(self.coordinators.keys().map(|id| {
+            Box::pin(stream::repeat(*id).then(move |id| async move {
+                tokio::time::sleep(LEADER_POLL).await;
+                (id, client.status_of(id, false).await.ok())
+            }))
+        }));
+        let agreed = async {
+            let mut latest = BTreeMap::<u64, Option<GetStatusResponse>>::new();
+            loop {
+                latest.extend(answers.next().await);
+                let statuses = || latest.values().flatten();
+                let has_majority = |id: &u64| {
+                    statuses().filter(|status| status.leader_id == *id).count() >= majority
+                };
+                let leaders = statuses().filter(|it| it.role() == CoordinatorRole::Leader);
+                if let Some(id) = leaders.map(|it| it.coordinator_id).find(has_majority) {
+                    return id;
                 }
             }
-            leads.filter(|leader| named.get(leader).is_some_and(|count| *count >= majority))
-        })
-        .await;
-        found.unwrap_or_else(|| panic!("waited in vain: {}", what()))
+        };
+        let found = tokio::time::timeout(LEADER_WITHIN, agreed).await;
+        found.unwrap_or_else(|_| panic!("waited in vain: {}", what()))
     }
 
     /// Returns the status of each coordinator that responds.

@@ -138,6 +138,11 @@ async fn no_log_of_a_whole_deployment_holds_a_secret() {
     deployment.coordinators.values_mut().for_each(|one| talkative(&mut one.process));
     deployment.agents.values_mut().for_each(|one| talkative(&mut one.process));
     lives(&mut deployment).await;
+    // They would go on tracing during the search, and starve it and the other tests.
+    let agents = deployment.agents.values_mut().map(|one| &mut one.process);
+    for process in agents.chain(deployment.coordinators.values_mut().map(|one| &mut one.process)) {
+        process.stop(Duration::from_secs(60)).await;
+    }
 
     let secrets = secrets(&deployment.root);
     // Each of 3 coordinators, 3 agents and 3 operators has a key that signs and one for TLS; the authority has one.
