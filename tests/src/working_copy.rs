@@ -1,4 +1,4 @@
-//! A working copy of the released fixture, with new TLS files and free ports.
+//! A working copy of a frozen deployment, with new TLS files and free ports.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -16,7 +16,9 @@ use crate::{binary, ports, settings};
 
 /// The first port in the fixture's configuration files, and the number of ports after it.
 const FIXTURE_PORT: u16 = 26_000;
-const PORTS: u16 = 14;
+const PORTS: u16 = 26;
+/// The directory in which `fixtures/freeze` runs a deployment.
+const FIXTURE_ROOT: &str = "/tmp/quorate-fixture";
 
 /// Returns the path of a file of the released fixture.
 pub fn fixture(name: &str) -> PathBuf {
@@ -59,15 +61,17 @@ impl WorkingCopy {
     /// Copies the released fixture, and issues its TLS files.
     #[expect(clippy::new_without_default, reason = "it writes files")]
     pub fn new() -> Self {
-        let copy = Self::of(&fixture(""));
+        Self::with_tls(&fixture(""), [1, 2, 3])
+    }
+
+    /// Copies a fixture with these coordinators, three agents and three operators, and issues its TLS files.
+    pub fn with_tls(fixture: &Path, coordinators: [u64; 3]) -> Self {
+        let copy = Self::of(fixture);
         let authority = Authority::new(&copy.charter.origin.network).expect("an authority");
+        for id in coordinators.map(|id| id.to_string()) {
+            copy.issue(&authority, &format!("coordinator-{id}"), Role::Coordinator, &id);
+        }
         for (id, operator) in [(1, "ana"), (2, "ben"), (3, "chen")] {
-            copy.issue(
-                &authority,
-                &format!("coordinator-{id}"),
-                Role::Coordinator,
-                &id.to_string(),
-            );
             copy.issue(&authority, &format!("agent-n{id}"), Role::Agent, &format!("n{id}"));
             copy.issue(&authority, &format!("operators/{operator}"), Role::Operator, operator);
         }
@@ -124,6 +128,10 @@ impl WorkingCopy {
             } else if from.extension().is_some_and(|extension| extension == "toml") {
                 let text = fs::read_to_string(&from).expect("a configuration");
                 write_private(&to, self.with_own_ports(&text).as_bytes());
+            } else if from.parent().is_some_and(|folder| folder.ends_with("undo")) {
+                let text = fs::read_to_string(&from).expect("an undo");
+                let root = self.folder.path().display().to_string();
+                write_private(&to, text.replace(FIXTURE_ROOT, &root).as_bytes());
             } else {
                 write_private(&to, &fs::read(&from).expect("a file"));
             }
@@ -149,7 +157,9 @@ impl WorkingCopy {
         write_private(&folder.join("tls.pem"), issued.certificate_pem().as_bytes());
         write_private(&folder.join("tls.key"), issued.key_pem().as_bytes());
         write_private(&folder.join("ca.pem"), authority.certificate_pem().as_bytes());
-        fs::copy(self.path("charter.leaf"), folder.join("charter.leaf")).expect("the charter");
+        if !folder.join("charter.leaf").exists() {
+            fs::copy(self.path("charter.leaf"), folder.join("charter.leaf")).expect("the charter");
+        }
     }
 }
 

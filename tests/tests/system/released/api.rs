@@ -1,4 +1,4 @@
-//! The program written against the released API still gives its results.
+//! The programs written against the released APIs still give their results.
 
 use std::time::Duration;
 
@@ -9,6 +9,7 @@ use quorate_node::plan::plan_of;
 use quorate_tests::client::now;
 
 use crate::released::program::{self, Switch};
+use crate::released::program_2::{Stopped, stop_and_compare};
 use quorate_tests::working_copy::fixture;
 
 #[test]
@@ -31,4 +32,10 @@ async fn its_adapter_gets_a_preflight_from_the_default_method() {
     let preflight = preflight.expect("a preflight");
     assert_eq!(preflight.preconditions.iter().map(|it| it.held).collect::<Vec<_>>(), [Held::Yes]);
     assert_eq!(preflight.position, None);
+}
+
+#[tokio::test]
+async fn the_second_programs_adapter_is_asked_through_its_optional_methods() {
+    let compared = stop_and_compare(&Stopped(40), &[Some(47), None]).await;
+    assert_eq!(compared, (true, "7 or more".to_owned()));
 }

@@ -1,6 +1,9 @@
 //! Each kind of file that the released version stored opens with its content.
 
+use borsh::BorshDeserialize as _;
 use quorate_attest::charter::AgentLine;
+use quorate_attest::history::History;
+use quorate_attest::id::Origin;
 use quorate_attest::key::{CosignSigner, NoteSigner};
 use quorate_attest::remediation::{Class, Kind};
 use quorate_attest::vote::{Verdict, Vote};
@@ -16,7 +19,13 @@ use quorate_tests::working_copy::{WorkingCopy, released_hash};
 
 /// Opens a coordinator's store and returns its state machine after the snapshot and the log.
 pub(crate) async fn machine_of(copy: &WorkingCopy, id: u64, last_index: u64) -> Machine {
-    let origin = copy.charter.origin.clone();
+    let (machine, found) = open_store(copy, id, copy.charter.origin.clone()).await;
+    assert_eq!(found, last_index);
+    machine
+}
+
+/// The same for the log of any incarnation. Also returns the last Raft index.
+pub(crate) async fn open_store(copy: &WorkingCopy, id: u64, origin: Origin) -> (Machine, u64) {
     let name = format!("{}/coordinator/{id}", origin.network).parse().expect("a key name");
     let secret =
         key_file::load(&copy.path(&format!("coordinator-{id}/cosign.pem"))).expect("a key");
@@ -32,11 +41,10 @@ pub(crate) async fn machine_of(copy: &WorkingCopy, id: u64, last_index: u64) -> 
     let store = Store::open(&disk, options).expect("the store opens");
     let restored = store.machine.restored();
     let solo = Solo::resume(store.log, store.state_machine, id).await.expect("the log applies");
-    assert_eq!(solo.last_index(), last_index);
     assert!(*restored.borrow() > 0, "coordinator {id} started from its snapshot");
     let machine = store.machine.read(Machine::clone).expect("the machine");
     store.guard.close().await;
-    machine
+    (machine, solo.last_index())
 }
 
 fn operator(copy: &WorkingCopy, id: &str) -> NoteSigner {
@@ -90,9 +98,11 @@ pub(crate) fn assert_agent_files_open(copy: &WorkingCopy, line: &AgentLine, done
     let state = GateState::read(&GateState::path(&data), &line.cluster, &line.member)
         .expect("the gate state");
     for pinned in [journal.pinned().expect("a head"), &state.pinned] {
-        let history: quorate_attest::history::History =
-            borsh::from_slice(&pinned.history).expect("the history");
-        assert_eq!(borsh::to_vec(&history).expect("bytes"), pinned.history);
+        // Bans and isolations follow it, each under a header.
+        let mut rest = pinned.history.as_slice();
+        let history = History::deserialize(&mut rest).expect("the history");
+        assert!(rest.is_empty() || rest.starts_with(b"quorate-"));
+        assert_eq!([&borsh::to_vec(&history).expect("bytes"), rest].concat(), pinned.history);
     }
 }
 

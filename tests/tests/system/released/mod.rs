@@ -1,8 +1,11 @@
-//! Compatibility with the released version's stored data and Rust API, and with each later format.
+//! Compatibility with the releases' stored data and Rust API, and with each later format.
 
 mod api;
 mod files;
-// A symbolic link to the frozen file in `fixtures/released`.
+mod interrupted;
+// A copy of the frozen file in `fixtures/released`.
 mod program;
+// Frozen too: never edit it.
+mod program_2;
 mod upgrade;
 mod version_2;

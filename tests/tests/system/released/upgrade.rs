@@ -53,7 +53,7 @@ async fn readmit_n2(copy: &WorkingCopy, agent_program: PathBuf) -> Process {
 }
 
 /// Writes the amendment to the newest rules, signed by all operators, and returns its path.
-fn signed_upgrade(copy: &WorkingCopy) -> String {
+pub(crate) fn signed_upgrade(copy: &WorkingCopy) -> String {
     let note = copy.file("upgrade.note");
     fs::write(&note, copy.stdout("ana", &["charter", "next", "--upgrade"])).expect("the text");
     for operator in ["ana", "ben", "chen"] {
@@ -65,9 +65,9 @@ fn signed_upgrade(copy: &WorkingCopy) -> String {
 }
 
 /// Submits an amendment, and returns the error if it is refused.
-fn amend(copy: &WorkingCopy, note: &str) -> Result<(), String> {
-    let output =
-        copy.run("ana", &["charter", "amend", "--note", note, "--confirm=example.org/released"]);
+pub(crate) fn amend(copy: &WorkingCopy, note: &str) -> Result<(), String> {
+    let confirm = format!("--confirm={}", copy.charter.origin.network);
+    let output = copy.run("ana", &["charter", "amend", "--note", note, &confirm]);
     output
         .status
         .success()
@@ -75,7 +75,7 @@ fn amend(copy: &WorkingCopy, note: &str) -> Result<(), String> {
         .ok_or_else(|| String::from_utf8_lossy(&output.stderr).into_owned())
 }
 
-async fn replays_equal(copy: &WorkingCopy) {
+pub(crate) async fn replays_equal(copy: &WorkingCopy) {
     let export = copy.file("now.export");
     wait::until_true("a replay equal to every coordinator's ledger", WITHIN, || {
         fs::write(&export, copy.run("ana", &["log", "export"]).stdout).expect("the export");
