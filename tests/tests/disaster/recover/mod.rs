@@ -1,6 +1,7 @@
 //! `quorate recover`: the log continues after the coordinators have lost their quorum.
 
 mod crashes;
+mod frozen;
 mod offline;
 mod running;
 mod shared;

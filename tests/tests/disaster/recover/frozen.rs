@@ -1,0 +1,51 @@
+//! The frozen collection and plans of version 2.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use quorate_attest::log_time::Span;
+use quorate_ops::recover::{self, Declare, Plan};
+
+fn fixture(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/recovery-2").join(name)
+}
+
+/// Reads a plan, and checks that writing it gives the same bytes.
+fn read(name: &str) -> Plan {
+    let (mut plan, folder) = (Plan::read(&fixture(name)).unwrap(), tempfile::tempdir().unwrap());
+    let copy = folder.path().join(name);
+    plan.write(&copy).unwrap();
+    assert_eq!(fs::read_to_string(copy).unwrap(), fs::read_to_string(fixture(name)).unwrap());
+    assert!(!plan.needs_signature());
+    plan
+}
+
+#[test]
+fn the_collections_reports_still_vouch_for_the_survivor() {
+    let mut plan = recover::plan(&[fixture("collection")], "quorum lost", None).unwrap();
+    let ana = || Ok("example.org/prod/operator/ana".parse().unwrap());
+    recover::declare(&mut plan, &Declare::default(), "quorum lost", ana).unwrap();
+    let review = plan.declarations()[0].review(plan.charter()).unwrap();
+    assert_eq!(review.survivor.as_str(), "n2");
+    let (_, reason) = review.overrides.iter().find(|it| it.0.as_str() == "survivor-known").unwrap();
+    assert!(reason.contains("reported the survivor"), "{reason}");
+}
+
+#[test]
+fn a_plan_keeps_its_carried_roster_and_its_signed_overrides() {
+    let plan = read("overrides.plan");
+    let bundle = &plan.declarations()[0];
+    assert_eq!(plan.charter().roster_known(&bundle.proposal().cluster).get(), 1);
+    assert_eq!(plan.report().obstacles.len(), 1);
+    let now = bundle.proposal().expires.saturating_sub(Span::from_secs(3_600));
+    let [current] = bundle.overrides_at(now)[..] else { panic!("one rule is overridden") };
+    assert_eq!((current.statement.rule.as_str(), current.lines.len()), ("pause", 2));
+}
+
+#[test]
+fn a_plan_keeps_its_approved_abandon() {
+    let plan = read("abandon.plan");
+    let [abandon] = plan.abandons() else { panic!("one action was under way") };
+    assert_eq!(abandon.proposal().target.as_str(), "decision:1");
+    assert_eq!(abandon.votes().map(|votes| votes.lines.len()), Some(2));
+}
