@@ -224,7 +224,8 @@ fn plan(args: &PlanArgs, env: &Env) -> Done {
     let mut plan = recover::plan(&args.collections, &args.reason, pinned.as_ref())?;
     let Signing { key, abort, survivor_destroyed, .. } = &args.signing;
     let release = recover::release(abort, *survivor_destroyed, plan.previous_charter())?;
-    args.settlement.add_to(&mut plan, &args.collections, (key.as_deref(), &release), env)?;
+    let files = (args.collections.as_slice(), args.out.as_path());
+    args.settlement.add_to(&mut plan, files, (key.as_deref(), &release), env)?;
     args.declaration.add_to(&mut plan, &args.reason, args.signing.key.as_deref(), env)?;
     if args.sign {
         // Before the guard records a signature that could not be saved.

@@ -71,17 +71,21 @@ impl SettlementArgs {
             .map_or_else(|| pinned(env), |path| files::read_charter(path).map(Some))
     }
 
-    /// Asks the agents, and puts the result into a new plan from `logs`.
+    /// Asks the agents, and puts the result into a new plan from `logs`, unless they already follow
+    /// the one in `out`.
     pub(super) fn add_to(
         &self,
         plan: &mut Plan,
-        logs: &[PathBuf],
+        (logs, out): (&[PathBuf], &Path),
         (key, release): (Option<&Path>, &Release),
         env: &Env,
     ) -> Result<(), Failure> {
         let context = env.context()?;
         let mut known = Known::default();
         known.survey = settle::survey(&context, plan.previous_charter(), &self.sources.inquiry())?;
+        if plan.resume(out, &known.survey) {
+            return Ok(());
+        }
         known.pinned = pinned(env)?;
         // A planner needs no key, and `recover sign` reports a guard that is unusable.
         let guard = Signer::of(key, &context).ok().and_then(|signer| guard::of(&signer).ok());

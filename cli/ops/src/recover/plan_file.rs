@@ -396,7 +396,8 @@ pub(super) fn conflict(error: GuardError) -> Failure {
         return failure;
     }
     failure.help(
-        "apply that plan instead. To give it up, run `quorate recover abort --out FILE` on each of \
+        "apply that plan instead; to change only its declarations, plan with its file as --out. \
+         To give it up, run `quorate recover abort --out FILE` on each of \
          its survivors, collect and plan again, and sign with `--abort FILE`; if they are \
          destroyed, sign with `--survivor-destroyed`",
     )

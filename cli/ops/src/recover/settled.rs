@@ -2,7 +2,7 @@
 //! incarnation's number (*token-monotone*) and the settlement (*no-forgetting*).
 
 use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::{Charter, Settlement};
 use quorate_attest::id::{Digest, Origin};
@@ -69,6 +69,24 @@ impl Plan {
         self.incarnation = Signed::new(statement, Vec::new());
         self.charter = Signed::new(charter, Vec::new());
         Ok(())
+    }
+
+    /// Takes the incarnation from the file at `path`, in place of [`Self::settle`], if that is a plan
+    /// for this recovery which an agent in `survey` already follows. Only the declarations can still
+    /// change then. Returns whether it is one.
+    pub fn resume(&mut self, path: &Path, survey: &Survey) -> bool {
+        let Ok(applied) = Self::read(path) else { return false };
+        let recovery =
+            |it: &IncarnationStatement| (it.old_origin.clone(), it.root, it.suspensions());
+        let is_applied = recovery(applied.incarnation()) == recovery(self.incarnation())
+            && applied.missing_signatures() == 0
+            && survey.heard.iter().any(|(_, it)| *it.origin() == applied.incarnation().origin);
+        if is_applied {
+            (self.incarnation, self.charter) = (applied.incarnation, applied.charter);
+            self.roster_reports = applied.roster_reports;
+            self.report.settlement = applied.report.settlement;
+        }
+        is_applied
     }
 
     fn announce_version(&mut self, statement: &mut IncarnationStatement) -> Result<(), Failure> {

@@ -25,7 +25,8 @@ else
     id=$(quorate recover verify recovery.plan 2>&1 | sed -nE 's/.*proposal show ([0-9a-f]+).*/\1/p')
     eventually prints 'leave bump-revision out' quorate proposal show "$id"
     quorate proposal withdraw "$id" --reason 'no etcdutl'
-    plan_and_sign collection
+    quorate recover plan collection --out recovery.plan --sign "$CONFIRM"
+    quorate recover sign recovery.plan --context ben "$CONFIRM"
     quorate recover verify recovery.plan --wait
 fi
 write 1 after

@@ -75,7 +75,7 @@ approve() {
     local id who answering
     answering=$(quorate proposal create "$@" --reason test --dry-run -o json | grep -m 1 '"answering"' | tr -dc 0-9) || true
     id=$(quorate proposal create "$@" --reason test --approve --confirm=kv --expect-answering "$answering" |
-        awk '/^proposal/ && !seen++ { print $2 }')
+        awk '/^proposal/ && !seen++ { print $2 }') || return
     for who in ben chen; do quorate vote approve "$id" --context "$who" --confirm=kv >&2; done
     echo "$id"
 }
