@@ -104,7 +104,7 @@ error_codes! {
         "Wait, or have an operator end it with `quorate decision ack`.";
     DeclaredDead = "DECLARED_DEAD", FailedPrecondition, Precondition, Never, ["decision"],
         "The member or cluster is declared dead and stays dead.",
-        "Operators and observers can approve a `readmit` of one id on one empty directory.";
+        "Keep its data, and run `quorate status`. While the cluster serves, the member can rejoin; otherwise it can be the next survivor.";
     DrillMismatch = "DRILL_MISMATCH", InvalidArgument, Negative, Never, ["have", "want"],
         "A drill's statement was used in production, or the reverse.",
         "Sign a statement with this deployment's origin.";

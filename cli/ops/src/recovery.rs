@@ -4,6 +4,7 @@
 mod advice;
 mod restriction;
 
+use quorate_attest::id::Origin;
 use quorate_attest::remediation::Kind;
 use quorate_proto::pb::v1::{
     ClusterStatus, GetStatusResponse, ListDecisionsRequest, ListProposalsRequest, ProposalState,
@@ -19,6 +20,9 @@ use crate::session::Session;
 
 /// A coordinator that was last known to be current longer ago is out of touch with the leader.
 pub(crate) const AGE_MAX_SECONDS: i64 = 10;
+
+/// The most declarations that are searched for survivors that have failed.
+const DECLARATIONS_READ: i32 = 8;
 
 /// Advice for one cluster that has lost a member or its quorum.
 #[derive(Debug, Serialize)]
@@ -85,6 +89,8 @@ pub enum Action {
     Reissue,
     /// Give up a stuck action whose executor is lost.
     Abandon,
+    /// Raise the rules version, so that a tombstoned member can be the survivor.
+    Upgrade,
 }
 
 /// One command, and when to run it.
@@ -118,7 +124,9 @@ pub async fn advise(
         return Ok(None);
     }
     let situation = situation(session, cluster).await?;
-    let situation = Situation { names_cluster: status.clusters.len() > 1, context, ..situation };
+    let incarnation = status.origin.parse::<Origin>().ok().map(|origin| origin.incarnation);
+    let names_cluster = status.clusters.len() > 1;
+    let situation = Situation { incarnation, names_cluster, context, ..situation };
     let age = status.read.as_ref().and_then(|read| read.age).map_or(0, |age| age.seconds);
     let has_no_leader = status.leader_id == 0 || age > AGE_MAX_SECONDS;
     Ok(advice::advise(&situation).map(|recovery| {
@@ -138,7 +146,7 @@ async fn situation<'a>(
         ..Default::default()
     };
     let mut declarations = ListDecisionsRequest {
-        page_size: 1,
+        page_size: DECLARATIONS_READ,
         cluster: name.clone(),
         kind: Kind::DeclareDead.to_string(),
         consistency,
@@ -147,19 +155,25 @@ async fn situation<'a>(
     // Proposals before decisions: one that is decided in between is then seen twice, not missed.
     let proposals = proposal::list(session, proposals, usize::MAX).await?.proposals;
     // One page searches a bounded part of the log. A cluster with a survivor has a declaration.
-    let declaration = loop {
-        let mut page = session.client.list_decisions(declarations.clone()).await?;
-        let found = page.decisions.pop();
-        if found.is_some() || page.next_page_token.is_empty() || cluster.survivor.is_empty() {
-            break found;
+    let mut newest_first = loop {
+        let page = session.client.list_decisions(declarations.clone()).await?;
+        let is_last = page.next_page_token.is_empty() || cluster.survivor.is_empty();
+        if !page.decisions.is_empty() || is_last {
+            break page.decisions.into_iter();
         }
         declarations.page_token = page.next_page_token;
     };
+    let has_dead = cluster.members.iter().any(|member| !member.tombstoned_by.is_empty());
+    // Coordinators without a quorum may not answer, and then decide nothing anyway.
+    let has_second_choice = has_dead && session.charter().await.is_ok_and(|it| it.is_v3());
     Ok(Situation {
         cluster,
         facts: session.newest_facts(name, "").await?,
         proposals,
-        declaration,
+        declaration: newest_first.next(),
+        earlier: newest_first.collect(),
+        has_second_choice,
+        incarnation: None,
         contexts: &session.context.contexts,
         context: None,
         names_cluster: false,

@@ -8,15 +8,20 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use quorate_attest::charter::{Charter, Gate, Version};
 use quorate_attest::log_time::LogTime;
+use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_ops::amendment;
 use quorate_ops::failure::{Failure, chain};
 use quorate_ops::files;
 use quorate_ops::files::playbook;
+use quorate_ops::names::short;
 use quorate_ops::signing::Signer;
 use quorate_proto::pb::v1;
-use quorate_proto::pb::v1::{AmendCharterRequest, GetCharterRequest, View};
+use quorate_proto::pb::v1::{
+    AmendCharterRequest, GetCharterRequest, ListActionsRequest, ListProposalsRequest,
+    ProposalState, View,
+};
 
 use self::review::{Comparison, Reviewed};
 use crate::args::{Confirmation, Expect, Mutation};
@@ -414,7 +419,7 @@ pub(super) async fn send(
         expect: Some(args.expect.message(None)),
     };
     let assessed = session.client.amend_charter(request(true, String::new())).await?;
-    warn_of_actions(&session, env).await;
+    warn_of_actions(&session, &assessed.ended_proposals, env).await;
     if args.mutation.dry_run {
         return Ok(Reviewed { result: assessed, review });
     }
@@ -437,19 +442,33 @@ pub(super) async fn send(
     Ok(Reviewed { result: response, review })
 }
 
-/// Warns of each decision in a slot, which cannot start under another epoch.
-async fn warn_of_actions(session: &quorate_ops::Session, env: &Env) {
-    let request = quorate_proto::pb::v1::ListActionsRequest {
-        cluster: String::new(),
-        consistency: session.consistency,
-    };
+/// Warns of each decision in a slot and each open declaration: neither can start under another epoch.
+///
+/// The warnings go to standard error in every output format.
+async fn warn_of_actions(session: &quorate_ops::Session, ended: &[String], env: &Env) {
+    let consistency = session.consistency;
+    let request = ListActionsRequest { cluster: String::new(), consistency };
     // An amendment that resets the log's time must work while reads fail.
     let actions = session.client.list_actions(request).await.map(|it| it.actions);
     for decision in actions.into_iter().flatten().filter_map(|action| action.decision) {
         let (cluster, number, kind) = (&decision.cluster, decision.number, &decision.kind);
-        env.printer.explain(format!(
+        env.printer.say(format!(
             "warning: decision {cluster}/{number} ({kind}) is under way. Unless it has started, this \
              amendment ends it; `quorate decision show {cluster}/{number} --wait` waits for it"
+        ));
+    }
+    if ended.is_empty() {
+        return;
+    }
+    let states = vec![ProposalState::Open.into(), ProposalState::Approved.into()];
+    let request = ListProposalsRequest { states, consistency, ..ListProposalsRequest::default() };
+    let open = quorate_ops::proposal::list(session, request, usize::MAX).await;
+    let open = open.into_iter().flat_map(|page| page.proposals);
+    for proposal in open.filter(|it| it.kind == Kind::DeclareDead.to_string()) {
+        let (cluster, id) = (&proposal.cluster, short(&proposal.id));
+        env.printer.say(format!(
+            "warning: this amendment ends the open declaration {id} of {cluster}, which must then \
+             be proposed and approved again; amend the charter after its outcome instead"
         ));
     }
 }

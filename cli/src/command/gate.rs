@@ -271,13 +271,8 @@ fn rejoin(config: &Config) -> String {
 /// Returns the steps that bring a dead member, or one on an old disk, back.
 fn way_back(config: &Config) -> String {
     let member = &config.member;
-    match &config.gate.directory {
-        Some(directory) if config.adapter.contains_key("etcd") => {
-            let (directory, rejoin) = (directory.display(), rejoin(config));
-            format!(
-                "move the contents of {directory} elsewhere, keep its agent running, then: {rejoin}"
-            )
-        }
+    let back: String = match &config.gate.directory {
+        Some(_) if config.adapter.contains_key("etcd") => rejoin(config),
         Some(_) | None => shell::quorate("proposal create readmit")
             .argument(format_args!("member:{member}"))
             .option("--param", format_args!("member={member}"))
@@ -285,7 +280,11 @@ fn way_back(config: &Config) -> String {
             .option("--param", "directory=EMPTY_DIRECTORY")
             .option("--reason", "…")
             .into(),
-    }
+    };
+    format!(
+        "keep its data and its agent running, and follow `quorate status`: if the cluster is down, \
+         {member} may have to be the survivor. While the cluster takes writes, the way back is: {back}"
+    )
 }
 
 fn unisolate(config: &Config) -> String {
@@ -321,6 +320,7 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
         |why: &str, words: &str| Failure::local(LocalReason::GateClosed, words).with("why", why);
     let is_isolated =
         || Gate::of(config, Clock::system()).is_ok_and(|gate| gate.isolated_by().is_some());
+    let has_action = || Gate::of(config, Clock::system()).is_ok_and(|gate| gate.is_slot_taken());
     let failure = match refusal {
         replaced if replaced.is_replaced() => closed("replaced", &words).help(
             "leave the member stopped here. To use this host again, give it a new key with \
@@ -407,6 +407,13 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
                 .with("since", hold.since.utc())
                 .with("digest", hold.digest());
             failure.help(shell::quorate("agent release").option("--config", config.file.display()))
+        }
+        Refusal::Reserved { token, .. } if !has_action() => {
+            let words = format!(
+                "decision {token} named {member} the survivor and ended without starting it: only a \
+                 declaration may start it"
+            );
+            closed("reserved", &words).with("token", token).help("quorate status")
         }
         Refusal::Reserved { token, .. } => {
             closed("reserved", &words).with("token", token).help("quorate action current")

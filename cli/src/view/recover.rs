@@ -14,8 +14,8 @@ use super::settlement::OpenSettlement;
 use crate::output::{Paper, Tone, View};
 
 /// The duty of operators whose old hosts do not wait for a suspended survivor.
-const WIPE: &str = "Wipe the old hosts before they boot: together they would certify the old log and \
-                    start their members.";
+const WIPE: &str = "Keep the old hosts off, and wipe them once the cluster serves again: together they \
+                    would certify the old log and start their members.";
 
 /// A step's result, and the commands that follow it.
 #[derive(Serialize)]

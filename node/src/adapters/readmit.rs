@@ -152,7 +152,10 @@ pub(crate) fn place_conditions(
     let contents = if is_empty {
         condition(CONTENTS, Held::Yes, EMPTY.to_owned())
     } else {
-        let fact = format!("{path} is not empty; stop the member and move its contents elsewhere");
+        let fact = format!(
+            "{path} is not empty; only while the cluster takes writes, stop the member and move its \
+             contents elsewhere"
+        );
         condition(CONTENTS, Held::No, fact)
     };
     vec![

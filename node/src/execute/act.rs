@@ -136,6 +136,7 @@ impl Executor {
             return self.abandon(order).await;
         };
         tracing::info!(token = %order.token(), answer = %execution.answer, detail = %execution.detail, "executed");
+        self.records.note_answer(order.decision().proposal.id(), &execution.detail);
         let outcome =
             Outcome::measured(&execution, &prepared.witness, verdict.as_ref(), Some(started));
         Failpoint::ActionDone.reach();

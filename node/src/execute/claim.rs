@@ -14,6 +14,10 @@ use crate::action::Prepared;
 use crate::journal::JournalError;
 use crate::log::quorum::{Asked, ClaimRefused, Claimed, Declined, Unanswered};
 
+/// The cause for which a decision of an earlier incarnation does not start.
+pub(super) const RECOVERED: &str =
+    "the coordinators were recovered after this decision; propose the action again";
+
 /// The response to a claim, from one coordinator or from all together.
 type Said = Result<Claimed, ClaimRefused>;
 
@@ -43,6 +47,13 @@ impl Executor {
             })
             .await??;
         let decision = order.decision();
+        let origin = self.view.borrow().history().map(|history| history.origin().clone());
+        if origin.is_some_and(|it| it != decision.origin) && !mutant::is("old-decision-holds-slot")
+        {
+            // No coordinator takes such a claim, and without one nothing starts.
+            let (reason, message) = ("EPOCH_MISMATCH".to_owned(), RECOVERED.to_owned());
+            return Ok(Granted::Declined(Declined { reason, message }));
+        }
         let claim = self.signer.signed(Claim {
             origin: decision.origin.clone(),
             epoch: decision.epoch,

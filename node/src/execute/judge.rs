@@ -11,6 +11,7 @@ use quorate_attest::id::KeyName;
 use quorate_attest::log_time::Span;
 
 use super::act::Unprepared;
+use super::claim::RECOVERED;
 use super::{Executor, Order, Settled, orders_of};
 use crate::action::plan;
 use crate::action::{Prepared, fencing, plan_of};
@@ -83,6 +84,10 @@ impl Executor {
         }
         // 10: what the leaves after it say, and how fresh they are.
         let standing = view.standing(decision, order.certificate.leaf, &self.name, now);
+        let is_recovered = decision.origin != *history.origin();
+        if is_recovered && standing == DecisionStatus::OtherEpoch && resumes == Resumes::No {
+            return May::Never(Answer::RefusedPrecondition, RECOVERED.to_owned());
+        }
         let expired = if now > decision.expires { Expired::Yes } else { Expired::No };
         if let Some(may) = by_standing(&standing, expired, resumes) {
             return may;

@@ -62,7 +62,7 @@ impl Executor {
             drop(self.act(order, prepared, CancellationToken::new()).await);
         }
         let verdict = self.measure(order, prepared).await;
-        let found = self.found(prepared, &verdict);
+        let found = self.found(order, prepared, &verdict);
         let outcome = Outcome::measured(&found, &prepared.witness, Some(&verdict), entry.started);
         tracing::warn!(%token, effect = %outcome.effect, difference = verdict.difference, "probed");
         self.quorum.explain(token.number, &outcome.told.notes.join("; "));
@@ -71,20 +71,22 @@ impl Executor {
         if said { Ok(Settled::Known(Phase::Unknown)) } else { self.settle(order, outcome).await }
     }
 
-    /// Describes an execution that never responded and has no process left on this host. On a server it may continue,
+    /// Describes an execution without a known outcome that has no process left on this host. On a server it may continue,
     /// and take effect after any measurement (*single-effect*).
-    fn found(&self, prepared: &Prepared, verdict: &Verdict) -> Execution {
+    fn found(&self, order: &Order, prepared: &Prepared, verdict: &Verdict) -> Execution {
         let kind = prepared.action.kind;
         let goes_on = self.adapters.of(kind).is_ok_and(|adapter| adapter.goes_on(kind));
-        match verdict.effect {
+        let (answer, unanswered) = match verdict.effect {
             Effect::Ineffective if goes_on => {
-                Execution::new(Answer::Unknown, "it has not answered, and may still be at work")
+                (Answer::Unknown, "it has not answered, and may still be at work")
             }
-            Effect::Ineffective => Execution::new(Answer::Failed, "it was cut off before its end"),
+            Effect::Ineffective => (Answer::Failed, "it was cut off before its end"),
             Effect::Effective | Effect::Harmful | Effect::Inconclusive | Effect::None => {
-                Execution::new(Answer::Unknown, "found started, without its answer")
+                (Answer::Unknown, "found started, without its answer")
             }
-        }
+        };
+        let answered = self.records.answer_to(order.decision().proposal.id());
+        Execution::new(answer, answered.unwrap_or_else(|| unanswered.to_owned()))
     }
 
     /// Process `first` claimed the action before, so the effect may have happened: probed, never

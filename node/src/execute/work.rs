@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
-use quorate_attest::history::Slot;
+use quorate_attest::history::{History, Slot};
 use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
 use tokio::sync::mpsc;
@@ -156,8 +156,10 @@ impl Worker {
         if phase.is_some_and(Phase::is_final) {
             return Ok(());
         }
-        // A started action is only probed. Start nothing that could start the member.
-        if held && !phase.is_some_and(Phase::is_under_way) {
+        // A started action is only probed, and one of an older epoch only declined.
+        let epoch = self.executor.view.borrow().history().map(History::epoch);
+        let may_start = !phase.is_some_and(Phase::is_under_way) && epoch == Some(slot.epoch);
+        if held && may_start {
             let why = if matches!(*self.stopper.standstill.borrow(), Standstill::Releasing(_)) {
                 "its member's hold ends by itself once the coordinators confirm the release"
             } else {
@@ -166,9 +168,7 @@ impl Worker {
             pace.say(&*self.executor.quorum, token, why.to_owned());
             return Ok(());
         }
-        if !phase.is_some_and(Phase::is_under_way)
-            && let Some(why) = self.unexpired_statements(slot).await
-        {
+        if may_start && let Some(why) = self.unexpired_statements(slot).await {
             pace.say(&*self.executor.quorum, token, why);
             return Ok(());
         }

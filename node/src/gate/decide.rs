@@ -200,6 +200,9 @@ impl Gate {
                 Start::Ordinary
             }
         };
+        if start == Start::Ordinary {
+            self.not_left_behind(&view)?;
+        }
         let authorization =
             outdated.map(|outdated| self.authorization(outdated, &view)).transpose()?;
         let authorization = self.unless_unlisted(authorization, &view, standing)?;
@@ -336,6 +339,21 @@ impl Gate {
             return by_key::replaced(&self.who);
         }
         unsettled::explain(&self.who, &view, refused)
+    }
+
+    /// Refuses a survivor that was left behind until a declaration has started it. Its disk may hold a
+    /// cluster of its own, which would take writes before the other gates have closed (*one-writer*).
+    fn not_left_behind(&self, view: &View) -> Result<(), Refusal> {
+        let Who { cluster, member, .. } = &self.who;
+        let awaited = view.history().and_then(|log| log.awaited_start(cluster, member));
+        let Some(token) = awaited.filter(|_| !mutant::is("second-choice-starts-normally")) else {
+            return Ok(());
+        };
+        let used = used::read(&used::path(&self.data_dir));
+        if used.map_err(|source| AloneRefused::Unreadable { source })? >= Some(token) {
+            return Ok(());
+        }
+        Err(Refusal::Reserved { member: member.clone(), token })
     }
 
     /// Neither the agent nor what it left says that a person keeps the member stopped.

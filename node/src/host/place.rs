@@ -156,7 +156,7 @@ impl Place {
         (!is_whole).then(|| {
             format!(
                 "{} is empty or truncated, so this disk is not recognised; if the disk has ever been \
-                 declared dead or readmitted, empty the directory and rejoin the member; otherwise \
+                 declared dead or readmitted, rejoin the member while its cluster takes writes; otherwise \
                  remove the file, and the next start writes a new one",
                 path.display()
             )

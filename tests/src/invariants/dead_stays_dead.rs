@@ -1,7 +1,8 @@
 //! **dead-stays-dead**: a member that a declaration lists as dead or fenced is not started again.
 //!
 //! Under rules version 2 a readmission counts only if it ends effective, and a member that only unstarted declarations
-//! listed may be the next survivor. A member whose gate a decision closed starts only after an effective
+//! listed may be the next survivor. Under version 3 any member may, if the voted text accepts an unknown loss.
+//! A member whose gate a decision closed starts only after an effective
 //! `unisolate-member`; no simulated agent demotes it and starts it earlier.
 
 use std::collections::BTreeSet;
@@ -12,6 +13,7 @@ use super::{Event, Guarantee};
 #[derive(Debug, Default)]
 pub(super) struct DeadStaysDead {
     is_v2: bool,
+    is_v3: bool,
     now: Dead,
     /// The state before the newest decision, and its number.
     before: (u64, Dead),
@@ -56,7 +58,10 @@ impl Guarantee for DeadStaysDead {
 impl DeadStaysDead {
     fn leaf(&mut self, leaf: &Leaf) -> Result<(), String> {
         match leaf.kind() {
-            "charter" => self.is_v2 = leaf.parts[0].is_version_2(),
+            "charter" => {
+                self.is_v2 = leaf.parts[0].is_version_2();
+                self.is_v3 = leaf.parts[0].words("rule").any(|rule| rule == "* version 3");
+            }
             "decision" => return self.decided(leaf),
             "outcome" if leaf.is_decline() => self.ended(false, false),
             "outcome" => {
@@ -96,7 +101,9 @@ impl DeadStaysDead {
                 }
                 ["survivor", member] => {
                     let is_final = !self.is_v2 || dead.for_good.contains(member);
-                    if dead.members.remove(member) && is_final {
+                    let is_open_ended = |loss: &str| loss == "any" || loss.ends_with("unknown");
+                    let is_chosen = self.is_v3 && proposal.params("accept-loss").any(is_open_ended);
+                    if dead.members.remove(member) && is_final && !is_chosen {
                         return Err(format!("{member} was declared dead and is the survivor"));
                     }
                 }
@@ -118,6 +125,9 @@ impl DeadStaysDead {
         let listed = std::mem::take(&mut dead.listed);
         if started {
             dead.for_good.extend(listed);
+        }
+        if effective {
+            dead.for_good.retain(|member| dead.members.contains(member));
         }
         let Some((member, was_dead)) = dead.readmits.take() else { return };
         if effective || !self.is_v2 {

@@ -32,6 +32,7 @@ mod former_host;
 mod funeral;
 mod gates;
 mod homecoming;
+mod interrupted;
 mod joining;
 mod lagging;
 mod late_undo;
@@ -50,6 +51,7 @@ mod replacement;
 mod restored;
 mod returning;
 mod rush;
+mod second_choice;
 mod second_thoughts;
 mod shortcuts;
 mod stops;
@@ -225,6 +227,12 @@ pub const ALL: &[Scene] = &[
     scene("former-host", "a host is replaced or gets a new key, and returns", former_host::play),
     scene("old-majority", "two of three shared hosts return after a recovery", old_majority::play),
     scene("restored", "a backup lacks a failover, new keys or an incarnation", restored::play),
+    scene("second-choice", "one survivor after another fails or is lost", second_choice::play),
+    scene(
+        "interrupted",
+        "the coordinators are recovered while a declaration waits",
+        interrupted::play,
+    ),
     scene("two-recoveries", "two survivors plan a recovery each", two_recoveries::play),
     scene("second-thoughts", "a validator changes its mind after a restart", second_thoughts::play),
 ];

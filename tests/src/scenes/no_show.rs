@@ -86,7 +86,7 @@ fn survivors(council: &mut Council) -> Option<()> {
 }
 
 /// Switches off every host but `running`, and waits until that is known.
-fn only(council: &mut Council, running: &[&str]) {
+pub(super) fn only(council: &mut Council, running: &[&str]) {
     for member in MEMBERS {
         if running.contains(&member) {
             council.dark.remove(member);
@@ -110,7 +110,7 @@ fn declare(council: &mut Council, survivor: &str) -> Option<Decision> {
 }
 
 /// Has the operators approve a proposal, and returns its decision if there is one.
-fn decide(council: &mut Council, draft: &Draft<'_>) -> Option<Decision> {
+pub(super) fn decide(council: &mut Council, draft: &Draft<'_>) -> Option<Decision> {
     let proposal = council.draft(draft, Span::from_secs(150));
     council.put_to_vote(&proposal, &[&OPERATORS[..], &MEMBERS[..]].concat());
     council.live(Span::from_secs(10));

@@ -18,6 +18,7 @@ use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_node::adapters::EtcdAdapter;
+use quorate_node::execute::preflight::left_behind;
 use quorate_node::vote::Guard;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::SubmitOverrideRequest;
@@ -60,6 +61,8 @@ pub struct Request {
     pub params: Vec<Param>,
     /// The members whose hosts stay on. They are attested as stopped, not as powered off.
     pub stopped: BTreeSet<MemberId>,
+    /// Whether the cluster may have taken writes since the survivor was declared dead.
+    pub is_left_behind: bool,
 }
 
 impl Request {
@@ -75,6 +78,7 @@ impl Request {
             valid_for: VALID_FOR,
             params,
             stopped,
+            is_left_behind: false,
         }
     }
 }
@@ -87,6 +91,7 @@ pub struct Bundle {
     ballot: Ballot,
     positions: Vec<Signed<Position>>,
     overrides: Overrides,
+    is_left_behind: bool,
 }
 
 /// The stored form: the exact texts.
@@ -98,6 +103,8 @@ struct Stored {
     votes: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     overrides: Vec<String>,
+    #[serde(default, rename = "leftBehind", skip_serializing_if = "std::ops::Not::not")]
+    is_left_behind: bool,
 }
 
 impl From<Bundle> for Stored {
@@ -109,6 +116,7 @@ impl From<Bundle> for Stored {
             positions,
             votes,
             overrides: bundle.overrides.0.iter().map(to_text).collect(),
+            is_left_behind: bundle.is_left_behind,
         }
     }
 }
@@ -117,8 +125,9 @@ impl TryFrom<Stored> for Bundle {
     type Error = String;
 
     fn try_from(stored: Stored) -> Result<Self, String> {
-        let Stored { proposal, positions, votes, overrides } = stored;
+        let Stored { proposal, positions, votes, overrides, is_left_behind } = stored;
         Ok(Self {
+            is_left_behind,
             ballot: ballot::Stored { proposal, votes }.try_into()?,
             positions: positions.iter().map(|it| parse_note(it)).collect::<Result<_, _>>()?,
             overrides: Overrides(
@@ -197,11 +206,12 @@ impl Bundle {
             valid_for,
             params,
             stopped,
+            is_left_behind,
         } = request;
         let mut positions = positions.to_vec();
         positions.retain(|signed| member_of(signed, charter, &cluster).is_some());
         let known = last_known(charter, &cluster, &positions);
-        let loss = loss_of(&known, &survivor);
+        let loss = loss_of(&known, &survivor, is_left_behind);
         let accepted = accept_loss.unwrap_or(AcceptedLoss::UpTo(loss));
         if !accepted.covers(loss) {
             let message = format!("the data loss would be {loss}, and the plan accepts {accepted}");
@@ -236,7 +246,12 @@ impl Bundle {
         draft.expires = Some(valid_for);
         add_default_method(&mut draft, charter);
         let ballot = Ballot::new(open_draft(draft, charter, proposer)?);
-        Ok(Self { ballot, positions, overrides: Overrides::default() })
+        Ok(Self { ballot, positions, overrides: Overrides::default(), is_left_behind })
+    }
+
+    /// Returns whether the cluster may have taken writes since the survivor was declared dead.
+    pub(crate) fn is_left_behind(&self) -> bool {
+        self.is_left_behind
     }
 
     /// Returns the proposal.
@@ -284,15 +299,17 @@ impl Bundle {
         }
         let reuses = proposal.single(EtcdAdapter::BUMP_PARAM).is_none();
         let positions = last_known(charter, &proposal.cluster, &self.positions);
+        let behind = self.is_left_behind.then(|| left_behind(&declaration.survivor));
+        let reused = reuses.then(|| EtcdAdapter::revision_warning(true));
         Ok(Review {
-            loss: loss_of(&positions, &declaration.survivor),
+            loss: loss_of(&positions, &declaration.survivor, self.is_left_behind),
             accepted: AcceptedLoss::of(proposal),
             survivor: declaration.survivor,
             dead: declaration.dead.into_keys().collect(),
             positions,
             approved_by,
             overrides: self.overrides.rules().into_iter().collect(),
-            warnings: Vec::from_iter(reuses.then(|| EtcdAdapter::revision_warning(true))),
+            warnings: behind.into_iter().chain(reused).collect(),
         })
     }
 
@@ -387,8 +404,10 @@ fn last_known(
     charter.members(cluster).map(|it| line(&it.member)).collect()
 }
 
-fn loss_of(positions: &[MemberPosition], survivor: &MemberId) -> Loss {
+fn loss_of(positions: &[MemberPosition], survivor: &MemberId, is_left_behind: bool) -> Loss {
     let number = |line: &MemberPosition| line.last_known.map(|(position, _)| position);
     let kept = positions.iter().find(|line| line.member == *survivor).and_then(number);
-    Loss::between(kept, positions.iter().filter(|line| line.member != *survivor).map(number))
+    let others = positions.iter().filter(|line| line.member != *survivor).map(number);
+    let loss = Loss::between(kept, others);
+    if is_left_behind { loss.or(Loss::UNKNOWN) } else { loss }
 }

@@ -1,8 +1,9 @@
 //! The options of a declaration: `--survivor`, `--dead`, `--fenced` and `--disk` (R12).
 
 use quorate_attest::charter::Charter;
+use quorate_attest::declaration::Declaration;
 use quorate_attest::id::MemberId;
-use quorate_attest::proposal::Param;
+use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::Fact;
@@ -71,6 +72,21 @@ pub fn add_default_method(draft: &mut Draft, charter: &Charter) {
     let has_method = draft.params.iter().any(|param| param.key.as_str() == "method");
     if draft.kind == Kind::DeclareDead && !has_method {
         draft.params.extend(format!("method {method}").parse::<Param>());
+    }
+}
+
+/// The way on when the survivor is tombstoned under an earlier rules version.
+pub(crate) const UPGRADE: &str = "keep its data: under rules version 3 it can be the survivor. Upgrade \
+    every coordinator and agent, draft the amendment with `quorate charter next --upgrade`, sign and \
+    submit it, and declare again";
+
+/// Names the upgrade in the refusal of a declaration whose survivor is tombstoned.
+pub fn explain_dead_survivor(failure: Failure, proposal: &Proposal, charter: &Charter) -> Failure {
+    let is_dead = failure.reason == ErrorCode::DeclaredDead.reason();
+    if is_dead && Declaration::declares(proposal) && !charter.is_v3() {
+        failure.help(UPGRADE)
+    } else {
+        failure
     }
 }
 

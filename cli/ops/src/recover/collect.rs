@@ -167,8 +167,8 @@ fn from_file(
     };
     if collection.restored {
         collection.warnings.push(
-            "it was restored from a backup, so all later decisions are lost; wipe or fence every \
-             old coordinator's host, because they would confirm each other if they returned"
+            "it was restored from a backup, so all later decisions are lost; keep every old \
+             coordinator's host off or fenced, because they would confirm each other if they returned"
                 .to_owned(),
         );
     }

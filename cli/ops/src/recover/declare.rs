@@ -81,7 +81,9 @@ pub fn declare(
     let valid_for = choices.valid_for.unwrap_or(bundle::VALID_FOR);
     let (mut declarations, mut found) = (Vec::new(), waits);
     for (cluster, survivor) in survivors {
+        let is_left_behind = forecast.ledger().history().is_left_behind(&cluster, &survivor);
         let mut request = Request::new(cluster, survivor, proposer.clone(), reason.clone());
+        request.is_left_behind = is_left_behind;
         (request.accept_loss, request.valid_for) = (choices.accept_loss, valid_for);
         request.params.clone_from(&choices.params);
         let former = forecast.ledger().history().former_hosts(&request.cluster);

@@ -22,11 +22,11 @@ const REASONS: &[(&str, &str)] = &[
     ("pause", "the recovery goes ahead although operators have paused the cluster"),
     (
         "once-open",
-        "every dead member's host knows that the gates fail closed, or is erased before it boots",
+        "every dead member's host knows that the gates fail closed, or stays off until the cluster serves and is then erased",
     ),
     (
         SURVIVOR_KNOWN,
-        "no older agent is known to have seen the survivor join, so the dead members' hosts are erased before they boot",
+        "no older agent is known to have seen the survivor join, so the dead members' hosts stay off until the cluster serves and are then erased",
     ),
 ];
 const SURVIVOR_KNOWN: &str = "survivor-known";

@@ -86,6 +86,7 @@ impl Stored {
     fn format(&self) -> &'static str {
         let is_first = self.abandons.is_empty()
             && self.roster_reports.is_empty()
+            && !self.declarations.iter().any(Bundle::is_left_behind)
             && self.report.obstacles.is_empty();
         if is_first { FORMAT_1 } else { FORMAT_2 }
     }

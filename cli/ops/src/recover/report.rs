@@ -121,7 +121,9 @@ impl Report {
         }
         if survivors.iter().any(|one| one.restored) {
             let risk = "a restore suspends no old host, so together they would certify the old log";
-            warnings.push(format!("{risk}; wipe or fence them before they boot"));
+            warnings.push(format!(
+                "{risk}; keep them off or fenced, and wipe them once every cluster serves"
+            ));
         }
         for one in survivors {
             let id = one.coordinator;

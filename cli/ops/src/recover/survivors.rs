@@ -8,6 +8,7 @@ use super::declare::Declare;
 use super::plan_file::Plan;
 use crate::failure::Failure;
 use crate::proposal::bundle;
+use crate::proposal::declare::UPGRADE;
 
 /// The fate of a member's host under a plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -131,8 +132,10 @@ fn check(
         ));
     }
     if is_dead {
-        return Err(Failure::usage(format!("{member} is declared dead, so it cannot be the survivor"))
-            .help("choose another --survivor, or plan with --no-declaration and then follow `quorate status`"));
+        return Err(Failure::usage(format!(
+            "{member} is declared dead, so it cannot be the survivor"
+        ))
+        .help(format!("choose another --survivor. Or plan with --no-declaration, and {UPGRADE}")));
     }
     Ok(())
 }

@@ -2,6 +2,9 @@
 //!
 //! The advice binds nothing: every command that it suggests is checked again when it runs.
 
+mod second_choice;
+
+use quorate_attest::number::{FencingToken, Incarnation};
 use quorate_attest::remediation::Kind;
 use quorate_node::observe::STOPPED_FACT;
 use quorate_proto::pb::v1::{
@@ -24,6 +27,12 @@ pub(super) struct Situation<'a> {
     pub(super) proposals: Vec<Proposal>,
     /// Its newest `declare-dead` decision.
     pub(super) declaration: Option<Decision>,
+    /// Some of the declarations before that one, newest first.
+    pub(super) earlier: Vec<Decision>,
+    /// Whether the rules let any tombstoned member be the survivor.
+    pub(super) has_second_choice: bool,
+    /// The coordinators' incarnation.
+    pub(super) incarnation: Option<Incarnation>,
     /// The contexts of the caller's configuration.
     pub(super) contexts: &'a [String],
     /// The caller's `--context`, which suggested commands repeat.
@@ -41,7 +50,9 @@ pub(super) fn is_damaged(cluster: &ClusterStatus) -> bool {
 /// Returns the advice, unless no member is missing.
 pub(super) fn advise(situation: &Situation<'_>) -> Option<Recovery> {
     let mut recovery = situation.declaration_under_way().or_else(|| {
-        if situation.has_lost_quorum() {
+        if situation.needs_second_choice() {
+            Some(situation.second_choice())
+        } else if situation.has_lost_quorum() {
             Some(situation.lost_quorum())
         } else {
             situation.missing_members()
@@ -113,6 +124,11 @@ fn run_agent(member: Option<&MemberStatus>, why: &str) -> Step {
     step(Action::RunAgent, member, why, &["quorate", "agent", "run", "--config", AGENT_CONFIG])
 }
 
+fn not_recovered(Decision { number, .. }: &Decision) -> String {
+    let show = shell::quorate("decision show").argument(number);
+    format!("has lost quorum: decision {number} did not recover it (`{show}` gives the cause)")
+}
+
 impl<'a> Situation<'a> {
     fn recovery(&self, quorum_lost: bool, summary: &str, next: Vec<Step>) -> Recovery {
         let cluster = self.cluster.name.clone();
@@ -167,7 +183,7 @@ impl<'a> Situation<'a> {
     fn failed_declaration(&self) -> Option<&Decision> {
         let members = &self.cluster.members;
         self.declaration.as_ref().filter(|decision| {
-            decision.state() != DecisionState::Effective
+            (decision.state() != DecisionState::Effective || decision.rollback)
                 && !self.cluster.survivor.is_empty()
                 && members.iter().filter(|member| !is_tombstoned(member)).count() < members.len()
         })
@@ -176,7 +192,9 @@ impl<'a> Situation<'a> {
     fn has_lost_quorum(&self) -> bool {
         let voters = self.voters();
         let failing = voters.iter().filter(|member| is_failing(member)).count();
-        self.failed_declaration().is_some() || (voters.len() > 1 && 2 * failing >= voters.len())
+        self.failed_declaration().is_some()
+            || self.needs_second_choice()
+            || (voters.len() > 1 && 2 * failing >= voters.len())
     }
 
     fn has_signed_stop(&self, member: &MemberStatus) -> bool {
@@ -193,7 +211,12 @@ impl<'a> Situation<'a> {
             matches!(decision.state(), Decided | Certified | Executing)
         });
         if let Some(decision) = newest.or(self.in_slot().filter(|one| one.kind == kind)) {
-            let summary = format!("has lost quorum; decision {} is recovering it", decision.number);
+            let state = if self.is_outlived(decision) {
+                "was under way when the coordinators were recovered, and must end first"
+            } else {
+                "is recovering it"
+            };
+            let summary = format!("has lost quorum; decision {} {state}", decision.number);
             return Some(self.recovery(true, &summary, vec![self.follow(decision, None)]));
         }
         let proposals = self.proposals.iter().filter(|proposal| proposal.kind == kind);
@@ -204,10 +227,24 @@ impl<'a> Situation<'a> {
         (!next.is_empty()).then(|| self.recovery(is_lost, &summary, next))
     }
 
+    /// Returns whether `decision` is of an earlier incarnation, and so can no longer start.
+    fn is_outlived(&self, decision: &Decision) -> bool {
+        let token = decision.token.parse::<FencingToken>().ok();
+        token.zip(self.incarnation).is_some_and(|(token, now)| token.incarnation < now)
+    }
+
     /// Returns the steps that free the slot, if a stuck action holds it: nothing is decided before.
     fn free_slot(&self) -> Vec<Step> {
-        let action = self.cluster.action.as_ref().filter(|action| action.stuck);
+        let action = self.cluster.action.as_ref();
         let Some((action, decision)) = action.zip(self.in_slot()) else { return Vec::new() };
+        let is_silent = |one: &MemberStatus| {
+            action.awaited.contains(&one.agent) && one.agent_state() == AgentState::Silent
+        };
+        // Nothing cancels a decision of an earlier incarnation.
+        let is_orphaned = self.is_outlived(decision) && self.cluster.members.iter().any(is_silent);
+        if !action.stuck && !is_orphaned {
+            return Vec::new();
+        }
         let kind = Kind::Abandon.to_string();
         if let Some(open) = self.proposals.iter().find(|proposal| proposal.kind == kind) {
             return self.votes(open, None);
@@ -276,15 +313,7 @@ impl<'a> Situation<'a> {
     }
 
     fn lost_quorum(&self) -> Recovery {
-        let mut voters = self.voters();
-        // If a declaration never started and its survivor is lost too, another member may survive.
-        let never_started =
-            |one: &Decision| matches!(one.state(), DecisionState::Voided | DecisionState::None);
-        if self.failed_declaration().is_some_and(never_started)
-            && !voters.iter().any(|member| has_agent(member))
-        {
-            voters = self.cluster.members.iter().filter(|one| !one.removed).collect();
-        }
+        let voters = self.voters();
         let is_usable = |one: &&&MemberStatus| has_agent(one) && !self.has_signed_stop(one);
         let usable: Vec<&MemberStatus> = voters.iter().filter(is_usable).copied().collect();
         // Of equals, `max_by_key` returns the last: reversed, that is the first of the roster.
@@ -296,13 +325,7 @@ impl<'a> Situation<'a> {
         let stopped: Vec<&MemberStatus> =
             usable.iter().copied().filter(|one| !is_up(one)).collect();
         let (summary, can_restart) = match self.failed_declaration() {
-            Some(Decision { number, .. }) => (
-                format!(
-                    "has lost quorum: decision {number} did not recover it (`{}` gives the cause)",
-                    shell::quorate("decision show").argument(number)
-                ),
-                false,
-            ),
+            Some(decision) => (not_recovered(decision), false),
             None => (
                 format!("has lost quorum: {up} of {} members answer", voters.len()),
                 !self.is_ledger() && 2 * (up + stopped.len()) > voters.len(),
@@ -434,11 +457,8 @@ impl<'a> Situation<'a> {
             let why = format!("{} holds the only copy. Start it on its host:", only.member);
             let first =
                 if has_agent(only) { start(only, &why) } else { run_agent(Some(only), &why) };
-            return Some(self.recovery(
-                true,
-                "has lost quorum: its only member is down",
-                vec![first],
-            ));
+            let next = [first].into_iter().chain(self.give_up(only)).collect();
+            return Some(self.recovery(true, "has lost quorum: its only member is down", next));
         }
         let summary = format!(
             "runs with {} of {} members; missing: {}",
@@ -481,6 +501,14 @@ impl<'a> Situation<'a> {
         } else if !is_tombstoned(member) && !self.is_ledger() {
             let why = format!("If the data of {name} is intact, start it on its host:");
             steps.push(start(member, &why));
+        }
+        // A rejoin begins with an empty directory, and this one may hold the only good copy.
+        let voters = self.voters();
+        if 2 * voters.iter().filter(|one| is_up(one)).count() <= voters.len() {
+            let why = "No majority is known to answer, so keep every data directory as it is. Start \
+                       the silent agents, and look again:";
+            steps.push(self.as_caller(Action::Wait, None, why, &["quorate", "status"]));
+            return steps;
         }
         let why = format!(
             "Once the agent of {name} runs and its data directory is empty (move old data aside), \

@@ -1,8 +1,9 @@
 //! `proposal create`: the dry run, the confirmation, the opening and the proposer's own vote.
 
 use quorate_attest::charter::{Charter, WORK_MAX, WORK_PARAM};
+use quorate_attest::declaration::Declaration;
 use quorate_attest::id::KeyName;
-use quorate_attest::preflight::{self, ACCEPT_LOSS_PARAM, AcceptedLoss};
+use quorate_attest::preflight::{self, ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Class;
 use quorate_attest::shell;
@@ -10,7 +11,7 @@ use quorate_attest::text::Statement;
 use quorate_attest::vote::Verdict;
 use quorate_node::adapters::carrier_of;
 use quorate_ops::failure::{Failure, LocalReason};
-use quorate_ops::proposal::declare::{DeclareOptions, add_default_method};
+use quorate_ops::proposal::declare::{DeclareOptions, add_default_method, explain_dead_survivor};
 use quorate_ops::proposal::preflight::DryRun;
 use quorate_ops::proposal::{Draft, executors, fetch, former, open_draft, step};
 use quorate_ops::session::Session;
@@ -194,7 +195,7 @@ async fn assess(
             proposal = open_draft(draft.clone(), charter, proposer.clone())?;
             validate(&proposal).await?
         }
-        assessed => assessed?,
+        assessed => assessed.map_err(|why| explain_dead_survivor(why, &proposal, charter))?,
     };
     if !args.submit.mutation.dry_run && proposal.kind.class() != Class::Irreversible {
         return Ok((proposal, DryRun::default(), assessed));
@@ -202,7 +203,11 @@ async fn assess(
     let dry_run =
         DryRun::ask(session, charter, &proposal, |text| env.printer.explain(text)).await?;
     if is_binding && proposal.params(ACCEPT_LOSS_PARAM).next().is_none() {
-        draft.params.extend(dry_run.loss().map(AcceptedLoss::UpTo).map(loss_param).transpose()?);
+        // The text of a second choice must state its loss even if no dry run has measured it.
+        let unmeasured =
+            (charter.is_v3() && Declaration::declares(&proposal)).then_some(Loss::UNKNOWN);
+        let loss = dry_run.loss().or(unmeasured);
+        draft.params.extend(loss.map(AcceptedLoss::UpTo).map(loss_param).transpose()?);
     }
     if is_binding && proposal.params(WORK_PARAM).next().is_none() {
         // The charter's start window has room for ordinary work; longer work gets twice its estimate.

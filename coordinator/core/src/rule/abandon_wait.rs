@@ -1,5 +1,5 @@
 //! `abandon-wait`: a decision is abandoned only after its start window has closed on every correct
-//! clock. The operators vouch that its executor has stopped acting.
+//! clock, or a recovery has ended it. The operators vouch that its executor has stopped acting.
 
 use quorate_attest::proposal::Target;
 use quorate_attest::remediation::Kind;
@@ -24,7 +24,9 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
         .expires()
         .saturating_add(context.charter().skew)
         .saturating_add(quorate_attest::log_time::Span::from_millis(1));
-    if context.now >= over {
+    let slot = context.ledger.slot(&context.proposal.cluster);
+    let is_ended = slot.is_some_and(|slot| context.ledger.history().outlived_by_recovery(slot));
+    if context.now >= over || is_ended {
         return Ok(());
     }
     Err(Refused::because("decision", number).and("expires", running.expires().utc()).until(over))

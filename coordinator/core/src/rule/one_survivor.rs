@@ -3,6 +3,8 @@
 //!
 //! The former survivor can then no longer claim, because a claim needs the cluster's newest
 //! decision. While its own declaration is unresolved, only an abandon frees the slot.
+//!
+//! A survivor that the cluster has left behind also needs a text that accepts an unknown loss.
 
 use quorate_attest::declaration::Declaration;
 
@@ -11,6 +13,12 @@ use crate::rule::{Context, Refused};
 pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
     let declaration = Declaration::of(context.ledger.charter(), context.proposal);
     let Some(declaration) = declaration.ok().flatten() else { return Ok(()) };
+    if context.ledger.history().hides_loss(context.proposal, &declaration.survivor) {
+        return Err(Refused::because("left_behind", &declaration.survivor).and(
+            "needs",
+            "a new proposal with --accept-loss unknown, or with the loss that its preflight shows",
+        ));
+    }
     let Some(former) = context.ledger.survivor(&context.proposal.cluster) else { return Ok(()) };
     if former.makes_way(&declaration) {
         Ok(())

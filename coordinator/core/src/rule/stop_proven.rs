@@ -66,7 +66,13 @@ fn stop_of(context: &Context<'_>, member: &MemberId) -> Vec<Digest> {
 
 fn proofs_of(context: &Context<'_>, member: &MemberId) -> Vec<Digest> {
     let cluster = &context.proposal.cluster;
-    let tombstoned = context.ledger.tombstoned(cluster);
+    let mut tombstoned = context.ledger.tombstoned(cluster);
+    // The agent of a second choice may be the only one that is left.
+    if let Some(survivor) =
+        context.proposal.single("survivor").filter(|_| context.charter().is_v3())
+    {
+        tombstoned.retain(|member| member.as_str() != survivor.value.as_str());
+    }
     let counts = |agent| {
         let line = context.charter().agent(agent);
         line.is_some_and(|line| line.cluster == *cluster && !tombstoned.contains(&line.member))

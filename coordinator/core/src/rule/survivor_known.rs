@@ -33,8 +33,8 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
         Some(joined) => {
             Err(Refused::because("survivor", &survivor).and("joined-at-leaf", joined).and(
                 "needs",
-                "a report from the agent of an older member: start that agent, or erase the older \
-             members' disks and override this rule",
+                "a report from the agent of an older member: start that agent, or override this \
+                 rule, keep the older members off, and erase their disks once the cluster serves",
             ))
         }
     }

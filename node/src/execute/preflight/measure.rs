@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::declaration::Declaration;
+use quorate_attest::history::History;
 use quorate_attest::id::{KeyName, MemberId};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
-use quorate_attest::preflight::{Check, CheckResult, Preflight, Purpose, REQUEST_CHECK};
+use quorate_attest::preflight::{Check, CheckResult, Loss, Preflight, Purpose, REQUEST_CHECK};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
@@ -41,11 +43,12 @@ impl Measurer {
     /// Runs the preflight of `proposal` for the agent beside `member`. Every failure becomes a check.
     pub(super) async fn preflight(
         &self,
-        charter: &Charter,
+        history: &History,
         member: &MemberId,
         proposal: &Proposal,
         purpose: Purpose,
     ) -> Signed<Preflight> {
+        let charter = history.charter();
         let (measured, mut checks) = match self.ask_adapter(charter, proposal, purpose).await {
             Ok(measured) => {
                 let checks = checks_of(&measured);
@@ -72,6 +75,14 @@ impl Measurer {
             Span::from_millis(u64::try_from(estimate.as_millis()).unwrap_or(u64::MAX))
         });
         preflight.warning = measured.warnings;
+        // Positions do not compare across a declaration: both sides count on from where they parted.
+        if let Some(loss) = &mut preflight.loss
+            && Declaration::declares(proposal)
+            && history.is_left_behind(&proposal.cluster, member)
+        {
+            *loss = loss.or(Loss::UNKNOWN);
+            preflight.warning.insert(0, left_behind(member));
+        }
         self.signer.signed(preflight.bounded())
     }
 
@@ -117,6 +128,12 @@ impl Measurer {
             | PrepareRefused::ParamRefused { .. } => refused(why.to_string()),
         })
     }
+}
+
+/// Returns the warning about a survivor that its cluster has left behind.
+#[must_use]
+pub fn left_behind(survivor: &MemberId) -> String {
+    format!("{survivor} was declared dead: every write that the cluster has taken since is lost")
 }
 
 /// Runs the adapter's preflight within [`PREFLIGHT_MAX`]. A survivor whose adapter reports no position

@@ -27,6 +27,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::loss::{Positions, position_of};
 use self::measure::Measurer;
+pub use self::measure::left_behind;
 pub(crate) use self::measure::measure;
 use crate::execute::Executor;
 use crate::host::identity::{HostIdentity, KeyStanding};
@@ -214,9 +215,9 @@ impl Preflighter {
                 }
                 let waiting = BTreeSet::from([coordinator]);
                 jobs.insert(key, Job::Running { since: Instant::now(), waiting });
-                let (measurer, charter) = (self.measurer.clone(), history.charter().clone());
+                let (measurer, history) = (self.measurer.clone(), history.clone());
                 calls.spawn(async move {
-                    let result = measurer.preflight(&charter, &member, &proposal, purpose).await;
+                    let result = measurer.preflight(&history, &member, &proposal, purpose).await;
                     Event::Measured(Box::new(result))
                 });
             }

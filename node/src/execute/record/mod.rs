@@ -18,7 +18,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_attest::id::{ClusterId, Digest};
+use quorate_attest::id::{ClusterId, Digest, ProposalId};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Kind;
 use quorate_proto::file;
@@ -67,13 +67,26 @@ pub struct Records {
     named: Arc<Notify>,
     /// The measurements taken while the newest decision ran.
     timeline: Option<watch::Receiver<Timeline>>,
+    /// The adapter's words on the newest execution. A probe that settles it later records them.
+    answer: watch::Sender<Option<(ProposalId, String)>>,
 }
 
 impl Records {
     /// Refers to the records in `data_dir`, without creating a file.
     #[must_use]
     pub fn new(data_dir: &Path) -> Self {
-        Self { folder: Arc::new(data_dir.join(FOLDER)), named: Arc::default(), timeline: None }
+        let (folder, answer) = (Arc::new(data_dir.join(FOLDER)), watch::Sender::new(None));
+        Self { folder, named: Arc::default(), timeline: None, answer }
+    }
+
+    /// Keeps the adapter's words on an execution, in memory.
+    pub(crate) fn note_answer(&self, proposal: ProposalId, detail: &str) {
+        self.answer.send_replace(Some((proposal, detail.to_owned())));
+    }
+
+    /// Returns the adapter's words on `proposal`, if this process executed it last.
+    pub(crate) fn answer_to(&self, proposal: ProposalId) -> Option<String> {
+        self.answer.borrow().clone().filter(|(of, _)| *of == proposal).map(|(_, detail)| detail)
     }
 
     /// Connects it to the measurements of running decisions.

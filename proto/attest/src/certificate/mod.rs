@@ -61,7 +61,7 @@ impl Trusted {
     /// Trusts the current charter of a log that the verifier follows, with the voters that the log
     /// excludes from the decision in the cluster's slot.
     ///
-    /// A decision keeps the slot after an amendment, until its executors report. Its votes were
+    /// A decision keeps the slot after an amendment or a recovery, until its executors report. Its votes were
     /// validated when its leaf was read, so for that exact leaf of an older epoch the head is proof
     /// enough. It can no longer be started: see [`judge_window`].
     pub fn by_history(history: &History, cluster: &ClusterId) -> Self {
@@ -70,9 +70,7 @@ impl Trusted {
             Some(slot) => {
                 trusted.silenced.clone_from(&slot.silenced);
                 trusted.equivocators.clone_from(&slot.equivocators);
-                let of_this_log = slot.token.incarnation == history.origin().incarnation;
-                let is_older = slot.epoch != history.epoch();
-                trusted.judged = (of_this_log && is_older).then_some(slot.hash);
+                trusted.judged = (slot.epoch != history.epoch()).then_some(slot.hash);
             }
             None => trusted.silenced = history.tombstoned(cluster),
         }

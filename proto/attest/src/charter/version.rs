@@ -67,6 +67,11 @@ impl Charter {
         self.version() >= Version::V2
     }
 
+    /// Returns whether the rules of version 3 apply.
+    pub fn is_v3(&self) -> bool {
+        self.version() >= Version::V3
+    }
+
     /// Sets the `version` line, keeping the `rule` lines in canonical order.
     #[expect(clippy::missing_panics_doc, reason = "both words are valid by construction")]
     pub fn set_version(&mut self, version: Version) {

@@ -67,12 +67,12 @@ struct PendingReadmission {
     joined: bool,
 }
 
-/// The parts of a member's status that a cancelled declaration replaced.
+/// The parts of a member's status that a declaration replaced.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
-struct Revivable {
+pub(super) struct Revivable {
     /// Disk identities that no other declaration tombstoned.
-    identities: BTreeSet<Digest>,
-    readmitted: Option<Readmitted>,
+    pub(super) identities: BTreeSet<Digest>,
+    pub(super) readmitted: Option<Readmitted>,
 }
 
 /// The reason why automation leaves a target alone.
@@ -121,10 +121,17 @@ impl History {
         (!was_dead).then_some(member)
     }
 
-    /// Returns whether a tombstoned member may be the survivor of a new declaration, because only
-    /// declarations that never started tombstoned it.
+    /// Returns whether a tombstoned member may be the survivor of a new declaration. Before rules
+    /// version 3, only declarations that never started may have tombstoned it.
     pub fn may_survive(&self, cluster: &ClusterId, member: &MemberId) -> bool {
-        self.v2.aftermaths.now.get(cluster).is_some_and(|it| it.revivable.contains_key(member))
+        let is_dead = self.cluster(cluster).is_some_and(|known| known.is_dead(member, None));
+        self.revivable(cluster, member).is_some()
+            || is_dead && self.charter.is_v3() && !mutant::is("no-second-choice")
+    }
+
+    /// Returns what the tombstone of `member` replaced, if no declaration that listed it has started.
+    pub(super) fn revivable(&self, cluster: &ClusterId, member: &MemberId) -> Option<&Revivable> {
+        self.v2.aftermaths.now.get(cluster)?.revivable.get(member)
     }
 
     /// Returns why automation must not act on `target` as part of `incident`, if it must not.
@@ -147,23 +154,9 @@ impl History {
         self.v2.aftermaths.now.get(cluster)?.action.as_ref()
     }
 
-    /// Clears the tombstones of a new survivor that [`may_survive`](Self::may_survive).
-    pub(super) fn revive(
-        &self,
-        cluster: &ClusterId,
-        member: &MemberId,
-        standing: &mut ClusterStatus,
-    ) {
-        let aftermath = self.v2.aftermaths.now.get(cluster);
-        let Some(revivable) = aftermath.and_then(|it| it.revivable.get(member)) else { return };
-        standing.dead_members.remove(member);
-        standing.dead_identities.retain(|identity, _| !revivable.identities.contains(identity));
-        // An earlier readmission still keeps the member's older disks from starting.
-        standing.readmitted.extend(revivable.readmitted.clone().map(|it| (member.clone(), it)));
-    }
-
     /// Forgets how to take back what a settlement has replaced.
     pub(super) fn settle_aftermath(&mut self, cluster: &ClusterId, member: &MemberId) {
+        self.end_absence(cluster, member);
         let Aftermaths { now, before } = &mut self.v2.aftermaths;
         for aftermath in [now, before].into_iter().filter_map(|all| all.get_mut(cluster)) {
             aftermath.revivable.remove(member);
@@ -194,6 +187,11 @@ impl History {
             self.decided(&mut aftermath, decision, before, after);
         } else if let (Leaf::Outcome(outcome), Some(slot)) = (leaf, before.slot()) {
             let beside = self.charter.agent(&outcome.agent).map(|line| &line.member);
+            // A recovery loses the claims, so only the executor's journal says that nothing started.
+            let is_unproven = self.outlived_by_recovery(slot) && slot.kind == Kind::DeclareDead;
+            if let Some(action) = aftermath.action.as_mut().filter(|it| it.readmission.is_none()) {
+                action.started |= is_unproven && !mutant::is("decline-after-recovery-trusted");
+            }
             aftermath.reported(outcome, beside, slot, &mut after.standing);
         } else if let Leaf::Void(void) = leaf {
             if void.refused().is_some() {

@@ -105,10 +105,18 @@ impl History {
         };
         // Until then an executor could still start the decision.
         let after = slot.expires.saturating_add(self.charter.skew);
-        if decision.time <= after {
+        if decision.time <= after && !self.outlived_by_recovery(slot) {
             return Err(LeafRefused::AbandonTooEarly { number: slot.token.number, after });
         }
         Ok(())
+    }
+
+    /// Returns whether a recovery has ended the start window of the decision in `slot` (rules
+    /// version 3). No coordinator of its incarnation is left to confirm a claim.
+    pub fn outlived_by_recovery(&self, slot: &Slot) -> bool {
+        self.charter.is_v3()
+            && (slot.token.incarnation != self.origin().incarnation
+                || mutant::is("every-abandon-skips-its-wait"))
     }
 
     /// R8: the same action goes on under a higher token, or its rollback is ordered.
@@ -150,7 +158,7 @@ impl History {
             return Ok(());
         }
         if let Some(declaration) = Declaration::of(&self.charter, &decision.proposal)? {
-            self.revive(&decision.cluster, &declaration.survivor, standing);
+            self.revive(&decision.proposal, &declaration.survivor, standing)?;
             if standing.dead_members.contains_key(&declaration.survivor) {
                 return Err(LeafRefused::SurvivorDead { member: declaration.survivor });
             }

@@ -29,6 +29,7 @@ mod refusers;
 mod reset_time;
 mod response;
 mod roster;
+mod second_choice;
 mod settle;
 mod size;
 mod stored;
@@ -256,6 +257,7 @@ impl History {
     ) -> Result<Recorded, LeafRefused> {
         let mut change = self.change(leaf, hash, signatures)?;
         let mut nodes = append_leading_parts(&mut self.frontier, leaf);
+        self.note_absences(leaf);
         self.record_aftermath(leaf, &mut change);
         let index = self.frontier.size().next_index();
         let freed = self.freed_by(&change);

@@ -221,7 +221,8 @@ async fn a_fenced_member_is_refused_with_code_7_and_told_what_readmits_it() {
     assert_eq!(error["metadata"]["member"], "n2");
     assert!(error["metadata"]["since"].is_string(), "{error}");
     let help = error["help"].as_str().expect("help");
-    assert!(help.starts_with("quorate proposal create readmit member:n2"), "{help}");
+    assert!(help.starts_with("keep its data"), "{help}");
+    assert!(help.contains("quorate proposal create readmit member:n2"), "{help}");
     // A copy that knows nothing is closed too, and so is one whose head is too old.
     let blank = Agent::new(&world, "n1");
     let error = blank.gate(&["-o", "json"], &["true"]).await.refused(7, "GATE_CLOSED");

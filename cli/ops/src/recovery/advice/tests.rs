@@ -31,6 +31,9 @@ fn situation(cluster: &ClusterStatus) -> Situation<'_> {
         facts: Vec::new(),
         proposals: Vec::new(),
         declaration: None,
+        earlier: Vec::new(),
+        has_second_choice: true,
+        incarnation: None,
         contexts: &[],
         context: None,
         names_cluster: false,
@@ -193,7 +196,75 @@ fn after_a_cancelled_declaration_a_tombstoned_member_may_survive() {
     let lost = cluster(&[(Unreachable, false, 7), (Dead, true, 7), (Dead, false, 7)]);
     let declaration = decision("declare-dead", "cluster:kv", DecisionState::Voided);
     let cancelled = Situation { declaration, ..situation(&lost) };
-    assert_eq!(outline(&cancelled), (true, "Declare n2".to_owned()));
+    assert_eq!(outline(&cancelled), (true, "RunAgent n1, Declare n2".to_owned()));
+}
+
+fn recommended(situation: &Situation<'_>) -> Option<String> {
+    let survivors = advise(situation).expect("advice").survivors;
+    survivors.into_iter().find(|one| one.recommended).map(|one| one.member)
+}
+
+#[test]
+fn a_survivor_that_failed_is_held_and_the_next_one_is_named() {
+    let failed = cluster(&[(Down, true, 9), (Dead, true, 7), (Dead, false, 8)]);
+    let declaration = decision("declare-dead", "cluster:kv", DecisionState::Ineffective);
+    let mut situation = Situation { declaration, ..situation(&failed) };
+    assert_eq!(outline(&situation), (true, "Hold n1".to_owned()));
+    assert_eq!(recommended(&situation).as_deref(), Some("n2"));
+    situation.facts = vec![stop("n1"), stop("n2")];
+    assert!(first_command(&situation).contains("--survivor n2 --dead n1=stop --dead n3=attest"));
+    situation.has_second_choice = false;
+    assert_eq!(outline(&situation), (true, "Upgrade -".to_owned()));
+    assert_eq!(recommended(&situation), None);
+}
+
+#[test]
+fn a_survivor_that_failed_is_not_recommended_while_no_other_agent_runs() {
+    let failed = cluster(&[(Down, true, 9), (Dead, false, 7), (Dead, false, 8)]);
+    let declaration = decision("declare-dead", "cluster:kv", DecisionState::Ineffective);
+    let situation = Situation { declaration, ..situation(&failed) };
+    assert_eq!(outline(&situation), (true, "RunAgent -, Declare n1".to_owned()));
+    assert_eq!(recommended(&situation), None);
+}
+
+#[test]
+fn the_third_choice_is_not_the_first_again() {
+    let failed = cluster(&[(Down, true, 8), (Dead, true, 9), (Dead, true, 7)]);
+    let declaration = decision("declare-dead", "cluster:kv", DecisionState::Ineffective);
+    let mut first = declaration.clone().expect("a decision");
+    first
+        .executions
+        .push(pb::Execution { agent: "q.org/agent/n2".to_owned(), ..Default::default() });
+    let situation = Situation { declaration, earlier: vec![first], ..situation(&failed) };
+    assert_eq!(recommended(&situation).as_deref(), Some("n3"));
+}
+
+#[test]
+fn no_disk_is_emptied_unless_a_majority_answers() {
+    let unknown = MemberState::Unspecified;
+    for (first, expected) in [
+        ((unknown, false, 9), "RunAgent n1, Declare n2"),
+        ((Down, true, 9), "StartMember n1, Hold n1"),
+        ((unknown, true, 9), "Wait -, Enrol n3, RunAgent n3, Wait -"),
+    ] {
+        let lost = cluster(&[first, (Dead, true, 7), (Dead, false, 7)]);
+        let declaration = decision("declare-dead", "cluster:kv", DecisionState::Effective);
+        assert_eq!(outline(&Situation { declaration, ..situation(&lost) }).1, expected);
+    }
+}
+
+#[test]
+fn a_lost_executors_decision_of_an_earlier_incarnation_is_abandoned_at_once() {
+    let mut lost =
+        cluster(&[(MemberState::Unspecified, false, 7), (Dead, true, 7), (Dead, false, 7)]);
+    let mut decision = decision("declare-dead", "cluster:kv", DecisionState::Certified);
+    decision.iter_mut().for_each(|it| it.token = "1.1".to_owned());
+    let awaited = vec!["q.org/agent/n1".to_owned()];
+    lost.action = Some(pb::Action { decision, awaited, ..Default::default() });
+    for (incarnation, expected) in [(1, "Wait -"), (2, "Abandon n1, Wait -")] {
+        let incarnation = Incarnation::new(incarnation).ok();
+        assert_eq!(outline(&Situation { incarnation, ..situation(&lost) }).1, expected);
+    }
 }
 
 #[test]

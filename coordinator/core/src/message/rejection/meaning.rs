@@ -114,9 +114,8 @@ impl Rejection {
                 .argument(agent)
                 .option("--instance", instance)
                 .option("--reason", "WHY"),
-            Self::DeclaredDead { cluster, member, .. } => rejoin_command(member.as_str())
-                .option("--cluster", cluster)
-                .option("--reason", "WHY"),
+            // A rejoin empties the member's disk, which is right only while its cluster serves.
+            Self::DeclaredDead { .. } => shell::quorate("status"),
             // It shows why the holder has not ended, and the next command if it is stuck.
             Self::SlotBusy { cluster, .. } => {
                 shell::quorate("action current").option("--cluster", cluster)

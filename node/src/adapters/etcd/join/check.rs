@@ -69,6 +69,14 @@ impl Joiner {
             stale.extend(cluster.members().iter().filter(is_own).cloned());
             conditions.extend(self.cluster_conditions(&cluster, &stale));
         }
+        if cluster.living.is_empty() {
+            // The data here may be the only copy.
+            let full = |it: &&mut Precondition| it.name == "contents" && it.held == Held::No;
+            for condition in conditions.iter_mut().filter(full) {
+                "it is not empty; keep its data while no member has a leader"
+                    .clone_into(&mut condition.fact);
+            }
+        }
         let unreachable = cluster.unreachable().await;
         Checked { conditions, cluster, site, stale, unreachable }
     }

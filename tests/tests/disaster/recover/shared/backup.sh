@@ -12,7 +12,7 @@ rm -r host1 host3 host2/coordinator/data
 
 quorate restore monday.backup "$(on host2)" --out collection
 plan_and_sign collection
-planned "override of survivor-known: .* hosts are erased before they boot"
+planned "override of survivor-known: .* hosts stay off until the cluster serves and are then erased"
 planned 'would wait for rule pause'
 quorate recover apply recovery.plan "$(on host2)"
 start host2/coordinator/coordinator.toml

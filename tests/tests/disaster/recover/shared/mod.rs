@@ -6,10 +6,15 @@ use quorate_tests::{manual, ports};
 
 /// Runs the script `name` after the preludes, and returns what it printed.
 fn run(name: &str) -> String {
+    run_under(3, name)
+}
+
+/// Does the same with a rules version in `RULES`.
+fn run_under(rules: u32, name: &str) -> String {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/disaster");
     let source = |name: &str| format!("source '{}/{name}.sh'", folder.display());
     let script = [
-        format!("PORT={}", ports::block(40)),
+        format!("RULES={rules} PORT={}", ports::block(40)),
         source("join/prelude"),
         source("recover/shared/prelude"),
         source(&format!("recover/shared/{name}")),
@@ -84,4 +89,28 @@ fn a_replaced_host_confirms_nothing_stays_closed_and_needs_an_attestation() {
 #[ignore = "a minute; needs etcd and etcdctl"]
 fn a_rotated_key_keeps_its_host_and_a_revoked_one_starts_by_a_permit() {
     run("agent_keys");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn status_names_a_second_choice_when_the_survivor_does_not_start() {
+    run("failed_survivor");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn an_upgrade_from_version_2_allows_a_second_choice() {
+    run_under(2, "failed_survivor");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn a_plan_names_a_second_choice_and_the_loss_of_the_first_survivors_writes() {
+    run("lost_survivor");
+}
+
+#[test]
+#[ignore = "three minutes; needs etcd and etcdctl"]
+fn a_recovery_ends_the_declaration_that_was_waiting() {
+    run("interrupted");
 }

@@ -1,0 +1,108 @@
+//! One survivor after another fails or is lost, under rules version 3 (*progress*, *one-writer*).
+
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::charter::Version;
+use quorate_attest::id::Digest;
+use quorate_attest::leaf::Decision;
+use quorate_attest::log_time::Span;
+use quorate_attest::remediation::Kind;
+use quorate_node::clock::Clock;
+use quorate_node::gate::{Gate, Means};
+
+use super::council::Council;
+use super::gates::learn;
+use super::no_show::{decide, only};
+use crate::seed::Seed;
+use crate::sim::draft::Draft;
+use crate::sim::founding::{MEMBERS, cluster};
+use crate::sim::gates::configure;
+
+const LOSS: &[&str] = &["accept-loss unknown"];
+
+/// Plays the scene.
+pub(super) fn play(chance: Seed) -> Vec<String> {
+    let mut council = Council::found(chance, |charter| charter.set_version(Version::V3));
+    council.live(Span::from_secs(10));
+    let mut broken = Vec::new();
+    if survivors(&mut council, &mut broken).is_none() {
+        broken.push("progress: a declaration or readmission is not decided".to_owned());
+    }
+    broken.extend(council.adjourn());
+    broken
+}
+
+fn survivors(council: &mut Council, broken: &mut Vec<String>) -> Option<()> {
+    only(council, &["n1"]);
+    let first = declare(council, "n1", &[])?;
+    finish(council, "n1", &first, (Answer::Failed, Effect::Ineffective))?;
+
+    only(council, &["n2"]);
+    let second = declare(council, "n2", &[]).or_else(|| declare(council, "n2", LOSS))?;
+    if is_open(council, "n2") {
+        broken.push("one-writer: n2 starts before the other gates have closed".to_owned());
+    }
+    finish(council, "n2", &second, (Answer::Applied, Effect::Effective))?;
+    if !is_open(council, "n2") {
+        broken.push("progress: the gate of the second survivor stays closed".to_owned());
+    }
+
+    council.dark.remove("n3");
+    let params = &["directory /data/n3", "host host-3", "member n3", "method join"];
+    let draft =
+        Draft { by: "ben", kind: Kind::Readmit, target: "member:n3", executors: &["n3"], params };
+    let readmit = decide(council, &draft)?;
+    finish(council, "n3", &readmit, (Answer::Applied, Effect::Effective))?;
+    only(council, &["n4"]);
+    let third = declare(council, "n4", LOSS)?;
+    finish(council, "n4", &third, (Answer::Applied, Effect::Effective))?;
+
+    only(council, &["n3"]);
+    declare(council, "n3", LOSS)?;
+    let history = council.machine().state().ledger()?.history();
+    let standing = &history.cluster(&cluster())?.standing;
+    if !standing.readmitted.contains_key("n3") {
+        broken.push("one-writer: n3 may start on its disk from before its readmission".to_owned());
+    }
+    let is_dead = |member| standing.dead_identities.contains_key(&disk(member));
+    if is_dead("n3") || !is_dead("n1") {
+        broken.push("progress: the tombstones of the disks do not follow the survivor".to_owned());
+    }
+    Some(())
+}
+
+/// Returns whether the gate of `member` allows a normal start, once its agent knows the whole log.
+fn is_open(council: &Council, member: &str) -> bool {
+    learn(council, member);
+    let (now, config) = (council.now, configure(&council.founding, member));
+    Gate::of(&config, Clock::new(move || now)).expect("a gate").decide(Means::Ordinary).is_ok()
+}
+
+fn disk(member: &str) -> Digest {
+    Digest::of(member.as_bytes())
+}
+
+fn declare(council: &mut Council, survivor: &str, more: &[&str]) -> Option<Decision> {
+    let mut params = vec![format!("survivor {survivor}")];
+    for member in MEMBERS.iter().filter(|member| **member != survivor) {
+        params.push(format!("dead {member} attest:power-off"));
+        // The first disk of n3 stays dead after its readmission, so only the second is named.
+        let is_named = *member != "n3" || survivor == "n4";
+        let identity = if is_named { disk(member).to_string() } else { "-".to_owned() };
+        params.push(format!("identity {member} {identity}"));
+    }
+    let params: Vec<&str> = params.iter().map(String::as_str).chain(more.iter().copied()).collect();
+    let (kind, target) = (Kind::DeclareDead, "cluster:east");
+    decide(council, &Draft { by: "ana", kind, target, executors: &[survivor], params: &params })
+}
+
+fn finish(
+    council: &mut Council,
+    by: &str,
+    decision: &Decision,
+    (answer, effect): (Answer, Effect),
+) -> Option<()> {
+    council.live(decision.not_before.since(council.now));
+    council.claim(by, decision).ok()?;
+    council.report(by, decision, answer, effect);
+    Some(())
+}

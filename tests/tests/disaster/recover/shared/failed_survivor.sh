@@ -1,0 +1,46 @@
+# shellcheck shell=bash
+# n2 and n3 are lost, and n1 does not start again: its write-ahead log is damaged. Then n2 returns.
+# The charter has the rules version in RULES.
+
+# Prints the arguments of the declaration that `status` advises, without its reason.
+advised() { quorate status | sed -nE 's/^ *quorate proposal create (declare-dead .*) --reason.*/\1/p'; }
+
+found "$SHORT" "s/^(rule \\* version) 3/\\1 $RULES/"
+printf '\377%.0s' {1..16} | dd of="$(echo host1/agent/member/member/wal/*.wal)" bs=1 seek=1500 conv=notrunc
+stop host2/agent host3/agent
+eventually prints 'declare-dead --survivor n1' quorate status
+approve declare-dead --survivor n1 --dead n2=attest:powered-off --dead n3=attest:powered-off
+eventually prints INEFFECTIVE quorate decision list -o json
+quorate decision show 1 > first.out || true
+prints 'the process ended during its start' cat first.out
+
+start host2/agent/agent.toml
+eventually refused 'DECLARED_DEAD.*keep its data' start_member host2
+if [ "$RULES" = 2 ]; then
+    eventually prints 'charter next --upgrade' quorate status
+    refused 'DECLARED_DEAD.*charter next --upgrade' quorate proposal create declare-dead --survivor n2 \
+        --dead n1=attest:stopped --dead n3=attest:powered-off --reason test --dry-run
+    quorate charter next --upgrade > next.charter
+    quorate charter sign next.charter --key prod/operators/ana/key.pem > one.note
+    quorate charter sign one.note --key prod/operators/ben/key.pem > two.note
+    quorate charter amend --note two.note "$CONFIRM"
+fi
+eventually prints 'n2 can be the survivor instead of n1.*agent hold' quorate status
+quorate status > status.out
+[ "$(grep recommended status.out | awk '{ print $1 }')" = n2 ]
+[ "$(grep -Eic 'rejoin|empty' status.out)" = 0 ]
+
+quorate agent hold --config host1/agent/agent.toml --reason 'it does not start' --wait
+eventually prints '--survivor n2 --dead n1=stop' advised
+read -ra declaration < <(advised)
+id=$(approve "${declaration[@]}")
+prints 'accept-loss [0-9+]*unknown' quorate proposal show "$id"
+write 2 after
+holds_all 2
+eventually prints 'rejoin member:n1' quorate status
+refused DECLARED_DEAD start_member host1
+
+mv host1/agent/member host1/damaged
+rejoin 1
+audit
+echo passed
