@@ -69,6 +69,11 @@ impl Rehearsal<'_> {
             Ok(command) => command,
             Err(why) => return unreadable(why),
         };
+        if command.behind_gate().is_some()
+            && let Err(why) = service.check_directory().await
+        {
+            return HostCheck::failed("gate", why, format!("check {setting} and [gate] directory"));
+        }
         let has_condition = match (&service.manager, command.behind_gate()) {
             (_, Some(_)) => Ok(true),
             (Manager::Process(_), None) => Ok(false),

@@ -259,7 +259,7 @@ impl EtcdAdapter {
                 "etcd's data-dir is {}; set [adapter.etcd] data_dir to it",
                 used.display()
             )),
-            Some(_) | None => Ok(state),
+            Some(_) | None => service.check_directory().await.map(|()| state),
         }
     }
 
