@@ -20,6 +20,7 @@ pub const CHECKS: &[&str] = &[
     "declare-dead",
     "disk",
     "files",
+    "former-hosts",
     "fsync",
     "gate",
     "hosts",

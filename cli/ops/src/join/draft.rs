@@ -2,11 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display};
+use std::net::IpAddr;
 use std::str::FromStr;
 
 use quorate_attest::charter::{
-    AgentLine, AgentMode, Charter, ClusterLine, CoordinatorAddress, Gate, MemberAddress,
-    MemberLine, OperatorLine, RETIRED_OFF, RuleLine, Version,
+    AgentLine, AgentMode, Charter, ClusterLine, CoordinatorAddress, Gate, HOST_RULE_PREFIX,
+    MemberAddress, MemberLine, OperatorLine, RETIRED_OFF, RuleLine, Version,
 };
 use quorate_attest::id::{ClusterId, KeyName, MemberId, NetworkName, Origin};
 use quorate_attest::key::{KeyType, PublicKey, VerifierKey};
@@ -96,6 +97,7 @@ impl Draft {
         let mut editor = Editor {
             charter: amendment::next(old)?,
             old,
+            addresses: standing.coordinators.clone(),
             last_id: standing.last_id,
             shares_hosts: old.shares_hosts(),
             warnings: Vec::new(),
@@ -149,6 +151,7 @@ impl Draft {
         let mut editor = Editor {
             charter: empty.clone(),
             old: &empty,
+            addresses: BTreeMap::new(),
             last_id: 0,
             shares_hosts: true,
             warnings: Vec::new(),
@@ -191,6 +194,8 @@ pub(super) fn id_of(key: &VerifierKey) -> &str {
 struct Editor<'a> {
     charter: Charter,
     old: &'a Charter,
+    /// The addresses of the running coordinators.
+    addresses: BTreeMap<u64, CoordinatorAddress>,
     last_id: u64,
     /// Whether a coordinator beside a member is recorded as such, which turns on the wait for hosts.
     shares_hosts: bool,
@@ -318,6 +323,7 @@ impl Editor<'_> {
                 self.charter.set_member_address(cluster, member, &address).map_err(invalid)?;
             }
             self.add_agent(cluster, member, keys)?;
+            role.address.iter().for_each(|address| self.leave_host(cluster, member, address));
         }
         if is_new { self.check_new_cluster(&described) } else { Ok(()) }
     }
@@ -353,6 +359,27 @@ impl Editor<'_> {
             self.warn_of_former_host(old);
         }
         Ok(())
+    }
+
+    /// Takes a member that moves to `address` off the host of a coordinator that stays. Its new agent
+    /// would confirm for that host, even after a recovery there.
+    fn leave_host(&mut self, cluster: &ClusterId, member: &MemberId, address: &HostPort) {
+        let agent = self.charter.agents(cluster).find(|line| line.member == *member);
+        let Some(id) = agent.and_then(|line| self.charter.host_of(line.key.name())) else {
+            return;
+        };
+        let beside = self.addresses.get(&id).and_then(|it| it.client.parse::<HostPort>().ok());
+        let is_loopback = address.host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());
+        if beside.is_some_and(|beside| beside.host == address.host) && !is_loopback {
+            return;
+        }
+        let (scope, rule) = (Scope::Cluster(cluster.clone()), format!("{HOST_RULE_PREFIX}{id}"));
+        self.charter.rule.retain(|line| line.scope != scope || line.rule.as_str() != rule);
+        self.warnings.push(format!(
+            "{member} has moved, so it is no longer recorded on the host of coordinator {id}; if it \
+             is still there, run `{}`",
+            shell::quorate("charter set").argument(format!("{cluster}/{rule}={member}"))
+        ));
     }
 
     fn warn_of_former_host(&mut self, old: &AgentLine) {

@@ -3,10 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use quorate_attest::charter::Charter;
 use quorate_attest::id::{JournalInstance, KeyName};
+use quorate_attest::key::NoteSigner;
 use quorate_attest::operator_statement::ActKind;
 use quorate_node::config::Config;
 use quorate_node::gate::GateState;
+use quorate_node::host::identity::{HostIdentity, KeyStanding};
 use quorate_node::journal::{Journal, JournalFault, Owner};
 use quorate_ops::deployment;
 use quorate_ops::failure::{Failure, LocalReason, chain};
@@ -86,6 +89,7 @@ pub(super) async fn run(args: EnrolArgs, env: &Env) -> Done {
         Failure::usage(format!("the charter has no agent {agent}")).help("quorate agent list")
     })?;
     let name = line.key.name();
+    config.iter().try_for_each(|config| check_not_replaced(config, &charter))?;
     let instance = match (&config, args.instance) {
         (Some(config), None) if config.name != *name => {
             let (file, found) = (config.file.display(), &config.name);
@@ -116,6 +120,17 @@ pub(super) async fn run(args: EnrolArgs, env: &Env) -> Done {
         env.printer.say_lines(format!("Next, start the agent:\n  {start}"));
     }
     Ok(exit)
+}
+
+/// Refuses a replaced host. Its journal would take the place of its successor's.
+fn check_not_replaced(config: &Config, charter: &Charter) -> Result<(), Failure> {
+    let Ok(key) = key_file::load(&config.vote_key) else { return Ok(()) };
+    let key = NoteSigner::new(config.name.clone(), key).vkey().clone();
+    if HostIdentity::new(&config.data_dir, key, charter).standing(None) != KeyStanding::Replaced {
+        return Ok(());
+    }
+    Err(Failure::usage(format!("another host has replaced that of {}", config.file.display()))
+        .help("to use this host again, give it a new key with `quorate join request`"))
 }
 
 /// Creates the journal and prints the command that enrols it.

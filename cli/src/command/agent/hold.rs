@@ -5,8 +5,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use quorate_node::clock::Clock;
 use quorate_node::config::Config;
-use quorate_node::gate::{Answered, AskFailed, Progress, ask_hold, ask_release, ask_standing};
+use quorate_node::gate::{
+    Answered, AskFailed, Gate, Progress, ask_hold, ask_release, ask_standing,
+};
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::signing;
@@ -87,18 +90,28 @@ pub(super) fn hold(args: &HoldArgs, env: &Env) -> Done {
     let config = load(&args.config)?;
     let reason = signing::reason("--reason", &args.reason)?;
     let answered = ask_hold(&config.data_dir, reason.as_str());
-    tell_former_hosts(&config, env);
+    if answered.is_ok() {
+        tell_former_hosts(&config, env);
+    }
     settle(&config, answered, Progress::Signed, &args.wait, env)
 }
 
 /// Says what the hosts need on which the member ran before.
 fn tell_former_hosts(config: &Config, env: &Env) {
-    let gate = quorate_node::gate::Gate::of(config, quorate_node::clock::Clock::system());
-    for host in gate.map(|gate| gate.former_hosts()).unwrap_or_default() {
+    let member = &config.member;
+    let gate = Gate::of(config, Clock::system());
+    let hosts = gate.map(|gate| gate.former_hosts()).unwrap_or_default();
+    for host in &hosts {
         env.printer.say(format!(
-            "This stop covers only this host. {} may still run on its former host {host}, so two \
-             operators must attest that it is off: --param 'former={host} attest:powered-off'",
-            host.member
+            "A stop covers only this host. {member} may still run on its former host {host}, so two \
+             operators must attest that it is off: --param 'former={host} attest:powered-off'"
+        ));
+    }
+    // The log cannot tell two hosts with one key apart.
+    if hosts.is_empty() {
+        env.printer.say(format!(
+            "A stop covers only this host. If {member} ran on another one with the same key, two \
+             operators must attest that it is off: --dead {member}=attest:powered-off"
         ));
     }
 }

@@ -117,6 +117,7 @@ impl Executors for Context {
         let own = if request.agents_only { None } else { self.inspections.own().await };
         let coordinator = own.map(|mut own| {
             own.checks.extend(self.machine(super::survivors::check).ok().flatten());
+            own.checks.extend(self.machine(super::survivors::check_former_hosts).ok().flatten());
             own.bounded()
         });
         Ok(Response::new(pb::InspectResponse {

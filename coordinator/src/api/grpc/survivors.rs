@@ -1,8 +1,26 @@
-//! The check `survivor` of `quorate doctor`: members that `survivor-known` would refuse.
+//! The checks of `quorate doctor` for what the rules `survivor-known` and `former-hosts` would refuse.
 
 use quorate_attest::{agent_statement::Observe, id::KeyName};
 use quorate_core::{Machine, roster_known};
 use quorate_proto::pb::v1::HostCheck;
+
+/// Returns a warning if a member may still run on a host that was replaced.
+pub(super) fn check_former_hosts(machine: &Machine) -> Option<HostCheck> {
+    let history = machine.state().ledger()?.history();
+    let mut hosts = Vec::new();
+    for cluster in history.charter().cluster.iter().map(|line| &line.name) {
+        hosts.extend(history.former_hosts(cluster).map(|host| format!("{host} of {cluster}")));
+    }
+    (!hosts.is_empty()).then(|| {
+        let fact = format!(
+            "a failover or declaration needs two operators' word that these replaced hosts are \
+             off, so no failover is automatic: {}",
+            hosts.join(", ")
+        );
+        let remedy = "power them off, then: quorate charter set CLUSTER/retired-KEYID=attest:off";
+        HostCheck::warning("former-hosts", fact, remedy)
+    })
+}
 
 /// Returns a warning if a member could not be the survivor by the reports that this coordinator
 /// holds. They are the ones that `recover collect` would carry over.
