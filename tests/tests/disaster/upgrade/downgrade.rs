@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use quorate_attest::charter::Version;
 use quorate_attest::id::Digest;
 use quorate_tests::deployment::{Deployment, Options};
 use quorate_tests::process::Process;
@@ -14,7 +15,7 @@ use redb::{
 };
 
 use super::rolling::{restart_as, until_done};
-use super::{WITHIN, released, start_released};
+use super::{WITHIN, released, released_rules, start_released};
 
 /// A change to one store file.
 type Change<'a> = &'a dyn Fn(&Path);
@@ -177,7 +178,9 @@ async fn the_released_program_refuses_upgraded_data_and_changes_no_row() {
     let agent = &mut deployment.agents.get_mut("n1").expect("an agent").process;
     agent.stop(WITHIN).await;
     agent.runs_as(released(), &[]);
-    assert_refused(agent, &data, "has format 4", of_rows).await;
+    // The first release reads the journal first, and the second one the gate state.
+    let refusal = if released_rules() == Version::V1 { "has format 4" } else { "has format 3" };
+    assert_refused(agent, &data, refusal, of_rows).await;
     agent.runs_as(binary::quorate(), &[]);
     let before = digests(&data, of_bytes);
     let output = gate(&released(), &deployment);

@@ -12,7 +12,7 @@ use quorate_tests::process::Process;
 use quorate_tests::{binary, effects, manual, wait};
 
 use super::load::{Load, assert_none_lost};
-use super::{WITHIN, released, start_released};
+use super::{WITHIN, released, released_rules, start_released};
 
 /// Runs the page's commands that contain `words` in the deployment's folder, with the new program.
 fn follow_page(deployment: &Deployment, words: &str) -> Output {
@@ -43,9 +43,13 @@ pub(super) async fn until_done(deployment: &Deployment, words: &str) {
 fn assert_amendment_refused(deployment: &Deployment, named: &str) {
     let output = follow_page(deployment, "quorate charter");
     let said = String::from_utf8_lossy(&output.stderr);
-    let error =
-        said.split_once("error: ").map(|(_, it)| it).filter(|it| it.contains("RULE_REFUSED"));
-    assert!(!output.status.success() && error.is_some_and(|it| it.contains(named)), "{said}");
+    let error = said.split_once("error: ").map_or("", |(_, it)| it);
+    let is_named = error.contains("RULE_REFUSED") && error.contains(named);
+    // A coordinator of rules version 2 that gets the amendment refuses the version itself.
+    let is_too_new = released_rules() == Version::V2
+        && named.starts_with("coordinator")
+        && error.contains("a higher version needs a newer release");
+    assert!(!output.status.success() && (is_named || is_too_new), "{said}");
 }
 
 pub(super) async fn restart_as(process: &mut Process, program: PathBuf) {

@@ -7,6 +7,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use borsh::BorshDeserialize as _;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::history::{ClusterStatus, History, Orders};
 use quorate_attest::id::{ClusterId, MemberId};
@@ -30,7 +31,7 @@ pub(crate) fn running(
 ) -> Result<Option<String>, Box<dyn Error>> {
     let GateState { cluster, member: _, pinned, alarm: _, dead_since: _, heard: _ } =
         GateState::read(&GateState::path(data), cluster, member)?;
-    let history: History = borsh::from_slice(&pinned.history)?;
+    let history = History::deserialize(&mut pinned.history.as_slice())?;
     let ClusterStatus { slot, dead_identities: _, dead_members: _, readmitted: _, survivor: _ } =
         &history.cluster(&cluster).ok_or("no such cluster")?.standing;
     Ok(slot.as_ref().map(|slot| match slot.orders {
