@@ -32,10 +32,13 @@ write 4 replaced
 # Its gate stays closed when its agent has forgotten the log.
 power_off host3
 rm host3/agent/data/gate.state
+refused 'another host has replaced' \
+    quorate agent enrol n3 --new-journal host3/agent/agent.toml --replace --reason test
 quorate agent enrol --new-journal host3/agent/agent.toml --replace
 refused 'another host has replaced this one' gate host3
 
 # The new host's stop does not cover it.
+prints "former-hosts.* n3/$key of kv" bash -c 'quorate doctor || true'
 quorate agent hold --config host2/agent/agent.toml --reason test --wait
 prints "former host n3/$key" quorate agent hold --config host4/agent/agent.toml --reason test --wait
 declare=(declare-dead --survivor n1 --fenced n2=stop)
@@ -48,5 +51,16 @@ id=$(approve "${declare[@]}" --fenced n3=attest:powered-off)
 prints "former n3/$key attest:powered-off" quorate proposal show "$id"
 write 1 alone
 holds_all 1
+
+# That is asked once. A member that leaves a coordinator's host no longer confirms for it.
+eventually prints ' effective declare-dead' quorate decision list
+quorate doctor > doctor.out || true
+[ "$(grep -c former-hosts doctor.out)" = 0 ]
+quorate join request host5 --network "$NETWORK" --agent "n1=$(at 28)" --agent-port $((PORT + 15))
+quorate join approve host5/join.request --replace agent/n1 "${KEYS[@]}" > approve.out 2>&1
+prints 'no longer recorded on the host of coordinator 1' cat approve.out
+prints 'former-hosts.* n1/' bash -c 'quorate doctor || true'
+quorate charter set "$(grep -oE -m 1 'kv/retired-[0-9a-f]{8}=attest:off' approve.out)" "${KEYS[@]}"
+eventually bash -c '! (quorate doctor || true) | grep former-hosts'
 audit
 echo passed
