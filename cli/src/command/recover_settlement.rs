@@ -132,6 +132,7 @@ pub(super) async fn settle(args: &SettleArgs, env: &Env) -> Done {
         );
         return Ok(Exit::Ok);
     };
+    env.printer.explain(crate::view::settlement::ATTEST_ONE_WRITER);
     if !args.keys.is_empty() {
         let mut paper = env.printer.aside();
         listing.draw(&mut paper);

@@ -5,6 +5,22 @@ use serde::Serialize;
 
 use crate::output::{Paper, Tone, View};
 
+/// What the signers of a settlement in a live log attest. It stops no member by itself.
+pub(crate) const ATTEST_ONE_WRITER: &str = "Signers attest that with these changes only one member \
+    or cluster can take writes. Stop any other first.";
+
+/// Returns what the signers of a plan attest about the agents that were not heard.
+pub(super) fn attest_unknown(listing: &Listing) -> Option<String> {
+    let agents: Vec<_> = listing.unknown.iter().map(|it| it.agent.as_str()).collect();
+    (!agents.is_empty()).then(|| {
+        format!(
+            "You attest that each member whose agent was not heard ({}) is stopped, or has not \
+             been promoted or started alone since the kept log ends.",
+            agents.join(", ")
+        )
+    })
+}
+
 impl View for Listing {
     fn draw(&self, paper: &mut Paper) {
         paper.heading("Compared with what was verified");

@@ -1,6 +1,6 @@
 //! **one-survivor**: for each declaration only the named member starts as a single node, at most once, and not before
 //! its time, because until then another may start on stale state. The next declaration lists it as dead, or names it
-//! again if it was never reported to run.
+//! again if it was never reported to run, or if another member has rejoined it.
 
 use super::text::{Leaf, Part};
 use super::{Event, Guarantee};
@@ -14,6 +14,8 @@ pub(super) struct OneSurvivor {
     /// It was reported to run.
     runs: bool,
     started: bool,
+    /// A readmission was decided since.
+    has_grown: bool,
     before: Option<Box<Self>>,
 }
 
@@ -67,12 +69,13 @@ impl OneSurvivor {
     }
 
     fn decided(&mut self, leaf: &Leaf, proposal: &Part) -> Result<(), String> {
+        self.has_grown |= proposal.word("kind") == "readmit";
         let named = proposal.words("param").find_map(|param| param.strip_prefix("survivor "));
         let Some(named) = named else { return Ok(()) };
         let before = std::mem::take(self);
         let makes_way = before.survivor.as_ref().is_none_or(|former| {
             let dead = format!("dead {former} ");
-            let again = former == named && !before.runs;
+            let again = former == named && (!before.runs || before.has_grown);
             again || proposal.words("param").any(|param| param.starts_with(&dead))
         });
         let refused = format!("{named} survives while {:?} is not declared dead", before.survivor);

@@ -46,12 +46,13 @@ fn survivors(council: &mut Council, broken: &mut Vec<String>) -> Option<()> {
         broken.push("progress: the gate of the second survivor stays closed".to_owned());
     }
 
-    council.dark.remove("n3");
-    let params = &["directory /data/n3", "host host-3", "member n3", "method join"];
-    let draft =
-        Draft { by: "ben", kind: Kind::Readmit, target: "member:n3", executors: &["n3"], params };
-    let readmit = decide(council, &draft)?;
-    finish(council, "n3", &readmit, (Answer::Applied, Effect::Effective))?;
+    // The only member that has rejoined is lost again.
+    rejoin(council)?;
+    only(council, &["n2"]);
+    let again = declare(council, "n2", &[])?;
+    finish(council, "n2", &again, (Answer::Applied, Effect::Effective))?;
+
+    rejoin(council)?;
     only(council, &["n4"]);
     let third = declare(council, "n4", LOSS)?;
     finish(council, "n4", &third, (Answer::Applied, Effect::Effective))?;
@@ -68,6 +69,15 @@ fn survivors(council: &mut Council, broken: &mut Vec<String>) -> Option<()> {
         broken.push("progress: the tombstones of the disks do not follow the survivor".to_owned());
     }
     Some(())
+}
+
+fn rejoin(council: &mut Council) -> Option<()> {
+    council.dark.remove("n3");
+    let params = &["directory /data/n3", "host host-3", "member n3", "method join"];
+    let draft =
+        Draft { by: "ben", kind: Kind::Readmit, target: "member:n3", executors: &["n3"], params };
+    let readmit = decide(council, &draft)?;
+    finish(council, "n3", &readmit, (Answer::Applied, Effect::Effective))
 }
 
 /// Returns whether the gate of `member` allows a normal start, once its agent knows the whole log.

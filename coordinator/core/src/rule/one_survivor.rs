@@ -1,5 +1,5 @@
 //! `one-survivor`: a new declaration must list the former survivor as dead, or name it again if it
-//! never ran as a single-node cluster.
+//! never ran as a single-node cluster or, from rules version 3, a member has rejoined it.
 //!
 //! The former survivor can then no longer claim, because a claim needs the cluster's newest
 //! decision. While its own declaration is unresolved, only an abandon frees the slot.
@@ -19,10 +19,11 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
             "a new proposal with --accept-loss unknown, or with the loss that its preflight shows",
         ));
     }
-    let Some(former) = context.ledger.survivor(&context.proposal.cluster) else { return Ok(()) };
-    if former.makes_way(&declaration) {
-        Ok(())
-    } else {
-        Err(Refused::because("survivor", &former.member).and("decision", former.token))
+    let cluster = context.ledger.history().cluster(&context.proposal.cluster);
+    match cluster.and_then(|it| it.standing.blocking_survivor(context.charter(), &declaration)) {
+        Some(former) => {
+            Err(Refused::because("survivor", &former.member).and("decision", former.token))
+        }
+        None => Ok(()),
     }
 }

@@ -100,6 +100,10 @@ impl Replay {
             newest.merge(memory);
             subjects.extend(Difference::all(memory, log, now).into_iter().map(|it| it.subject));
         }
+        // A lift alone is no reason to raise the rules version.
+        if !subjects.is_empty() || accounts.has_ended && history.charter().allows_settlement() {
+            subjects.extend(sources.iter().flat_map(|(_, memory)| later_lifts(memory, log)));
+        }
         let mut draft = Draft::default();
         for subject in subjects {
             let (own, remembered) = (log.get(&subject), newest.get(&subject));
@@ -155,6 +159,14 @@ impl Replay {
         }
         sources
     }
+}
+
+/// Lists what was imposed and lifted again beyond `log`. Without the stamp of the lift, an agent
+/// that saw only the first change would bring it back.
+fn later_lifts<'a>(memory: &'a Memory, log: &'a Memory) -> impl Iterator<Item = Subject> + 'a {
+    let lifts = memory.entries.iter().filter(|(_, it)| it.value.is_none());
+    let later = lifts.filter(|(subject, it)| it.stamp > log.get(subject).stamp);
+    later.filter(|(subject, _)| subject.topic() != Topic::Ban).map(|(subject, _)| subject.clone())
 }
 
 /// Returns whether `subject` is a disk that was declared dead together with a member which the log

@@ -6,9 +6,10 @@ use std::sync::Arc;
 use borsh::BorshDeserialize as _;
 use quorate_attest::history::History;
 use quorate_attest::id::{CharterId, ClusterId};
-use quorate_attest::leaf::Leaf;
+use quorate_attest::leaf::{Decision, Leaf};
 use quorate_attest::memory::{Entry, Memory, Subject, Topic};
 use quorate_attest::operator_statement::IncarnationStatement;
+use quorate_attest::proposal::Target;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 
@@ -70,7 +71,32 @@ impl Registers {
         {
             let declares =
                 matches!(leaf, Leaf::Decision(it) if it.proposal.kind == Kind::DeclareDead);
-            self.decided(history, cluster, &values(history, bans, isolations, cluster), declares);
+            let values = values(history, bans, isolations, cluster);
+            if let Leaf::Decision(decision) = leaf {
+                self.repeated(history, decision, &values);
+            }
+            self.decided(history, cluster, &values, declares);
+        }
+    }
+
+    /// Stamps the restrictions that `decision` imposes again. A settlement may have set the same
+    /// value, from a lost decision with the same number.
+    fn repeated(&mut self, history: &History, decision: &Decision, values: &Values) {
+        let Decision { cluster, number, proposal, .. } = decision;
+        let is_imposed = |subject: &Subject, value: &str| {
+            if proposal.kind == Kind::DeclareDead {
+                return value == format!("dead {number}");
+            }
+            let is_target =
+                matches!(proposal.target(), Target::Member(it) if subject.is_of(cluster, &it));
+            let isolates = matches!(proposal.kind, Kind::IsolateMember | Kind::Failover);
+            isolates && is_target && value == format!("closed {number}")
+        };
+        for (subject, value) in values.iter().filter(|(subject, it)| is_imposed(subject, it)) {
+            if self.now.get(subject).value.as_ref() == Some(value) {
+                let entry = Entry::new(history.stamp(), Some(value.clone()));
+                Arc::make_mut(&mut self.now).entries.insert(subject.clone(), entry);
+            }
         }
     }
 
@@ -107,7 +133,10 @@ impl Registers {
         // An action that was taken back does not outweigh what a lost branch decided.
         let survives = known.and_then(|it| it.standing.survivor.as_ref()).filter(|it| it.runs);
         let survives = survives.map(|it| Subject::of(Topic::Life, cluster, &it.member));
-        for (subject, old) in self.before.entries.extract_if(.., |subject, _| is_in(subject)) {
+        let before = std::mem::take(&mut self.before.entries).into_iter();
+        let (ended, others): (BTreeMap<_, _>, _) = before.partition(|(subject, _)| is_in(subject));
+        self.before.entries = others;
+        for (subject, old) in ended {
             let is_inherited = old.stamp.incarnation < history.stamp().incarnation
                 && history.stamp().incarnation > 1;
             let is_back = old.value.as_ref() == values.get(&subject);

@@ -6,6 +6,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::LastOn;
 use crate::agent_statement::Rollback;
+use crate::charter::Charter;
 use crate::declaration::{Declaration, Readmission};
 use crate::id::{Digest, KeyName, MemberId, ProposalId, Word};
 use crate::leaf::Decision;
@@ -239,6 +240,17 @@ impl ClusterStatus {
         if let Some(readmission) = &declaration.readmits {
             self.clear(readmission, token);
         }
+    }
+
+    /// Returns the former survivor if it keeps `next` from being decided (*one-survivor*).
+    ///
+    /// From rules version 3, it may be named again once another member has rejoined it: the loss
+    /// of that member costs it the quorum again.
+    pub fn blocking_survivor(&self, charter: &Charter, next: &Declaration) -> Option<&Survivor> {
+        let former = self.survivor.as_ref().filter(|former| !former.makes_way(next))?;
+        let has_grown = self.readmitted.values().any(|it| it.token > former.token);
+        let survives_again = charter.is_v3() && former.member == next.survivor && has_grown;
+        (!survives_again || mutant::is("regrown-survivor-refused")).then_some(former)
     }
 
     /// Readmits a member. Once no member is dead, the survivor becomes an ordinary member.

@@ -162,8 +162,7 @@ impl History {
             if standing.dead_members.contains_key(&declaration.survivor) {
                 return Err(LeafRefused::SurvivorDead { member: declaration.survivor });
             }
-            let former = standing.survivor.as_ref();
-            if let Some(former) = former.filter(|former| !former.makes_way(&declaration)) {
+            if let Some(former) = standing.blocking_survivor(&self.charter, &declaration) {
                 let (member, number) = (former.member.clone(), former.token.number);
                 return Err(LeafRefused::FormerSurvivor { member, number });
             }
