@@ -313,31 +313,45 @@ const SETTLE: &str = "operators run `quorate recover settle`";
 
 /// Converts a refusal to a failure with its reason, metadata and next step.
 pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
+    let failure = of_identity(refusal, config).unwrap_or_else(|| of_variant(refusal, config));
+    failure.with("cluster", &config.cluster).with("member", &config.member)
+}
+
+fn closed(why: &str, words: &str) -> Failure {
+    Failure::local(LocalReason::GateClosed, words).with("why", why)
+}
+
+/// Explains a refusal whose cause is the host's key or an open settlement.
+fn of_identity(refusal: &Refusal, config: &Config) -> Option<Failure> {
+    let (cause, permit) = if let Refusal::NoFreshHead { cause, .. } = refusal {
+        (&**cause, format!(". Or, for one start: {}", permit::next_step(config)))
+    } else {
+        (refusal, String::new())
+    };
+    let (why, help) = if refusal.is_replaced() {
+        let help = "leave the member stopped here. To use this host again, give it a new key with \
+                    `quorate join request`; after a change of key on this host, restart its agent";
+        ("replaced", help.to_owned())
+    } else if cause.is_unlisted() && !permit.is_empty() {
+        let help = "give the host a new key with `quorate join request`, or after a restore run \
+                    `quorate recover settle`";
+        ("unlisted", format!("{help}{permit}"))
+    } else if cause.is_unsettled() {
+        ("unsettled", format!("{SETTLE}{permit}"))
+    } else {
+        return None;
+    };
+    Some(closed(why, &chain(refusal)).help(help))
+}
+
+fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
     let member = &config.member;
     let readmit = way_back(config);
     let words = chain(refusal);
-    let closed =
-        |why: &str, words: &str| Failure::local(LocalReason::GateClosed, words).with("why", why);
     let is_isolated =
         || Gate::of(config, Clock::system()).is_ok_and(|gate| gate.isolated_by().is_some());
     let has_action = || Gate::of(config, Clock::system()).is_ok_and(|gate| gate.is_slot_taken());
-    let failure = match refusal {
-        replaced if replaced.is_replaced() => closed("replaced", &words).help(
-            "leave the member stopped here. To use this host again, give it a new key with \
-             `quorate join request`; after a change of key on this host, restart its agent",
-        ),
-        Refusal::NoFreshHead { cause, .. } if cause.is_unlisted() => {
-            let permit = permit::next_step(config);
-            closed("unlisted", &words).help(format!(
-                "give the host a new key with `quorate join request`, or after a restore run \
-                 `quorate recover settle`. Or, for one start: {permit}"
-            ))
-        }
-        unsettled if unsettled.is_unsettled() => closed("unsettled", &words).help(SETTLE),
-        Refusal::NoFreshHead { cause, .. } if cause.is_unsettled() => {
-            let permit = permit::next_step(config);
-            closed("unsettled", &words).help(format!("{SETTLE}. Or, for one start: {permit}"))
-        }
+    match refusal {
         Refusal::DeclaredDead { decision, .. } if is_isolated() => isolated(config, *decision),
         Refusal::DeclaredDead { decision, dead_since, .. } => {
             let mut failure =
@@ -425,6 +439,5 @@ pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
             "check [gate] directory in the configuration, and that its owner can read and \
                  write it",
         ),
-    };
-    failure.with("cluster", &config.cluster).with("member", member)
+    }
 }
