@@ -5,6 +5,7 @@ mod backup;
 mod doctor;
 mod hosts;
 mod join;
+mod past;
 mod recover;
 mod shared_hosts;
 mod stops;

@@ -23,7 +23,7 @@ holds_all 2
 
 # The disk of n1 holds a cluster of its own.
 boot host1
-eventually grep -qs 'state retired' host1/coordinator/data/host.state
+eventually grep -qs 'state retired' host1/agent/data/host.state host1/coordinator/data/host.state
 refused 'DECLARED_DEAD|GATE_CLOSED' start_member host1
 audit
 echo passed

@@ -33,11 +33,15 @@ holds_all() {
     while read -r key; do eventually prints "value of $key" etcd_at "$1" get "$key"; done < acknowledged
 }
 
+init() {
+    quorate init prod --network "$NETWORK" --port "$PORT" --cluster kv --adapter etcd --shared-hosts \
+        --members "n1=$(at 20),n2=$(at 22),n3=$(at 24)"
+}
+
 # Writes host1 to host3 with the charter of `init`, to which any arguments are applied with sed.
 install_hosts() {
     local n who
-    quorate init prod --network "$NETWORK" --port "$PORT" --cluster kv --adapter etcd --shared-hosts \
-        --members "n1=$(at 20),n2=$(at 22),n3=$(at 24)"
+    init
     export QUORATE_CONFIG=prod/config.toml
     if [ $# -gt 0 ]; then
         quorate charter show --file prod/charter.leaf --text | sed -E "${@/#/-e}" > edited.note
@@ -88,7 +92,7 @@ rejoin() {
 }
 
 newest_decision() {
-    quorate status -o json | sed -nE 's/^ *"token": "[0-9]+\.([0-9]+)",?$/\1/p' | tail -n 1
+    quorate status -o json | sed -nE 's/^ *"token": "[0-9]+\.([0-9]+)",?$/\1/p' | sort -n | tail -n 1
 }
 
 # Gives the member with this number an empty disk, and rejoins it.
