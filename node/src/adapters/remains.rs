@@ -74,6 +74,7 @@ impl Remains {
             }
             halted = Halted::Stopped;
         }
+        let is_unnamed = engine.is_none() && self.container().await.is_some();
         let end = Instant::now() + if halted == Halted::Stopped { LINGER } else { Duration::ZERO };
         loop {
             match (self.look(engine.as_ref()).await, &halted) {
@@ -82,6 +83,11 @@ impl Remains {
                 }
                 (Seen::Runs(why) | Seen::Unknown(why), _) => return Halted::Runs(why),
                 (Seen::Nothing { is_closed: true }, Halted::Ended(_)) => return Halted::Stopped,
+                (Seen::Nothing { is_closed: false }, Halted::Stopped) if is_unnamed => {
+                    let why = "its container has no name, and no address confirms the stop; put \
+                               `--name NAME` after `run` in its start command";
+                    return Halted::Runs(why.to_owned());
+                }
                 (Seen::Nothing { .. }, _) => return halted,
             }
         }

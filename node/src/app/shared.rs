@@ -19,7 +19,7 @@ use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::execute::record::Records;
 use crate::execute::{Deadlines, Executor};
-use crate::gate::GateState;
+use crate::gate::{GateState, NotKnown};
 use crate::host::clock::Clock;
 use crate::host::hold::{Standstill, Told};
 use crate::journal::{Journal, JournalHandle};
@@ -136,7 +136,14 @@ pub(super) fn kept_trust(
         Some(pinned) => Trust::resume(anchor, pinned).map_err(Box::new)?,
         None => match GateState::read_any(&GateState::path(&config.data_dir)) {
             Ok(former) => Trust::new(anchor).remembering(&former.pinned),
-            Err(_) => Trust::new(anchor),
+            Err(NotKnown::Unreadable { path, source }) => {
+                return Err(AgentError::Read { path, source });
+            }
+            Err(NotKnown::Missing { .. }) => Trust::new(anchor),
+            Err(why) => {
+                tracing::error!(%why, "cannot read what the former journal had verified");
+                Trust::new(anchor)
+            }
         },
     };
     trust = trust.pinning(&charter.statement);

@@ -51,6 +51,10 @@ impl EtcdAdapter {
 /// Names each entry after the seat with its peer URL, or else after a member that has no entry and
 /// whose client address is on its host.
 fn name(members: &mut [Member], seats: &[(String, Vec<String>)], addresses: &[(String, String)]) {
+    // etcd's names may be others than the charter's. A mixture would match neither.
+    let mut named = members.iter().filter(|member| !member.name.is_empty());
+    let uses_these_names = named.any(|it| addresses.iter().any(|(name, _)| *name == it.name))
+        || members.iter().all(|member| member.name.is_empty());
     let mut give = |name: &String, fits: &dyn Fn(&Member) -> bool| {
         if members.iter().all(|member| member.name != *name)
             && let Some(member) = members.iter_mut().find(|it| it.name.is_empty() && fits(it))
@@ -61,7 +65,7 @@ fn name(members: &mut [Member], seats: &[(String, Vec<String>)], addresses: &[(S
     for (name, peer_urls) in seats {
         give(name, &|member| is_at(member, peer_urls));
     }
-    for (name, address) in addresses {
+    for (name, address) in addresses.iter().filter(|_| uses_these_names) {
         give(name, &|it| {
             it.peer_urls.iter().any(|url| host(url).eq_ignore_ascii_case(host(address)))
         });
@@ -98,5 +102,17 @@ mod tests {
             [("n1", "a:1"), ("n2", "A:2"), ("n3", "a:3"), ("n4", "[::1]:4"), ("n5", "b:5")];
         name(&mut members, &seats, &addresses.map(|(name, at)| (name.to_owned(), at.to_owned())));
         assert_eq!(members.map(|member| member.name), ["n1", "n3", "n2", "n4", "", ""]);
+    }
+
+    #[test]
+    fn no_name_of_the_charter_is_mixed_into_other_names() {
+        let mut members =
+            [("infra2", "http://b:2380"), ("", "http://a:2380")].map(|(name, url)| Member {
+                name: name.to_owned(),
+                peer_urls: urls(url),
+                ..Member::default()
+            });
+        name(&mut members, &[], &[("n1".to_owned(), "a:2379".to_owned())]);
+        assert_eq!(members.map(|member| member.name), ["infra2", ""]);
     }
 }

@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use quorate_attest::charter::Version;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::log_time::LogTime;
+use quorate_attest::memory::{Subject, Topic};
 use quorate_attest::mutant;
 use tokio::sync::watch;
 
@@ -55,14 +56,16 @@ impl Stopper {
     pub async fn look(&self, view: &View) -> Result<bool, StopperHalt> {
         let dead = view.history().map(|log| log.tombstoned(&self.cluster).contains(&self.member));
         // The log was restored from before the member's return, so it says nothing about it now.
-        let is_spared = view.is_outdated_about(&self.cluster, &self.member)
-            && !mutant::is("unsettled-stops-member");
-        let dead = dead.filter(|_| !is_spared);
+        let is_spared = |topic| {
+            view.is_outdated_about(&Subject::of(topic, &self.cluster, &self.member))
+                && !mutant::is("unsettled-stops-member")
+        };
+        let dead = dead.filter(|dead| !(*dead && is_spared(Topic::Life)));
         let is_dead = dead == Some(true);
         let tracks_hosts = view.history().is_some_and(|log| log.charter().version() >= Version::V3);
         let Some(hold) = self.adopted().await? else {
             let stopped = is_dead && self.brake.confirms(tracks_hosts).await;
-            if self.is_isolated(view) && !is_spared {
+            if self.is_isolated(view) && !is_spared(Topic::Gate) {
                 self.brake.confirms(tracks_hosts).await;
             } else if dead == Some(false) {
                 self.brake.let_go().await;

@@ -56,14 +56,13 @@ impl Launch {
 
     fn etcd_directory(&self, program: &Path) -> Option<String> {
         let settings = EtcdSettings::read(self).ok()?;
-        // A script may add the setting.
+        // A script or wrapper may add the setting, and the word may be a user's name.
         let is_script = |path: PathBuf| {
             let mut start = [0; 2];
             File::open(path).and_then(|mut it| it.read_exact(&mut start)).is_ok() && start == *b"#!"
         };
-        let may_be_added = [Some(program), self.program()]
-            .into_iter()
-            .any(|it| it.and_then(|it| self.find(it)).is_some_and(is_script));
+        let may_be_added =
+            self.program() != Some(program) || self.find(program).is_some_and(is_script);
         let default = || format!("{}.etcd", settings.get("name").as_deref().unwrap_or("default"));
         settings.get("data-dir").or_else(|| (!may_be_added).then(default))
     }

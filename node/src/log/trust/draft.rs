@@ -101,7 +101,7 @@ impl Replay {
             subjects.extend(Difference::all(memory, log, now).into_iter().map(|it| it.subject));
         }
         // A lift alone is no reason to raise the rules version.
-        if !subjects.is_empty() || accounts.has_ended && history.charter().allows_settlement() {
+        if !subjects.is_empty() || accounts.has_ended && history.charter().is_v3() {
             subjects.extend(sources.iter().flat_map(|(_, memory)| later_lifts(memory, log)));
         }
         let mut draft = Draft::default();

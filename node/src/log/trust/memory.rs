@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use borsh::BorshDeserialize as _;
 use quorate_attest::history::History;
-use quorate_attest::id::{ClusterId, MemberId, Origin};
+use quorate_attest::id::{ClusterId, Origin};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::memory::{Entry, Memory, Stamp, Subject, Topic};
 use quorate_attest::mutant;
@@ -199,11 +199,13 @@ impl Recall {
         }
     }
 
-    /// Appends the stored form to `bytes`. A log of an older version that was never recovered keeps
-    /// the layout that its programs read; any later stamp is above the size at which it is resumed.
+    /// Appends the stored form to `bytes`. A log of an older version keeps the layout that its
+    /// programs read, unless the stamps span a recovery; any later stamp is above the size at which
+    /// it is resumed.
     pub(super) fn write(&self, history: &History, bytes: &mut Vec<u8>) -> std::io::Result<()> {
-        let is_recovered = history.origin().incarnation.get() > 1;
-        if is_recovered || history.charter().allows_settlement() || self.remembered.is_some() {
+        let incarnation = history.origin().incarnation.get();
+        let is_recovered = incarnation > 1 && self.registers.now.floor.incarnation < incarnation;
+        if is_recovered || history.charter().is_v3() || self.remembered.is_some() {
             self.registers.write(bytes)?;
         }
         self.remembered.iter().try_for_each(|remembered| remembered.write(bytes))
@@ -225,10 +227,9 @@ impl View {
         Difference::all(&memory, &self.recall.registers.now, head.as_of().to_log_time())
     }
 
-    /// Returns whether the log's tombstone or isolation of `member` was lifted or replaced later.
-    pub(crate) fn is_outdated_about(&self, cluster: &ClusterId, member: &MemberId) -> bool {
-        let mut own = self.differences().iter().filter(|it| it.subject.is_of(cluster, member));
-        own.any(|it| matches!(it.subject.topic(), Topic::Life | Topic::Gate))
+    /// Returns whether the log's value of `subject` was lifted or replaced later.
+    pub(crate) fn is_outdated_about(&self, subject: &Subject) -> bool {
+        self.differences().iter().any(|it| it.subject == *subject)
     }
 
     /// Returns the highest token of a former log, unless this one's incarnation is above it.
