@@ -5,6 +5,7 @@ mod advice;
 mod restriction;
 
 use quorate_attest::id::Origin;
+use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_attest::remediation::Kind;
 use quorate_proto::pb::v1::{
     ClusterStatus, GetStatusResponse, ListDecisionsRequest, ListProposalsRequest, ProposalState,
@@ -111,7 +112,8 @@ pub struct Step {
     pub arguments: Vec<String>,
 }
 
-/// Returns the advice for `cluster`, or `None` if it needs none, which costs no call.
+/// Returns the advice for `cluster`, or `None` if it needs none, which costs no call. An open
+/// settlement also withholds it.
 ///
 /// Suggested commands repeat `context`, and name the cluster if `status` has several.
 pub async fn advise(
@@ -124,6 +126,10 @@ pub async fn advise(
         return Ok(None);
     }
     let situation = situation(session, cluster).await?;
+    // Advice would rest on tombstones that may have been lifted, or lack some.
+    if situation.facts.iter().any(|fact| fact.key == UNSETTLED_FACT && fact.fresh) {
+        return Ok(None);
+    }
     let incarnation = status.origin.parse::<Origin>().ok().map(|origin| origin.incarnation);
     let names_cluster = status.clusters.len() > 1;
     let situation = Situation { incarnation, names_cluster, context, ..situation };

@@ -166,7 +166,7 @@ pub(super) struct Submission {
     #[command(flatten)]
     expect: Expect,
     #[command(flatten)]
-    confirmation: Confirmation,
+    pub(super) confirmation: Confirmation,
     /// A pinned playbook of your own, to check the charter against its time limits
     #[arg(long = "playbook", value_name = "FILE")]
     playbooks: Vec<PathBuf>,

@@ -172,6 +172,12 @@ pub(crate) fn run(verb: Verb, env: &Env) -> Done {
         Verb::Show(args) => show(&args, env),
         Verb::Rotate(args) => {
             let new = public_key(&args.new)?;
+            if new.name().as_str().rsplit('/').nth(1) == Some("agent") {
+                env.printer.explain(
+                    "A rotation records that the host stays the same. For another machine, use \
+                     `quorate join request` and `join approve --replace` instead.",
+                );
+            }
             block_on(args.drafting.run(|old| amendment::rotate_key(old, &args.name, &new), env))
         }
         Verb::Revoke(args) => {

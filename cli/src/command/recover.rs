@@ -242,8 +242,8 @@ fn sign(plan: &mut Plan, args: &Signing, env: &Env) -> Result<(), Failure> {
     // Not the new charter: its keys come from the collections, which nobody has signed.
     let release = recover::release(&args.abort, args.survivor_destroyed, plan.previous_charter())?;
     let guard = env.guard(&signer)?;
-    recover_settlement::pinned(env)?.map_or(Ok(()), |pinned| plan.check_pinned(&pinned))?;
-    for warning in plan.doubtful_declarations(&guard)? {
+    let unpinned = recover_settlement::pinned(env)?.map(|it| plan.check_pinned(&it)).transpose()?;
+    for warning in unpinned.into_iter().flatten().chain(plan.doubtful_declarations(&guard)?) {
         env.printer.explain(format!("warning: {warning}"));
     }
     let view = PlanView::of(plan);

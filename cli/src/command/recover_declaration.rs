@@ -103,7 +103,12 @@ pub(super) async fn open(
     let held = end_actions(plan, session, limit.unwrap_or(AGENT_TIMEOUT), env).await?;
     // All are opened first, so that their waits overlap.
     let mut opened = Vec::new();
-    for bundle in plan.declarations() {
+    let must_repeat = !held.is_empty() && (limit.is_some() || !plan.abandons().is_empty());
+    // Overrides cannot be renewed once the proposal is open, and might expire before the repetition.
+    let now = quorate_ops::clock::now()?;
+    for bundle in
+        plan.declarations().iter().filter(|it| !must_repeat || it.overrides_at(now).is_empty())
+    {
         await_survivor(bundle, session).await?;
         if recover::open_declaration(plan, bundle, session).await? {
             opened.push(bundle);
@@ -112,7 +117,7 @@ pub(super) async fn open(
             env.printer.explain(format!("The earlier declaration for {cluster} has taken effect."));
         }
     }
-    if !held.is_empty() && (limit.is_some() || !plan.abandons().is_empty()) {
+    if must_repeat {
         return Err(Failure::local(LocalReason::WaitTimedOut, held.join("; ")).help(
             "start the agents that have to report, and repeat this command with --wait; if one is \
              lost, `quorate status` prints the command that abandons its action",

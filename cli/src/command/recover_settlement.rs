@@ -137,6 +137,12 @@ pub(super) async fn settle(args: &SettleArgs, env: &Env) -> Done {
         let mut paper = env.printer.aside();
         listing.draw(&mut paper);
         env.printer.explain_page(paper);
+        // An agent's account has no authority, and nobody reads the list before this signature.
+        let adds_operator = next.operator.iter().any(|line| !charter.operator.contains(line));
+        if adds_operator && args.submission.confirmation.confirm.is_some() {
+            return Err(Failure::usage("the settlement adds an operator's key, on agents' word alone")
+                .help("check the keys above, and repeat this command without --confirm, or with --out FILE"));
+        }
         let impact = format!("settles     {} differences", listing.differences.len());
         return submit(&signed_by(next, &args.keys)?, &args.submission, Some(impact), env).await;
     }

@@ -20,7 +20,7 @@ Examples:
   quorate restore monday.backup --out host1.collection
   quorate restore monday.backup --config new/coordinator.toml --charter charter.leaf --out host1.collection
 
-Use it only if every coordinator's store is lost, and power off or wipe the old coordinators' hosts
+Use it only if every coordinator's store is lost, and power off the old coordinators' hosts
 first. It takes the place of `recover collect`; `recover plan`, `sign` and `apply` follow.
 Everything decided after the backup is lost. The command is safe to repeat.")]
 pub(crate) struct RestoreArgs {

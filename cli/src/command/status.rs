@@ -135,9 +135,7 @@ async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> Status
         Vec::new()
     });
     let settlement = OpenSettlement::of(unsettled);
-    // Advice would rest on tombstones that may have been lifted, or lack some.
-    let mut recovery =
-        if settlement.is_some() { Vec::new() } else { recovery(session, &status, env).await };
+    let mut recovery = recovery(session, &status, env).await;
     for one in restrictions.iter().filter(|one| one.state == "isolated") {
         // The gate would refuse the start.
         let member = one.target.strip_prefix("member:");

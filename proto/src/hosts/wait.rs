@@ -14,7 +14,6 @@ use quorate_attest::host_permit::HostPermit;
 use quorate_attest::id::{KeyName, Nonce, Origin};
 use quorate_attest::mutant;
 use quorate_attest::operator_statement::IncarnationStatement;
-use quorate_attest::quorum::Electorate;
 use quorate_attest::signed::{LinesRefused, Signatures, Signed, SignedError};
 use thiserror::Error;
 use tokio::sync::watch;
@@ -210,7 +209,8 @@ impl Wait {
         if note.is_empty() || matches!(state.status(), WaitStatus::Retired { .. }) {
             return;
         }
-        let is_valid = Signed::parse(note).is_ok_and(|signed| replaces(&signed, &state.charter));
+        let is_valid = Signed::<IncarnationStatement>::parse(note)
+            .is_ok_and(|it| it.is_approved_by(&state.charter));
         if is_valid && !mutant::is("old-incarnation-never-retires") {
             // If the record cannot be written, the process still waits from here on.
             let written = self.file.retire(&state.charter.origin, note);
@@ -333,19 +333,6 @@ impl State {
 /// Returns the hosts that must confirm under `charter`.
 fn hosts_of(charter: &Charter) -> BTreeSet<u64> {
     charter.node_ids().filter(|_| charter.shares_hosts()).collect()
-}
-
-/// Returns whether enough operators of `charter` signed an incarnation that is newer than its own.
-fn replaces(signed: &Signed<IncarnationStatement>, charter: &Charter) -> bool {
-    let (new, old) = (&signed.statement.origin, &charter.origin);
-    let ring = charter.operator_ring();
-    let signers = signed.verify(&ring).unwrap_or_default();
-    let signers = signers.into_iter().map(|key| key.name().clone()).collect();
-    let nobody = BTreeSet::new();
-    let tally = Electorate::of_charter(charter).map(|it| it.tally(&signers, &nobody, &nobody));
-    new.network == old.network
-        && new.incarnation > old.incarnation
-        && tally.is_some_and(|tally| tally.is_won())
 }
 
 fn draw_nonce() -> Nonce {

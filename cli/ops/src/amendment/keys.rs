@@ -44,9 +44,18 @@ pub fn revoke_key(charter: &Charter, name: &str) -> Result<Charter, Failure> {
     let mut draft = next(charter)?;
     draft.operator.retain(|line| *line.key.name() != name);
     draft.agent.retain(|line| *line.key.name() != name);
+    let rotate = format!("quorate key rotate {name} --new FILE.vkey");
+    let help = if charter.agent(&name).is_some() {
+        format!(
+            "for another machine, use `quorate join request` there and `join approve --replace`; \
+             for a new key on the same host: {rotate}"
+        )
+    } else {
+        format!("replace it in one step: {rotate}")
+    };
     finish(&draft).map_err(|failure| {
         Failure::usage(format!("cannot revoke {name} without a replacement: {}", failure.message))
-            .help(format!("replace it in one step: quorate key rotate {name} --new FILE.vkey"))
+            .help(help)
     })
 }
 

@@ -41,7 +41,7 @@ pub fn next(charter: &Charter) -> Result<Charter, Failure> {
     let epoch =
         epoch.ok_or_else(|| Failure::usage("the charter has the highest possible epoch"))?;
     let mut next = Charter { epoch, previous: Some(charter.id()), ..charter.clone() };
-    if next.allows_settlement() {
+    if next.is_v3() {
         next.drop_settlement();
     }
     Ok(next)

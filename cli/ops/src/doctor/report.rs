@@ -34,6 +34,7 @@ pub const CHECKS: &[&str] = &[
     "quorum",
     "recovery-time",
     "restart",
+    "settlement",
     "sinks",
     "slot",
     "steps",

@@ -253,6 +253,8 @@ impl Editor<'_> {
     fn add_coordinator(&mut self, role: &CoordinatorRole, keys: &Keys) -> Result<(), Failure> {
         self.last_id += 1;
         let id = self.last_id;
+        // A settlement may have left the line of a lost coordinator with this id.
+        self.charter.remove_host(id);
         let key = self.key(Role::Coordinator, id, keys)?;
         self.charter.coordinator.push(key);
         let address =
@@ -323,7 +325,7 @@ impl Editor<'_> {
                 self.charter.set_member_address(cluster, member, &address).map_err(invalid)?;
             }
             self.add_agent(cluster, member, keys)?;
-            role.address.iter().for_each(|address| self.leave_host(cluster, member, address));
+            self.leave_host(cluster, member, role.address.as_ref());
         }
         if is_new { self.check_new_cluster(&described) } else { Ok(()) }
     }
@@ -363,9 +365,16 @@ impl Editor<'_> {
 
     /// Takes a member that moves to `address` off the host of a coordinator that stays. Its new agent
     /// would confirm for that host, even after a recovery there.
-    fn leave_host(&mut self, cluster: &ClusterId, member: &MemberId, address: &HostPort) {
+    fn leave_host(&mut self, cluster: &ClusterId, member: &MemberId, address: Option<&HostPort>) {
         let agent = self.charter.agents(cluster).find(|line| line.member == *member);
         let Some(id) = agent.and_then(|line| self.charter.host_of(line.key.name())) else {
+            return;
+        };
+        let Some(address) = address else {
+            self.warnings.push(format!(
+                "{member} stays recorded on the host of coordinator {id}; if it is on another \
+                 machine now, make the request again with --agent {member}=HOST:PORT"
+            ));
             return;
         };
         let beside = self.addresses.get(&id).and_then(|it| it.client.parse::<HostPort>().ok());

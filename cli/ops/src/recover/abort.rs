@@ -66,7 +66,8 @@ pub fn release(
         let id = key.and_then(|key| charter.node_id(key.name()));
         let id = id.ok_or_else(|| {
             invalid("no coordinator of the charter signed it").help(
-                "for a host that was restored with a new key, wipe it and use --survivor-destroyed",
+                "for a host that was restored with a new key, delete its coordinator's key and \
+                 data directory, and use --survivor-destroyed",
             )
         })?;
         release.aborted.insert((id, signed.statement.suspension));

@@ -153,11 +153,14 @@ fn from_file(
     let (history, other) = (&log.export.history, log.collection.as_ref());
     let agents = find_agents(request, host, history.charter())?;
     let size = history.size().get();
+    let is_same_log =
+        |it: &&Survey| it.certified.as_ref().is_some_and(|(_, it)| it.origin == *history.origin());
+    let own_head = own.filter(is_same_log).map_or(0, |it| it.largest_head);
     let mut collection = Collection {
         certified: log.export.head.checkpoint().size.get(),
         certified_ms: log.export.head.as_of().get().saturating_mul(1_000),
         stored: other.map_or(size, |it| it.stored),
-        largest_head: other.map_or(size, |it| it.largest_head),
+        largest_head: other.map_or(size, |it| it.largest_head).max(own_head),
         uncertified: other.map(|it| it.uncertified.clone()).unwrap_or_default(),
         open_proposals: other.map_or(0, |it| it.open_proposals),
         applied: other.map(|it| it.applied.clone()).unwrap_or_default(),

@@ -51,7 +51,7 @@ pub(super) fn lift(
     })?;
     let survivor = bundle.review(charter)?.survivor;
     let mut obstacles: Vec<Obstacle> = Vec::new();
-    for blocker in blockers.iter().filter(|it| !awaits_survivor(it)) {
+    for blocker in blockers.iter().filter(|it| !ends_by_itself(it)) {
         let rule = rule_of(blocker);
         let mut reason = REASONS.iter().find(|(name, _)| *name == rule).map(|(_, reason)| *reason);
         if rule == SURVIVOR_KNOWN && reports.know(ledger.history(), cluster, &survivor) {
@@ -97,7 +97,9 @@ pub(super) fn rule_of(blocker: &Rejection) -> String {
     }
 }
 
-/// Returns whether `blocker` only waits for what the survivor's agent sends in the new incarnation.
-fn awaits_survivor(blocker: &Rejection) -> bool {
-    blocker.is_pending_preflight() || rule_of(blocker) == "partition-not-death"
+/// Returns whether `blocker` only waits for the plan's votes, or for what the survivor's agent sends in
+/// the new incarnation. A former host without an attestation is refused at the opening.
+fn ends_by_itself(blocker: &Rejection) -> bool {
+    blocker.is_pending_preflight()
+        || matches!(rule_of(blocker).as_str(), "partition-not-death" | "former-hosts")
 }

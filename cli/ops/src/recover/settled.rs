@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::charter::{Charter, Settlement};
 use quorate_attest::id::{Digest, Origin};
 use quorate_attest::incarnation::{Release, Suspension};
+use quorate_attest::memory::Subject;
 use quorate_attest::number::Incarnation;
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::signed::Signed;
@@ -58,7 +59,7 @@ impl Plan {
         }
         let unchanged = || self.charter().settle(&Settlement::default());
         let mut charter = settled.map_or_else(unchanged, Ok).map_err(|why| refused(chain(&why)))?;
-        if !self.previous_charter().allows_settlement() {
+        if !self.previous_charter().is_v3() {
             self.announce_version(&mut statement)?;
         }
         // Another settlement of the same recovery is another log.
@@ -163,25 +164,34 @@ impl Plan {
         )))
     }
 
-    /// Checks that the plan drops nothing of a signer's `pinned` charter unseen.
+    /// Checks that the plan drops nothing of a signer's `pinned` charter unseen. Returns a warning for
+    /// each line that the settlement gives another value.
     ///
     /// # Errors
     /// That charter is newer than the kept log, and has keys or members that the plan does not settle.
-    pub fn check_pinned(&self, pinned: &Charter) -> Result<(), Failure> {
+    pub fn check_pinned(&self, pinned: &Charter) -> Result<Vec<String>, Failure> {
         let age = |charter: &Charter| (charter.origin.incarnation, charter.epoch);
         let (own, planned) = (pinned.registers(), self.charter().registers());
         if age(pinned) <= age(self.previous_charter()) || pinned.origin == self.charter().origin {
-            return Ok(());
+            return Ok(Vec::new());
         }
         self.check_above(pinned.origin.incarnation, "the pinned charter is of")?;
         let settled = self.charter().settlement().unwrap_or_default().entries;
         let subjects: BTreeSet<_> = own.keys().chain(planned.keys()).collect();
         let lost = subjects.into_iter().filter(|it| own.get(it) != planned.get(it));
-        let lost: Vec<_> =
-            lost.filter(|it| !settled.contains_key(it)).map(ToString::to_string).collect();
+        let (changed, lost): (Vec<&Subject>, Vec<_>) =
+            lost.partition(|it| settled.contains_key(it));
         if lost.is_empty() {
-            return Ok(());
+            let warning = |subject| {
+                format!(
+                    "the plan settles {subject} to another value than your pinned charter of epoch \
+                     {} has; if yours is the later one, do not sign, and plan again with this context",
+                    pinned.epoch
+                )
+            };
+            return Ok(changed.into_iter().map(warning).collect());
         }
+        let lost: Vec<_> = lost.into_iter().map(ToString::to_string).collect();
         let message = format!(
             "the plan lacks changes that your pinned charter of epoch {} has: {}",
             pinned.epoch,

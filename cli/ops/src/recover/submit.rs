@@ -1,6 +1,7 @@
 //! Submits a plan's proposals to the new incarnation: first the abandons, then the declarations.
 
 use quorate_attest::id::KeyName;
+use quorate_node::observe::STOPPED_FACT;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{Action, AgentState, ClusterStatus, GetStatusRequest};
 
@@ -94,7 +95,7 @@ async fn check_hosts_are_off(
     let returned = cluster.members.iter().filter(|it| {
         let fate =
             it.member.parse().map(|member| plan.fate_of(&bundle.proposal().cluster, &member));
-        let is_held = facts.iter().any(|fact| fact.agent == it.agent && fact.key == "stopped");
+        let is_held = facts.iter().any(|fact| fact.agent == it.agent && fact.key == STOPPED_FACT);
         matches!(fate, Ok(Fate::Removed(_)))
             && it.agent_state() == AgentState::Live
             && it.tombstoned_by.is_empty()

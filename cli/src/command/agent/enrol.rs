@@ -126,7 +126,9 @@ pub(super) async fn run(args: EnrolArgs, env: &Env) -> Done {
 fn check_not_replaced(config: &Config, charter: &Charter) -> Result<(), Failure> {
     let Ok(key) = key_file::load(&config.vote_key) else { return Ok(()) };
     let key = NoteSigner::new(config.name.clone(), key).vkey().clone();
-    if HostIdentity::new(&config.data_dir, key, charter).standing(None) != KeyStanding::Replaced {
+    let is_retired = charter.retired_keys().any(|(_, id, _)| id == key.id());
+    let standing = HostIdentity::new(&config.data_dir, key, charter).standing(None);
+    if !is_retired && standing != KeyStanding::Replaced {
         return Ok(());
     }
     Err(Failure::usage(format!("another host has replaced that of {}", config.file.display()))

@@ -1,7 +1,7 @@
 //! The line `rule <cluster> roster-known <leaf index>`, by which a recovery carries the agents'
 //! roster reports into the new incarnation. Their observations do not outlive the old one.
 
-use super::{Charter, RuleLine, Version};
+use super::{Charter, RuleLine};
 use crate::id::ClusterId;
 use crate::number::LeafIndex;
 use crate::operator_statement::Scope;
@@ -9,15 +9,10 @@ use crate::operator_statement::Scope;
 const RULE: &str = "roster-known";
 
 impl Charter {
-    /// Returns whether the rule `survivor-known` counts the line `roster-known`.
-    pub fn carries_roster(&self) -> bool {
-        self.version() >= Version::V3
-    }
-
     /// Returns the leaf up to which older agents had reported every join to `cluster` at the last
     /// recovery, or 0.
     pub fn roster_known(&self, cluster: &ClusterId) -> LeafIndex {
-        let word = self.rule(cluster, RULE).filter(|_| self.carries_roster());
+        let word = self.rule(cluster, RULE).filter(|_| self.is_v3());
         word.and_then(|word| word.as_str().parse().ok()).unwrap_or(LeafIndex::MIN)
     }
 

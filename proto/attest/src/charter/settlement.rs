@@ -24,7 +24,8 @@ const PART: &str = "settle-";
 /// The longest value of a `rule` line.
 const PART_BYTES: usize = 200;
 /// The `rule` lines that belong to a member or a key.
-const ROSTER_RULES: [&str; 4] = ["member-", "probe-", "rotated-", "retired-"];
+const ROSTER_RULES: [&str; 5] =
+    ["member-", "probe-", "rotated-", "retired-", super::HOST_RULE_PREFIX];
 const ESCAPES: [(&str, &str); 3] = [("%", "%25"), (",", "%2c"), (";", "%3b")];
 
 /// The registers that operators set after a restore.
@@ -69,11 +70,6 @@ impl Settlement {
 }
 
 impl Charter {
-    /// Returns whether a charter can settle a restore, and an incarnation can skip numbers.
-    pub fn allows_settlement(&self) -> bool {
-        self.version() >= Version::V3
-    }
-
     /// Returns the settlement that takes effect with this charter.
     pub fn settlement(&self) -> Option<Settlement> {
         self.settlement_header()?;
@@ -161,7 +157,7 @@ impl Charter {
     fn settlement_header(&self) -> Option<&RuleLine> {
         let line = self.rule.iter().find(|line| is_header(line))?;
         let is_own = decimal(line.value.as_str()) == Some(self.epoch.get());
-        (is_own && self.allows_settlement()).then_some(line)
+        (is_own && self.is_v3()).then_some(line)
     }
 }
 

@@ -102,7 +102,7 @@ impl History {
                 return Err(LeafRefused::IncarnationCharter { expected, found });
             }
             let skips = old.origin.incarnation.next() != Some(new.origin.incarnation);
-            if skips && !new.allows_settlement() {
+            if skips && !new.is_v3() {
                 let (old, found) = (old.origin.clone(), new.origin.clone());
                 return Err(LeafRefused::IncarnationOrigin { old, found });
             }
@@ -138,7 +138,7 @@ impl History {
             return Err(LeafRefused::OtherOrigin { expected, found });
         }
         let new = &statement.origin;
-        let may_skip = self.charter.allows_settlement() || statement.raises_version();
+        let may_skip = self.charter.is_v3() || statement.raises_version();
         let follows = new.continues(old)
             && (may_skip || old.incarnation.next() == Some(new.incarnation))
             && new.salt != old.salt;

@@ -59,6 +59,7 @@ start_client
 quorate recover collect "$(on host4)" --out survivor.collection
 plan_and_sign survivor.collection
 planned 'survivor n3 dead n1, n2'
+[ "$(grep -c 'would wait for' plan.out)" = 0 ]
 quorate recover apply recovery.plan "$(on host4)"
 quorate recover verify recovery.plan --wait
 serves 4
@@ -93,6 +94,7 @@ quorate recover verify recovery.plan --wait
 quorate charter show --text > restored.charter
 grep -qF "$(cat prod/operators/chen/key.pem.vkey)" restored.charter
 [ "$(grep -cF "$(cat former.vkey)" restored.charter)" = 0 ]
+prints 'host-5 n1.* host-6 n2' cat restored.charter
 serves 4 5 6
 
 # The old hosts have a majority of the old coordinators, and all three old members.
