@@ -69,7 +69,8 @@ fn a_settlement_restores_a_readmission_with_a_long_path_under_each_version() {
         readmit(&mut lost, &format!("/{}", "a,b;c%".repeat(33)));
         restored.restore(2);
         let mut agent = ahead(&lost, &restored);
-        assert_eq!(open(&agent), ["life:demo/n2"]);
+        let absence = (version == Version::V3).then_some("absence:demo/n2");
+        assert_eq!(open(&agent), Vec::from_iter(["life:demo/n2"].into_iter().chain(absence)));
         assert_eq!(settle(&mut restored, &mut [&mut agent], Accounts::default()), [""; 0]);
         let cluster = CLUSTER.parse().unwrap();
         let standing = |world: &World| world.history.cluster(&cluster).unwrap().standing.clone();
@@ -83,7 +84,7 @@ fn a_settlement_restores_tombstones_disks_and_the_survivor_and_applies_once() {
     declare(&mut lost, "n1");
     restored.restore(2);
     let mut agent = ahead(&lost, &restored);
-    assert_eq!(open(&agent).len(), 5);
+    assert_eq!(open(&agent).len(), 6);
     assert_eq!(settle(&mut restored, &mut [&mut agent], Accounts::default()), [""; 0]);
     let cluster = CLUSTER.parse().unwrap();
     assert_eq!(restored.history.registers(&cluster), lost.history.registers(&cluster));
@@ -162,7 +163,7 @@ fn a_failed_readmission_does_not_outweigh_a_lost_one() {
     let proposal = restored.proposal(Kind::Readmit, "member:n2", &["n2"], &params);
     restored.decide(&proposal, None);
     restored.finish("n2", Effect::Ineffective);
-    assert_eq!(open(&ahead(&lost, &restored)), ["life:demo/n2"]);
+    assert_eq!(open(&ahead(&lost, &restored)), ["life:demo/n2", "absence:demo/n2"]);
 }
 
 #[test]
@@ -290,4 +291,17 @@ fn the_frozen_memory_opens_and_is_written_unchanged() {
     let agent = Trust::resume(Anchor::of(&World::new().charter), &pinned).unwrap();
     assert_eq!(open(&agent), ["life:demo/n2", "gate:demo/n1"]);
     assert_eq!(agent.pinned(), Some(pinned));
+}
+
+#[test]
+fn a_settlement_restores_whose_disk_a_tombstone_covers() {
+    let (mut lost, mut restored) = branches(Version::V3, |_| ());
+    declare(&mut lost, "n1");
+    restored.restore(2);
+    let mut agent = ahead(&lost, &restored);
+    assert!(open(&agent).contains(&"absence:demo/n2".to_owned()));
+    assert_eq!(settle(&mut restored, &mut [&mut agent], Accounts::default()), [""; 0]);
+    let absence = "absence:demo/n2".parse().unwrap();
+    let registers = restored.history.registers(&CLUSTER.parse().unwrap());
+    assert_eq!(registers[&absence], format!("disk {}", Digest::of(b"the old disk")));
 }

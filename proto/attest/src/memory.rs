@@ -41,6 +41,9 @@ pub enum Topic {
     Promotion,
     /// A data directory's tombstone: `dead NUMBER`.
     Disk,
+    /// What a member's return depends on: `[returning] [revived TOKEN] [disk DIGEST]… [readmitted
+    /// TOKEN HOST DIRECTORY]`. The last two are what its tombstone replaced.
+    Absence,
     /// A target's newest ban or unban: `ban EXPIRY …` or `unban EXPIRY …`.
     Ban,
 }
@@ -56,6 +59,7 @@ words!(Topic {
     Gate => "gate",
     Promotion => "promotion",
     Disk => "disk",
+    Absence => "absence",
     Ban => "ban",
 });
 

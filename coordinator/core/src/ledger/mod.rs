@@ -31,6 +31,7 @@ use quorate_attest::history::{History, LeafRefused, Orders};
 use quorate_attest::id::{ClusterId, JournalInstance, KeyName};
 use quorate_attest::leaf::{CanonicalLeaf, Decision, Leaf, Outcome, Void, VoidCause};
 use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::memory::Topic;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::operator_statement::{Act, Subject};
 use quorate_attest::proposal::Proposal;
@@ -165,13 +166,37 @@ impl Ledger {
             | Leaf::Incarnation(_) => {}
         }
         let before = self.history.time();
+        // An abandon is a decision, after which no settlement counts as in effect.
+        let abandons = matches!(&**leaf, Leaf::Decision(it) if it.proposal.kind == Kind::Abandon);
+        let mut lifted = if abandons { self.settled_returns() } else { Vec::new() };
+        let incarnation = self.history.charter().origin.incarnation;
         let recorded = self.history.append_canonical(leaf, signatures)?;
+        // The lost leaves may have enrolled newer journals. As without an enrolment, an agent's
+        // first claim in the new incarnation names its journal.
+        let charter = self.history.charter();
+        if charter.origin.incarnation != incarnation && charter.is_v3() {
+            self.enrolled = Shared::default();
+        }
         if self.history.time() < before {
             self.set_back(before.since(self.history.time()));
         }
         self.record(leaf, payment);
+        if matches!(&**leaf, Leaf::Charter(_) | Leaf::Outcome(_)) {
+            lifted = self.settled_returns();
+        }
+        lifted.iter().for_each(|(cluster, target)| self.outages.unisolated(cluster, target));
         self.forget();
         Ok(recorded.index)
+    }
+
+    /// Lists the members whose isolation the settlement in effect has lifted.
+    fn settled_returns(&self) -> Vec<(ClusterId, quorate_attest::id::Word)> {
+        let Some(settlement) = self.history.charter().settlement() else { return Vec::new() };
+        let entries = self.history.in_effect(&settlement);
+        let lifts =
+            entries.filter(|(it, entry)| it.topic() == Topic::Gate && entry.value.is_none());
+        let target = |name| format!("member:{name}").parse().ok();
+        lifts.filter_map(|(it, _)| it.cluster().zip(target(it.name()))).collect()
     }
 
     fn record(&mut self, leaf: &Leaf, payment: Option<Payment>) {

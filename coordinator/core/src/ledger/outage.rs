@@ -151,6 +151,11 @@ impl Outages {
         self.of.remove(&(cluster.clone(), target.clone(), Kind::RemoveMember));
     }
 
+    /// Records that a settlement has lifted a member's isolation.
+    pub(super) fn unisolated(&mut self, cluster: &ClusterId, target: &Word) {
+        self.of.remove(&(cluster.clone(), target.clone(), Kind::IsolateMember));
+    }
+
     /// Extends the outages whose undo waited for the slot of `cluster`, which is free from `now`
     /// on.
     pub(super) fn postpone(&mut self, cluster: &ClusterId, now: LogTime) {

@@ -85,7 +85,7 @@ impl Registers {
         let Decision { cluster, number, proposal, .. } = decision;
         let is_imposed = |subject: &Subject, value: &str| {
             if proposal.kind == Kind::DeclareDead {
-                return value == format!("dead {number}");
+                return value == format!("dead {number}") || subject.topic() == Topic::Absence;
             }
             let is_target =
                 matches!(proposal.target(), Target::Member(it) if subject.is_of(cluster, &it));

@@ -140,6 +140,7 @@ impl Charter {
             | Topic::Gate
             | Topic::Promotion
             | Topic::Disk
+            | Topic::Absence
             | Topic::Ban => {}
         }
     }

@@ -156,7 +156,6 @@ impl History {
 
     /// Forgets how to take back what a settlement has replaced.
     pub(super) fn settle_aftermath(&mut self, cluster: &ClusterId, member: &MemberId) {
-        self.end_absence(cluster, member);
         let Aftermaths { now, before } = &mut self.v2.aftermaths;
         for aftermath in [now, before].into_iter().filter_map(|all| all.get_mut(cluster)) {
             aftermath.revivable.remove(member);

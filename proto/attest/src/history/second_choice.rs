@@ -9,11 +9,12 @@ use std::collections::BTreeMap;
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use super::aftermath::Revivable;
-use super::{ClusterStatus, History, LeafRefused, Orders};
+use super::{ClusterStatus, History, LeafRefused, Orders, Readmitted};
 use crate::agent_statement::Effect;
 use crate::declaration::Declaration;
 use crate::id::{ClusterId, Digest, MemberId};
 use crate::leaf::{Decision, Leaf, Outcome};
+use crate::memory::{Entry, Subject, Topic};
 use crate::mutant;
 use crate::number::FencingToken;
 use crate::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
@@ -30,6 +31,42 @@ pub(super) struct Absence {
     disks: Revivable,
     /// The newest declaration that lifted its tombstone while it was left behind.
     revived: Option<FencingToken>,
+}
+
+/// The word for a readmission that holds the slot. No settlement can put one there.
+const RETURNING: &str = "returning";
+
+impl Absence {
+    fn words(&self) -> impl Iterator<Item = String> {
+        let revived = self.revived.map(|token| format!("revived {token}"));
+        let disks = self.disks.identities.iter().map(|identity| format!("disk {identity}"));
+        revived
+            .into_iter()
+            .chain(disks)
+            .chain(self.disks.readmitted.as_ref().map(Readmitted::words))
+    }
+
+    fn read(member: &MemberId, words: &[&str]) -> Option<Self> {
+        let (mut absence, mut words) = (Self::default(), words);
+        loop {
+            words = match words {
+                [] => return Some(absence),
+                [RETURNING, rest @ ..] => rest,
+                ["revived", token, rest @ ..] => {
+                    absence.revived = Some(token.parse().ok()?);
+                    rest
+                }
+                ["disk", identity, rest @ ..] => {
+                    absence.disks.identities.insert(identity.parse().ok()?);
+                    rest
+                }
+                rest => {
+                    absence.disks.readmitted = Some(Readmitted::read(member, rest)?);
+                    &[]
+                }
+            };
+        }
+    }
 }
 
 impl History {
@@ -97,8 +134,35 @@ impl History {
     }
 
     /// Forgets that `member` was out of its cluster.
-    pub(super) fn end_absence(&mut self, cluster: &ClusterId, member: &MemberId) {
+    fn end_absence(&mut self, cluster: &ClusterId, member: &MemberId) {
         self.v3.absences.keep(|(of, absent), _| (of, absent) != (cluster, member));
+    }
+
+    /// Returns the values of the [`Topic::Absence`] registers of `cluster`.
+    pub(super) fn absence_registers(&self, cluster: &ClusterId) -> BTreeMap<Subject, String> {
+        let returning = self.pending_readmission(cluster).filter(|_| self.charter.is_v3());
+        let absent = self.v3.absences.keys().filter(|(of, _)| of == cluster).map(|(_, it)| it);
+        let register = |member: &MemberId| {
+            let mut words = Vec::from_iter((returning == Some(member)).then(|| RETURNING.into()));
+            words.extend(self.absence(cluster, member).into_iter().flat_map(Absence::words));
+            let subject = Subject::of(Topic::Absence, cluster, member);
+            (!words.is_empty()).then(|| (subject, words.join(" ")))
+        };
+        absent.chain(returning).filter_map(register).collect()
+    }
+
+    /// Sets a [`Topic::Absence`] register. Changes nothing and returns `None` if it cannot be read.
+    pub(super) fn settle_absence(&mut self, subject: &Subject, entry: &Entry) -> Option<()> {
+        let (cluster, member): (_, MemberId) = (subject.cluster()?, subject.name().parse().ok()?);
+        let absence = Absence::read(&member, &entry.words())?;
+        if self.absence_registers(&cluster).get(subject) != entry.value.as_ref() {
+            self.settle_aftermath(&cluster, &member);
+            self.end_absence(&cluster, &member);
+            if entry.value.is_some() {
+                self.v3.absences.insert((cluster, member), absence);
+            }
+        }
+        Some(())
     }
 
     fn absence(&self, cluster: &ClusterId, member: &MemberId) -> Option<&Absence> {
@@ -107,7 +171,7 @@ impl History {
 
     /// Returns what the tombstone of `member` replaced.
     ///
-    /// Version 2 and settlements do not record whose disk an identity is. Then all identities of the
+    /// Version 2 does not record whose disk an identity is. Then all identities of the
     /// same decision count, and the new declaration tombstones those of the others again.
     fn disks_of(&self, cluster: &ClusterId, member: &MemberId, now: &ClusterStatus) -> Revivable {
         let recorded = self.absence(cluster, member).map(|absence| &absence.disks);

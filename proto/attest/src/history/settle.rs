@@ -21,10 +21,10 @@ impl History {
     pub fn registers(&self, cluster: &ClusterId) -> BTreeMap<Subject, String> {
         let mut all = BTreeMap::new();
         let Some(standing) = self.cluster(cluster).map(|known| &known.standing) else { return all };
-        for (member, Readmitted { place, token }) in &standing.readmitted {
-            let value = format!("readmitted {token} {} {}", place.host, place.directory);
-            all.insert(Subject::of(Topic::Life, cluster, member), value);
+        for (member, readmitted) in &standing.readmitted {
+            all.insert(Subject::of(Topic::Life, cluster, member), readmitted.words());
         }
+        all.extend(self.absence_registers(cluster));
         for (member, number) in &standing.dead_members {
             all.insert(Subject::of(Topic::Life, cluster, member), format!("dead {number}"));
         }
@@ -62,6 +62,10 @@ impl History {
         let entries: Vec<_> = self.in_effect(&settlement).collect();
         for (subject, entry) in entries {
             let Some(name) = subject.cluster() else { continue };
+            if subject.topic() == Topic::Absence {
+                self.settle_absence(subject, entry);
+                continue;
+            }
             let before = self.clusters.get(&name).cloned().unwrap_or_default();
             let mut cluster = before.clone();
             if cluster.standing.set(subject, entry).is_none() || cluster == before {
@@ -81,6 +85,21 @@ impl History {
     }
 }
 
+impl Readmitted {
+    /// Returns its words in a register.
+    pub(super) fn words(&self) -> String {
+        format!("readmitted {} {} {}", self.token, self.place.host, self.place.directory)
+    }
+
+    /// Parses what [`Self::words`] wrote.
+    pub(super) fn read(member: &MemberId, words: &[&str]) -> Option<Self> {
+        let ["readmitted", token, host, directory] = words else { return None };
+        let (host, directory) = (host.parse().ok()?, directory.parse().ok()?);
+        let place = Readmission { member: member.clone(), host, directory };
+        Some(Self { place, token: token.parse().ok()? })
+    }
+}
+
 impl ClusterStatus {
     /// Sets a register. Changes nothing and returns `None` if the entry is not one of a history.
     fn set(&mut self, subject: &Subject, entry: &Entry) -> Option<()> {
@@ -94,10 +113,8 @@ impl ClusterStatus {
                 self.dead_members.insert(member()?, number.parse().ok()?);
                 self.readmitted.remove(&member()?);
             }
-            (Topic::Life, ["readmitted", token, host, directory]) => {
-                let (host, directory) = (host.parse().ok()?, directory.parse().ok()?);
-                let place = Readmission { member: member()?, host, directory };
-                self.readmitted.insert(member()?, Readmitted { place, token: token.parse().ok()? });
+            (Topic::Life, words) => {
+                self.readmitted.insert(member()?, Readmitted::read(&member()?, words)?);
                 self.dead_members.remove(&member()?);
             }
             (Topic::Disk, []) => {
