@@ -332,6 +332,23 @@ pub const ALL: &[Mutant] = &[
         "a vetoed proposal can be opened and approved again"),
 ];
 
+/// The mutants that `sim --lifecycle` catches too, each with the check that notices there.
+const LIFECYCLE: &[(&str, &str)] = &[
+    ("incarnation-plus-one", "token-monotone"),
+    ("host-goes-by-name", "no-forgetting"),
+    ("settlement-not-applied", "progress"),
+];
+
+/// Returns the mutants of `sim --lifecycle --mutants`.
+#[must_use]
+pub fn of_lifecycle() -> Vec<Mutant> {
+    let find = |&(name, breaks)| {
+        let mutant = ALL.iter().find(|it| it.name == name).expect("a mutant");
+        Mutant { breaks, scene: None, ..*mutant }
+    };
+    LIFECYCLE.iter().map(find).collect()
+}
+
 impl Mutant {
     /// Returns the name of the scene that catches it, or "simulation".
     #[must_use]

@@ -143,6 +143,12 @@ impl Permits {
         left
     }
 
+    /// Returns the certificate of the declaration that is being executed. It permits nothing by itself.
+    #[must_use]
+    pub fn certificate(&self) -> Option<Vec<u8>> {
+        self.0.borrow().carried().map(|carried| carried.certificate.clone())
+    }
+
     /// Returns the current state.
     pub(crate) fn pending(&self) -> Pending {
         match &*self.0.borrow() {

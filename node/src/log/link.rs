@@ -79,7 +79,7 @@ impl Link {
 
     /// Keeps every call away from coordinators that the verified charter does not list. A removed
     /// one could otherwise answer a claim or request a preflight. Runs until `view` closes.
-    pub(crate) async fn follow_charter(self, mut view: watch::Receiver<View>) {
+    pub async fn follow_charter(self, mut view: watch::Receiver<View>) {
         loop {
             let listed: Option<Vec<u64>> =
                 view.borrow_and_update().history().map(|log| log.charter().node_ids().collect());

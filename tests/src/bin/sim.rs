@@ -14,7 +14,7 @@ use clap::{ArgGroup, Parser};
 use quorate_attest::charter::Version;
 use quorate_tests::client::random;
 use quorate_tests::hunt::Caught;
-use quorate_tests::mutants::{ALL, Mutant};
+use quorate_tests::mutants::{ALL, Mutant, of_lifecycle};
 use quorate_tests::scenes::Scene;
 use quorate_tests::sim::course::Course;
 use quorate_tests::sim::run::run;
@@ -73,6 +73,9 @@ struct Options {
     /// With --recovery: N storms with quiet minutes between them, in steps that skip idle time
     #[arg(long, requires = "recovery", value_name = "N", value_parser = clap::value_parser!(u32).range(1..=60))]
     storms: Option<u32>,
+    /// Play a random story of replaced hosts, new keys, restores, recoveries and returning disks
+    #[arg(long, conflicts_with_all = ["scene", "storm", "honest", "rules", "recovery"])]
+    lifecycle: bool,
     /// Print the result as one line of JSON
     #[arg(long)]
     json: bool,
@@ -98,10 +101,10 @@ impl Options {
             // The storm rule holds automation back during a deployment's first minute.
             let storm = self.storm.map_or(usual.storm * 3, Duration::from_secs);
             let (rules, storms) = (Version::LATEST, self.storms.unwrap_or(usual.storms));
-            return Course { storm, is_honest: true, rules, is_recovery: true, storms };
+            return Course { storm, is_honest: true, rules, is_recovery: true, storms, ..usual };
         }
         let rules = self.rules.unwrap_or(usual.rules);
-        Course { storm, is_honest: self.honest, rules, ..usual }
+        Course { storm, is_honest: self.honest, rules, is_lifecycle: self.lifecycle, ..usual }
     }
 
     fn within(&self) -> Duration {
@@ -201,7 +204,9 @@ fn many(seeds: u64, options: &Options) -> ExitCode {
         println!("{summary}");
         // A long run's result is stored beside that of CI's short runs.
         let name = if options.simulated_hours > Some(1) { "simulation-long" } else { "simulation" };
-        println!("evidence {name}: {}", summary.in_short());
+        let label =
+            if options.lifecycle { "lifecycle".to_owned() } else { format!("evidence {name}") };
+        println!("{label}: {}", summary.in_short());
     }
     ExitCode::from(u8::from(!summary.is_good()))
 }
@@ -209,7 +214,8 @@ fn many(seeds: u64, options: &Options) -> ExitCode {
 /// Every mutant, until it is caught.
 fn hunt(options: &Options) -> ExitCode {
     let (first, seeds) = (options.first(), options.seeds.unwrap_or(100));
-    eprintln!("seeds from {first} on, at most {seeds} for each of {} mutants", ALL.len());
+    let all = if options.lifecycle { of_lifecycle() } else { ALL.to_vec() };
+    eprintln!("seeds from {first} on, at most {seeds} for each of {} mutants", all.len());
     let place = |mutant: &Mutant| match mutant.scene {
         Some(scene) => format!("--scene {scene}"),
         None => options.course().to_string(),
@@ -217,7 +223,7 @@ fn hunt(options: &Options) -> ExitCode {
     let next = AtomicUsize::new(0);
     let work = || {
         let mut found: Vec<Caught> = Vec::new();
-        while let Some(mutant) = ALL.get(next.fetch_add(1, Ordering::Relaxed)) {
+        while let Some(mutant) = all.get(next.fetch_add(1, Ordering::Relaxed)) {
             let place = place(mutant);
             let caught = mutant.hunt(first, seeds, |name, seed| {
                 in_a_process(seed, &place, name, options.within()).violations
@@ -233,12 +239,14 @@ fn hunt(options: &Options) -> ExitCode {
     });
     let caught = found.iter().filter(|caught| caught.after_seeds.is_some()).count();
     if options.json {
-        println!("{}", serde_json::json!({ "caught": caught, "of": ALL.len(), "mutants": found }));
+        println!("{}", serde_json::json!({ "caught": caught, "of": all.len(), "mutants": found }));
+    } else if options.lifecycle {
+        println!("{caught} of {} mutants caught", all.len());
     } else {
         print_by_guarantee(&found);
-        println!("evidence mutants: {caught} of {} caught", ALL.len());
+        println!("evidence mutants: {caught} of {} caught", all.len());
     }
-    ExitCode::from(u8::from(caught < ALL.len()))
+    ExitCode::from(u8::from(caught < all.len()))
 }
 
 /// How many of each guarantee's bugs were caught.

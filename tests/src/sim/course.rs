@@ -19,13 +19,22 @@ pub struct Course {
     pub rules: Version,
     /// The defaults are those of `init`, the voter is real, and all hosts but one are lost in the last storm.
     pub is_recovery: bool,
+    /// A story of the [`lifecycle`](super::lifecycle) replaces the storms, and no other option counts.
+    pub is_lifecycle: bool,
     /// The number of storms, with quiet minutes between them.
     pub storms: u32,
 }
 
 impl Default for Course {
     fn default() -> Self {
-        Self { storm: STORM, is_honest: false, rules: Version::V1, is_recovery: false, storms: 1 }
+        Self {
+            storm: STORM,
+            is_honest: false,
+            rules: Version::V1,
+            is_recovery: false,
+            is_lifecycle: false,
+            storms: 1,
+        }
     }
 }
 
@@ -41,6 +50,9 @@ impl Course {
 impl Display for Course {
     /// As options of `sim`.
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        if self.is_lifecycle {
+            return f.write_str("--lifecycle");
+        }
         let honest = if self.is_honest { "--honest " } else { "" };
         let rules = match (self.is_recovery, self.rules) {
             (true, _) => "--recovery ".to_owned(),

@@ -106,10 +106,7 @@ impl Founding {
     /// The key with which `label` signs, for a process of its own.
     #[must_use]
     pub fn signer(&self, label: &str) -> NoteSigner {
-        let at = |labels: &[&str]| labels.iter().position(|known| *known == label);
-        let seed = at(&OPERATORS).map(|at| 60 + at).or_else(|| at(&MEMBERS).map(|at| 80 + at));
-        let seed = seed.and_then(|seed| u8::try_from(seed).ok()).expect("somebody of the charter");
-        NoteSigner::new(self.signers[label].vkey().name().clone(), secret(seed))
+        NoteSigner::new(self.signers[label].vkey().name().clone(), secret(seed_of(label)))
     }
 
     /// The data directory of an agent.
@@ -224,7 +221,14 @@ fn key_name(role: &str, label: &str) -> KeyName {
     KeyName::new(format!("{NETWORK}/{role}/{label}")).expect("a key name")
 }
 
-fn secret(seed: u8) -> SecretKey {
+/// Returns the seed of the first key of an operator or agent.
+pub(super) fn seed_of(label: &str) -> u8 {
+    let at = |labels: &[&str]| labels.iter().position(|known| *known == label);
+    let seed = at(&OPERATORS).map(|at| 60 + at).or_else(|| at(&MEMBERS).map(|at| 80 + at));
+    seed.and_then(|seed| u8::try_from(seed).ok()).expect("somebody of the charter")
+}
+
+pub(super) fn secret(seed: u8) -> SecretKey {
     SecretKey::from_seed(Zeroizing::new([seed; 32]))
 }
 

@@ -11,6 +11,7 @@
 //!   hosts).
 //! * Checks: [`watcher`] during a run, and [`audit`] at its end.
 //! * [`run`] takes one seed and [`course`] to its [`verdict`], and [`summary`] collects many.
+//! * [`lifecycle`] is another kind of run, through restores, recoveries and replaced hosts.
 //!
 //! Single packets are never dropped, because simulated TCP does not retransmit; connections are cut instead. Each
 //! process runs one seed, because some crates keep per-thread generators that cannot be seeded again.
@@ -28,6 +29,7 @@ pub mod faults;
 pub mod founding;
 pub mod gates;
 pub mod guarded;
+pub mod lifecycle;
 pub mod old_disks;
 pub mod operator;
 pub mod party;

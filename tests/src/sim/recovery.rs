@@ -132,7 +132,7 @@ async fn is_effective(people: &[Party], proposal: &Proposal) -> bool {
 }
 
 /// Returns the state of a decision that has ended.
-async fn end_of(party: &Party, number: u64) -> Option<DecisionState> {
+pub(super) async fn end_of(party: &Party, number: u64) -> Option<DecisionState> {
     let decision = Some(DecisionRef { cluster: CLUSTER.to_owned(), number });
     let request = GetDecisionRequest { decision, ..Default::default() };
     let state = party.client.get_decision(request).await.ok()?.decision?.state();

@@ -22,7 +22,7 @@ use super::shipped::Shipped;
 use super::stage::{Phase, Stage};
 use super::verdict::Verdict;
 use super::watcher::Watcher;
-use super::{audit, duty, echo, operator, undertaker};
+use super::{audit, duty, echo, lifecycle, operator, undertaker};
 use crate::history::Answer;
 use crate::seed::Seed;
 
@@ -36,6 +36,9 @@ const QUIET_S: (u64, u64) = (60, 1_200);
 /// Runs one seed and returns its verdict and its trace.
 #[must_use]
 pub fn run(seed: u64, course: Course) -> (Verdict, String) {
+    if course.is_lifecycle {
+        return lifecycle::run(seed, course);
+    }
     quorate_store::runtime::seed(seed);
     fastrand::seed(seed);
     let mut chance = Seed::fixed(seed);
@@ -93,9 +96,14 @@ pub fn run(seed: u64, course: Course) -> (Verdict, String) {
 
 /// The simulated network of this seed.
 pub(crate) fn network(seed: u64, step: Duration) -> Sim<'static> {
+    network_at(seed, step, EPOCH)
+}
+
+/// Builds a network whose clocks start `epoch` after 1970.
+pub(super) fn network_at(seed: u64, step: Duration, epoch: Duration) -> Sim<'static> {
     turmoil::Builder::new()
         .rng_seed(seed)
-        .epoch(SystemTime::UNIX_EPOCH + EPOCH)
+        .epoch(SystemTime::UNIX_EPOCH + epoch)
         .tick_duration(step)
         .min_message_latency(Duration::from_millis(1))
         .max_message_latency(Duration::from_millis(8))

@@ -19,6 +19,8 @@ pub struct Verdict {
     pub course: String,
     /// Whether it is a run of [`recovery`](super::recovery).
     pub is_recovery: bool,
+    /// Whether it is a story of the [`lifecycle`](super::lifecycle).
+    pub is_lifecycle: bool,
     /// How many coordinators it had.
     pub coordinators: u64,
     /// Its simulated duration.
@@ -60,7 +62,7 @@ impl Verdict {
         let is_busy = if self.is_recovery {
             self.decisions >= MEMBERS.len() as u64
         } else {
-            self.ok >= OK_MIN
+            self.is_lifecycle || self.ok >= OK_MIN
         };
         is_busy && self.decisions > 0 && self.faults.values().any(|count| *count > 0)
     }

@@ -94,3 +94,12 @@ fn a_seed_that_does_not_end_is_killed_and_its_violation_says_how_to_see_it_again
     assert!(text.contains("VIOLATED no verdict: killed"), "{text}");
     assert!(text.contains("--storm 3 --reproduce 11"), "{text}");
 }
+
+#[test]
+fn lifecycle_stories_break_no_guarantee() {
+    std::thread::scope(|scope| {
+        for seed in [5, 6] {
+            scope.spawn(move || holds(seed, Some("--lifecycle")));
+        }
+    });
+}

@@ -90,7 +90,8 @@ impl Preflighter {
     }
 
     /// Checks in only while the charter lists this host: coordinators know a caller by its name.
-    pub(crate) fn identified(self, identity: HostIdentity) -> Self {
+    #[must_use]
+    pub fn identified(self, identity: HostIdentity) -> Self {
         Self { identity: Some(identity), ..self }
     }
 

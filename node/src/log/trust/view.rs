@@ -120,7 +120,8 @@ impl View {
     }
 
     /// Returns the verified head and history in their stored form, if there are any.
-    pub(crate) fn pinned(&self) -> Option<Pinned> {
+    #[must_use]
+    pub fn pinned(&self) -> Option<Pinned> {
         let mut history = borsh::to_vec(self.history()?).ok()?;
         self.bans.write(&mut history).ok()?;
         self.isolations.write(&mut history).ok()?;

@@ -1,0 +1,194 @@
+//! The guarded system's adapter. It does what it is told, so only Quorate prevents a second writer.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::declaration::Readmission;
+use quorate_attest::history::Readmitted;
+use quorate_attest::number::FencingToken;
+use quorate_attest::remediation::Kind;
+use quorate_node::adapters::{
+    Action, Adapter, Description, Execution, Held, Observation, Order, Precondition,
+    PrepareRefused, Prepared, Verdict,
+};
+use quorate_node::gate::{Means, Permits, Place, Start};
+use quorate_node::plan::Plan;
+use quorate_node::stopper::Halted;
+use quorate_node::witness::{Measure, Witness};
+use tokio::sync::{mpsc, oneshot};
+
+use super::Step;
+use super::host::ask_gate;
+use super::world::{Fate, Host, World};
+use crate::impostor::Impostor;
+
+const KINDS: [Kind; 5] =
+    [Kind::DeclareDead, Kind::Readmit, Kind::Failover, Kind::IsolateMember, Kind::UnisolateMember];
+
+/// A call to the system: an action, or else a stop of the own member.
+pub(super) struct Request {
+    action: Option<(Action, FencingToken)>,
+    reply: oneshot::Sender<Step>,
+}
+
+/// The adapter. It must be `Send`, so it passes its calls to [`serve`].
+#[derive(Debug)]
+pub(super) struct System {
+    requests: mpsc::Sender<Request>,
+    has_worked: AtomicBool,
+}
+
+impl System {
+    pub(super) fn new() -> (Self, mpsc::Receiver<Request>) {
+        let (requests, received) = mpsc::channel(1);
+        (Self { requests, has_worked: AtomicBool::new(false) }, received)
+    }
+
+    async fn call(&self, action: Option<(Action, FencingToken)>) -> Step {
+        let (reply, replied) = oneshot::channel();
+        self.requests.send(Request { action, reply }).await.map_err(|why| why.to_string())?;
+        replied.await.map_err(|why| why.to_string())?
+    }
+}
+
+fn witness(state: &str) -> Witness {
+    Witness::default().with("state", Measure::Value(state.to_owned()))
+}
+
+#[async_trait]
+impl Adapter for System {
+    fn describe(&self) -> Description {
+        let (kinds, judges, gaps) = (KINDS.to_vec(), KINDS.to_vec(), Vec::new());
+        Description { system: "simulated".into(), kinds, judges, gaps }
+    }
+
+    async fn probe(&self, _: &Action, _: Duration) -> Observation {
+        Observation { signals: BTreeMap::new() }
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        _: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        let (action, plan) = (action.clone(), plan.clone());
+        let needed = Precondition { name: "needed".into(), held: Held::Yes, fact: "always".into() };
+        Ok(Prepared { action, plan, witness: witness("before"), preconditions: vec![needed] })
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let done = self.call(Some((prepared.action.clone(), order.token))).await;
+        self.has_worked.store(done.is_ok(), Ordering::Relaxed);
+        match done {
+            Ok(()) => Execution::new(Answer::Applied, "done"),
+            Err(why) => Execution::new(Answer::Failed, why),
+        }
+    }
+
+    async fn verify(&self, _: &Prepared, _: Duration) -> Verdict {
+        let has_worked = self.has_worked.load(Ordering::Relaxed);
+        let effect = if has_worked { Effect::Effective } else { Effect::Ineffective };
+        Verdict { effect, after: witness("after"), difference: "as executed".into() }
+    }
+
+    async fn stop_member(&self, _: Duration) -> Halted {
+        self.call(None).await.map_or_else(Halted::Unknown, |()| Halted::Stopped)
+    }
+
+    async fn rollback(&self, _: &Prepared, _: &Order) -> Execution {
+        Execution::new(Answer::RefusedPrecondition, "nothing is rolled back")
+    }
+}
+
+/// Executes the calls of the adapter on `host`.
+pub(super) async fn serve(
+    world: &World,
+    host: &Host,
+    permits: &Permits,
+    mut requests: mpsc::Receiver<Request>,
+) {
+    while let Some(Request { action, reply }) = requests.recv().await {
+        let Some((action, token)) = action else {
+            world.stop(host);
+            drop(reply.send(Ok(())));
+            continue;
+        };
+        world.stage.note(&host.name, format_args!("{token}: {} {}", action.kind, action.target));
+        world.execute(token);
+        let done = if action.kind == Kind::DeclareDead {
+            start_alone(world, host, permits, token)
+        } else if action.kind == Kind::Readmit {
+            rejoin(world, host, &action, token)
+        } else {
+            fence(world, host, &action).await
+        };
+        if let Err(why) = &done {
+            world.stage.note(&host.name, format_args!("{token} fails: {why}"));
+        }
+        drop(reply.send(done));
+    }
+}
+
+/// Isolates the target or lets it return. A failover also promotes the member on `host`.
+async fn fence(world: &World, host: &Host, action: &Action) -> Step {
+    let target = world.host(action.target.as_str().trim_start_matches("member:"));
+    if action.kind == Kind::UnisolateMember {
+        let has_successor = world.writers().iter().any(|name| *name != host.name);
+        host.disk.borrow().iter().filter(|_| has_successor).for_each(|it| it.is_primary.set(false));
+        world.isolated.borrow_mut().remove(target.member);
+        return Ok(());
+    }
+    world.isolated.borrow_mut().insert(target.member);
+    if target.name == host.name {
+        host.runs.set(false);
+    } else {
+        target.power_off().await;
+    }
+    if action.kind == Kind::Failover {
+        host.disk.borrow().as_ref().ok_or("it has no data")?.is_primary.set(true);
+        world.check_one_writer();
+    }
+    Ok(())
+}
+
+/// Marks the empty directory, and fills it with a standby's data.
+fn rejoin(world: &World, host: &Host, action: &Action, token: FencingToken) -> Step {
+    let word = |key| action.param(key).and_then(|it| it.parse().ok()).expect("a parameter");
+    let member = host.member.parse().expect("a member");
+    let place = Readmission { member, host: word("host"), directory: word("directory") };
+    let marked =
+        Place::look(&host.place()).and_then(|it| it.mark(Some(&Readmitted { place, token })));
+    marked.map_err(|why| why.to_string())?;
+    world.add_disk(host);
+    Ok(())
+}
+
+/// Restarts the survivor as the only member, if its gate accepts the certificate.
+fn start_alone(world: &World, host: &Host, permits: &Permits, token: FencingToken) -> Step {
+    let certificate = permits.certificate().ok_or("the executor has armed no permission")?;
+    let disk = host.disk.borrow().clone().ok_or("it has no data")?;
+    world.declare(&disk);
+    host.runs.set(false);
+    if world.fate.get() == Fate::FailsBeforeStart {
+        return Err("it does not start".to_owned());
+    }
+    // The gate blocks this thread, so another one answers in the gatekeeper's place.
+    let certificate = String::from_utf8_lossy(&certificate);
+    let gatekeeper = Impostor::at(&host.agent_folder(), &token.to_string(), &certificate);
+    let start = ask_gate(world, host, Means::Alone { program: "true".as_ref() });
+    let _asked = gatekeeper.leaves();
+    if start.map_err(|why| why.to_string())? != Start::Alone(token) {
+        return Err("its gate allows only a normal start".to_owned());
+    }
+    disk.is_primary.set(true);
+    world.start(host);
+    if world.fate.get() == Fate::FailsAfterStart {
+        host.runs.set(false);
+        return Err("it has crashed".to_owned());
+    }
+    Ok(())
+}
