@@ -8,7 +8,7 @@ use quorate_attest::memory::UNSETTLED_FACT;
 use crate::rule::{Context, Refused};
 
 pub(super) fn check(context: &Context<'_>) -> Result<(), Refused> {
-    if !context.charter().allows_settlement() || !context.is_automatic() {
+    if !context.charter().is_v3() || !context.is_automatic() {
         return Ok(());
     }
     let agents = context.charter().agents(&context.proposal.cluster);
