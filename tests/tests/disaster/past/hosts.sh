@@ -5,7 +5,7 @@
 init() {
     quorate init prod --network "$NETWORK" --cluster kv --adapter etcd \
         --hosts "${ADDRESS[1]},${ADDRESS[2]},${ADDRESS[3]}" \
-        --members "n1=${ADDRESS[1]},n2=${ADDRESS[2]},n3=${ADDRESS[3]}"
+        --members "n1=${ADDRESS[1]}:2379,n2=${ADDRESS[2]}:2379,n3=${ADDRESS[3]}:2379"
 }
 
 # shellcheck disable=SC2034 # The prelude uses PIDS.

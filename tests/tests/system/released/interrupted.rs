@@ -164,3 +164,13 @@ async fn the_second_releases_files_open_whole() {
 async fn the_second_releases_deployment_finishes_its_action_and_is_upgraded() {
     assert_carries_on("released-2").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_files_of_rules_version_3_open_whole() {
+    assert_opens_whole("version-3", Version::V3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_deployment_of_rules_version_3_finishes_its_action() {
+    assert_carries_on("version-3").await;
+}
