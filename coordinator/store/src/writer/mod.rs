@@ -195,8 +195,13 @@ impl<O: Operation> Writer<O> {
             let ended = self.commit(group);
             watch.finish();
             if ended {
-                return;
+                self.queue.close();
+                break;
             }
+        }
+        // `try_recv` would miss a job whose sender is between the channel's check and its push.
+        while let Some(job) = self.queue.blocking_recv() {
+            self.refuse(job);
         }
     }
 
@@ -207,8 +212,12 @@ impl<O: Operation> Writer<O> {
                 simulated_fsync(&fsync).await;
             }
             if self.commit(group) {
-                return;
+                self.queue.close();
+                break;
             }
+        }
+        while let Ok(job) = self.queue.try_recv() {
+            self.refuse(job);
         }
     }
 
@@ -251,9 +260,6 @@ impl<O: Operation> Writer<O> {
         for operation in group {
             operation.complete(result.clone());
         }
-        if result.is_err() {
-            self.refuse_the_rest();
-        }
         self.ended || result.is_err()
     }
 
@@ -276,13 +282,10 @@ impl<O: Operation> Writer<O> {
         Ok(())
     }
 
-    /// Completes with the fault whatever is still queued.
-    fn refuse_the_rest(&mut self) {
-        self.queue.close();
-        while let Ok(job) = self.queue.try_recv() {
-            if let (Job::Work(operation), Some(fault)) = (job, self.fault.get()) {
-                operation.complete(Err(fault));
-            }
+    /// Completes with the fault a job that was still queued at the end.
+    fn refuse(&self, job: Job<O>) {
+        if let (Job::Work(operation), Some(fault)) = (job, self.fault.get()) {
+            operation.complete(Err(fault));
         }
     }
 }
