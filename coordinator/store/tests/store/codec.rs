@@ -158,7 +158,7 @@ fn a_command_for_a_newer_machine_is_told_from_garbage() {
     command.version = MachineVersion(MachineVersion::SUPPORTED.0 + 1);
     let bytes = codec::encode(&entry(1, command));
     let error = refused::<Entry>(&bytes);
-    assert!(matches!(error, CodecError::TooNew { needed: 3, supported: 2 }), "{error}");
+    assert!(matches!(error, CodecError::TooNew { needed: 4, supported: 3 }), "{error}");
     let mut bytes = codec::encode(&entry(1, pause(1)));
     let last = bytes.len() - 1;
     bytes[last] ^= 0xff;
