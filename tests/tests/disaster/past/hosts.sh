@@ -17,6 +17,10 @@ start() {
     PIDS["$folder"]=$!
 }
 
+start_member() {
+    ip netns exec "${NAMESPACE[${1#host}]}" quorate agent start-member --config "$1/agent/agent.toml"
+}
+
 etcd_at() { etcdctl --endpoints "${ADDRESS[$1]}:2379" --command-timeout 10s "${@:2}"; }
 
 # Asks to join the host with the first number, for the member with the second.
