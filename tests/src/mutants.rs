@@ -184,7 +184,7 @@ pub const ALL: &[Mutant] = &[
         "a member may be the next survivor although the declaration that listed it has started"),
     mutant("no-second-choice", "progress", "second-choice",
         "no tombstoned member can follow a survivor that has failed"),
-    mutant("regrown-survivor-refused", "progress", "second-choice",
+    mutant("regrown-survivor-refused", "progress", "same-survivor",
         "a survivor cannot be named again after it has lost a member that rejoined"),
     mutant("second-choice-hides-loss", "dead-stays-dead", "second-choice",
         "a tombstoned member survives although the voted text accepts no unknown loss"),

@@ -229,6 +229,11 @@ pub const ALL: &[Scene] = &[
     scene("restored", "a backup lacks a failover, new keys or an incarnation", restored::play),
     scene("second-choice", "one survivor after another fails or is lost", second_choice::play),
     scene(
+        "same-survivor",
+        "a survivor loses the member that rejoined it",
+        second_choice::same_survivor,
+    ),
+    scene(
         "interrupted",
         "the coordinators are recovered while a declaration waits",
         interrupted::play,

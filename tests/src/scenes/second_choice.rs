@@ -31,6 +31,25 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     broken
 }
 
+/// Plays a shorter scene: the only member that has rejoined the survivor is lost again.
+pub(super) fn same_survivor(chance: Seed) -> Vec<String> {
+    let mut council = Council::found(chance, |charter| charter.set_version(Version::V3));
+    council.live(Span::from_secs(10));
+    let survive = |council: &mut Council| {
+        only(council, &["n2"]);
+        let decision = declare(council, "n2", &[])?;
+        finish(council, "n2", &decision, (Answer::Applied, Effect::Effective))
+    };
+    let mut broken = Vec::new();
+    if survive(&mut council).and_then(|()| rejoin(&mut council)).is_none() {
+        broken.push("progress: the first declaration or the readmission is not decided".to_owned());
+    } else if survive(&mut council).is_none() {
+        broken.push("progress: the survivor cannot be named again".to_owned());
+    }
+    broken.extend(council.adjourn());
+    broken
+}
+
 fn survivors(council: &mut Council, broken: &mut Vec<String>) -> Option<()> {
     only(council, &["n1"]);
     let first = declare(council, "n1", &[])?;
@@ -45,12 +64,6 @@ fn survivors(council: &mut Council, broken: &mut Vec<String>) -> Option<()> {
     if !is_open(council, "n2") {
         broken.push("progress: the gate of the second survivor stays closed".to_owned());
     }
-
-    // The only member that has rejoined is lost again.
-    rejoin(council)?;
-    only(council, &["n2"]);
-    let again = declare(council, "n2", &[])?;
-    finish(council, "n2", &again, (Answer::Applied, Effect::Effective))?;
 
     rejoin(council)?;
     only(council, &["n4"]);

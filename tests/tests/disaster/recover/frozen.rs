@@ -12,10 +12,14 @@ fn fixture(name: &str) -> PathBuf {
 
 /// Reads a plan, and checks that writing it gives the same bytes.
 fn read(name: &str) -> Plan {
-    let (mut plan, folder) = (Plan::read(&fixture(name)).unwrap(), tempfile::tempdir().unwrap());
+    let (mut plan, folder) =
+        (Plan::read(&fixture(name)).expect("the plan"), tempfile::tempdir().expect("a directory"));
     let copy = folder.path().join(name);
-    plan.write(&copy).unwrap();
-    assert_eq!(fs::read_to_string(copy).unwrap(), fs::read_to_string(fixture(name)).unwrap());
+    plan.write(&copy).expect("it is written");
+    assert_eq!(
+        fs::read_to_string(copy).expect("the copy"),
+        fs::read_to_string(fixture(name)).expect("the fixture")
+    );
     assert!(!plan.needs_signature());
     plan
 }
