@@ -109,7 +109,7 @@ export class Charter {
       demand(isDistinct(fields[key].map((words) => words.slice(0, width).join(" "))), `a ${key} is given twice`);
     }
     for (const [scope, rule, value] of fields.rule) {
-      demand(rule !== "version" || (scope === "*" && ["1", "2"].includes(value)), `unknown rules version ${value}`);
+      demand(rule !== "version" || (scope === "*" && ["1", "2", "3"].includes(value)), `unknown rules version ${value}`);
     }
     for (const name of CLASSES) {
       demand(this.#scoped(fields.class, "*", name) !== undefined, `the class ${name} is missing`);
@@ -209,7 +209,8 @@ export class Chain {
     } else {
       const follows = charter.epoch === old.epoch + 1n && charter.previous === old.id && index > this.links.at(-1).index;
       demand(follows, `the charter of epoch ${charter.epoch} does not follow that of epoch ${old.epoch}`);
-      demand(charter.isV2 || !old.isV2, "an amendment lowers the rules version");
+      const isKept = (charter.isV2 || !old.isV2) && (charter.allowsSettlement || !old.allowsSettlement);
+      demand(isKept, "an amendment lowers the rules version");
     }
     if (incarnation !== undefined) {
       const step = charter.network === old?.network ? charter.incarnation - old.incarnation : 0n;
