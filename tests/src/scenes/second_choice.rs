@@ -65,6 +65,8 @@ fn survivors(council: &mut Council, broken: &mut Vec<String>) -> Option<()> {
         broken.push("progress: the gate of the second survivor stays closed".to_owned());
     }
 
+    // The proposal without the loss is still open, and n3 is never seen up here. Let it expire.
+    council.live(Span::from_secs(150));
     rejoin(council)?;
     only(council, &["n4"]);
     let third = declare(council, "n4", LOSS)?;
