@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use crate::output::{Paper, Tone, View};
 
-/// What the signers of a settlement in a live log attest. It stops no member by itself.
+/// The attestation for a settlement in a live log, which stops no member by itself.
 pub(crate) const ATTEST_ONE_WRITER: &str = "Signers attest that with these changes only one member \
     or cluster can take writes. Stop any other first.";
 

@@ -41,7 +41,7 @@ pub enum Topic {
     Promotion,
     /// A data directory's tombstone: `dead NUMBER`.
     Disk,
-    /// What a member's return depends on: `[returning] [revived TOKEN] [disk DIGEST]… [readmitted
+    /// A member's absence from its cluster: `[returning] [revived TOKEN] [disk DIGEST]… [readmitted
     /// TOKEN HOST DIRECTORY]`. The last two are what its tombstone replaced.
     Absence,
     /// A target's newest ban or unban: `ban EXPIRY …` or `unban EXPIRY …`.
