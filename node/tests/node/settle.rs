@@ -114,37 +114,6 @@ fn only_an_agent_that_has_verified_a_later_change_reopens_a_settlement() {
 }
 
 #[test]
-fn a_settlement_keeps_a_lift_from_an_agent_that_saw_only_the_restriction() {
-    let (mut lost, mut restored) = branches(Version::V3, |_| ());
-    lost.carry_out(Kind::IsolateMember, "member:n3", "n1", CLOSED);
-    let mut silent = lost.trust();
-    lost.carry_out(Kind::UnisolateMember, "member:n3", "n3", &[]);
-    let draft = restored.draft(&[("an agent", &lost.trust())], ended());
-    restored.restore(2);
-    restored.settle(&draft.settlement);
-    restored.show(&mut silent).unwrap();
-    assert_eq!(open(&silent), [""; 0]);
-}
-
-#[test]
-fn a_declaration_with_the_number_of_a_settled_one_outweighs_a_lost_readmission() {
-    let (mut lost, mut restored) = branches(Version::V3, |_| ());
-    declare(&mut lost, "n1");
-    let mut first = lost.trust();
-    readmit(&mut lost, "/new");
-    restored.restore(2);
-    assert_eq!(settle(&mut restored, &mut [&mut first], Accounts::default()), [""; 0]);
-    let ended = [("dead", "n1"), ("fenced", "n2"), ("fenced", "n4")];
-    let of = |(how, id)| [format!("{how} {id} attest:power-off"), format!("identity {id} -")];
-    let ended: Vec<_> = ended.into_iter().flat_map(of).collect();
-    let params = ["survivor n3", "accept-loss unknown"].into_iter();
-    let params: Vec<_> = params.chain(ended.iter().map(String::as_str)).collect();
-    restored.declare_as(&["n3"], &params);
-    restored.finish("n3", Effect::Effective);
-    assert_eq!(open(&ahead(&lost, &restored)), [""; 0]);
-}
-
-#[test]
 fn a_new_isolation_outweighs_a_lost_one_but_not_a_lost_promotion() {
     let (mut lost, mut restored) = branches(Version::V3, |_| ());
     lost.carry_out(Kind::Failover, "member:n3", "n1", CLOSED);

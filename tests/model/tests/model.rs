@@ -186,6 +186,7 @@ fn removing_any_lifecycle_rule_breaks_a_guarantee() {
         (Guard::UnsettledSparesMember, "no-harm"),
         (Guard::SilentMembersAreStopped, "one-writer"),
         (Guard::LateSettlementFences, "one-writer"),
+        (Guard::ReadmissionEndsDeclarations, "one-writer"),
         (Guard::SecondChoice, "progress"),
         (Guard::RecoveryEndsAction, "progress"),
         (Guard::RecoveryCarriesRoster, "progress"),

@@ -53,6 +53,7 @@ mod returning;
 mod rush;
 mod second_choice;
 mod second_thoughts;
+mod settlements;
 mod shortcuts;
 mod stops;
 mod twin;
@@ -227,6 +228,7 @@ pub const ALL: &[Scene] = &[
     scene("former-host", "a host is replaced or gets a new key, and returns", former_host::play),
     scene("old-majority", "two of three shared hosts return after a recovery", old_majority::play),
     scene("restored", "a backup lacks a failover, new keys or an incarnation", restored::play),
+    scene("settlements", "a backup lacks a lift, a readmission or a journal", settlements::play),
     scene("second-choice", "one survivor after another fails or is lost", second_choice::play),
     scene(
         "same-survivor",

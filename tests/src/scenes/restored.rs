@@ -16,7 +16,7 @@ use quorate_world::{CLUSTER, NETWORK, World, agent_secret, note_signer};
 
 use crate::seed::Seed;
 
-const CLOSED: &[&str] = &["gate closed"];
+pub(super) const CLOSED: &[&str] = &["gate closed"];
 
 /// Plays the scene.
 pub(super) fn play(mut chance: Seed) -> Vec<String> {
@@ -30,7 +30,7 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
 }
 
 /// Returns the log of the backup. Every call gives the same one.
-fn backup() -> World {
+pub(super) fn backup() -> World {
     let mut world = World::new();
     world.amend_to(Version::V3);
     world

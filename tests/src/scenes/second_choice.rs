@@ -65,9 +65,12 @@ fn survivors(council: &mut Council, broken: &mut Vec<String>) -> Option<()> {
         broken.push("progress: the gate of the second survivor stays closed".to_owned());
     }
 
-    // The proposal without the loss is still open, and n3 is never seen up here. Let it expire.
-    council.live(Span::from_secs(150));
+    // The proposal without the loss is still open, and n3 is never seen up here.
     rejoin(council)?;
+    council.live(Span::from_secs(10));
+    if council.decisions.last()?.1.proposal.kind != Kind::Readmit {
+        broken.push("one-writer: n3 is declared dead on word from before it rejoined".to_owned());
+    }
     only(council, &["n4"]);
     let third = declare(council, "n4", LOSS)?;
     finish(council, "n4", &third, (Answer::Applied, Effect::Effective))?;

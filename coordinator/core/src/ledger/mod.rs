@@ -32,6 +32,7 @@ use quorate_attest::id::{ClusterId, JournalInstance, KeyName};
 use quorate_attest::leaf::{CanonicalLeaf, Decision, Leaf, Outcome, Void, VoidCause};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::memory::Topic;
+use quorate_attest::mutant;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::operator_statement::{Act, Subject};
 use quorate_attest::proposal::Proposal;
@@ -174,7 +175,8 @@ impl Ledger {
         // The lost leaves may have enrolled newer journals. As without an enrolment, an agent's
         // first claim in the new incarnation names its journal.
         let charter = self.history.charter();
-        if charter.origin.incarnation != incarnation && charter.is_v3() {
+        let is_new = charter.origin.incarnation != incarnation && charter.is_v3();
+        if is_new && !mutant::is("enrolment-outlives-incarnation") {
             self.enrolled = Shared::default();
         }
         if self.history.time() < before {
@@ -192,7 +194,8 @@ impl Ledger {
     /// Lists the members whose isolation the settlement in effect has lifted.
     fn settled_returns(&self) -> Vec<(ClusterId, quorate_attest::id::Word)> {
         let Some(settlement) = self.history.charter().settlement() else { return Vec::new() };
-        let entries = self.history.in_effect(&settlement);
+        let entries =
+            self.history.in_effect(&settlement).filter(|_| !mutant::is("settled-lift-stays-out"));
         let lifts =
             entries.filter(|(it, entry)| it.topic() == Topic::Gate && entry.value.is_none());
         let target = |name| format!("member:{name}").parse().ok();

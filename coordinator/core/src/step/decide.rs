@@ -8,11 +8,13 @@
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 
-use quorate_attest::id::{ClusterId, ProposalId, Sentence};
+use quorate_attest::declaration::Declaration;
+use quorate_attest::id::{ClusterId, ProposalId, Sentence, Word};
 use quorate_attest::leaf::{Decision, Leaf, Void, VoidCause};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::number::{DecisionNumber, LeafIndex};
+use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::{Veto, Vote};
@@ -110,13 +112,30 @@ impl Step<'_> {
             votes,
         });
         let cluster = proposal.cluster.clone();
+        let readmits = ledger.charter().is_v3() && proposal.kind == Kind::Readmit;
+        let returns = readmits.then(|| proposal.target.clone());
         let index = self.append(&leaf)?;
         if self.ledger()?.running(&cluster).is_some() {
             self.state.decided_on.insert(cluster.clone(), grounds);
         }
         self.state.open.remove(&id);
+        if let Some(target) = returns.filter(|_| !mutant::is("declaration-outlives-readmission")) {
+            self.end_declarations(&cluster, &target);
+        }
         self.after_decision(&cluster);
         Ok(index)
+    }
+
+    /// Ends the open declarations of `cluster`. Their attestations say nothing of the member that
+    /// returns now (*one-writer*).
+    fn end_declarations(&mut self, cluster: &ClusterId, returns: &Word) {
+        let declares = |it: &Proposal| it.cluster == *cluster && Declaration::declares(it);
+        let open = self.state.open.iter().filter(|(_, open)| declares(open.proposal()));
+        let why = format!("{returns} was readmitted after this declaration was proposed");
+        for id in open.map(|(id, _)| *id).collect::<Vec<_>>() {
+            let ended = self.end(id, VoidCause::Superseded, &why, None);
+            debug_assert!(ended.is_ok(), "{ended:?}");
+        }
     }
 
     /// Recounts approvals after a declaration shrank the electorate, and reports an opened breaker.

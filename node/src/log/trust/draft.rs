@@ -7,6 +7,7 @@ use quorate_attest::history::{History, LeafRefused};
 use quorate_attest::leaf::CanonicalLeaf;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::memory::{Entry, Memory, Stamp, Subject, Topic};
+use quorate_attest::mutant;
 use quorate_attest::signed::Signatures;
 
 use super::registers::Registers;
@@ -164,7 +165,8 @@ impl Replay {
 /// Lists what was imposed and lifted again beyond `log`. Without the stamp of the lift, an agent
 /// that saw only the first change would bring it back.
 fn later_lifts<'a>(memory: &'a Memory, log: &'a Memory) -> impl Iterator<Item = Subject> + 'a {
-    let lifts = memory.entries.iter().filter(|(_, it)| it.value.is_none());
+    let entries = memory.entries.iter().filter(|_| !mutant::is("lost-lift-not-settled"));
+    let lifts = entries.filter(|(_, it)| it.value.is_none());
     let later = lifts.filter(|(subject, it)| it.stamp > log.get(subject).stamp);
     later.filter(|(subject, _)| subject.topic() != Topic::Ban).map(|(subject, _)| subject.clone())
 }

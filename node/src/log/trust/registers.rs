@@ -8,6 +8,7 @@ use quorate_attest::history::History;
 use quorate_attest::id::{CharterId, ClusterId};
 use quorate_attest::leaf::{Decision, Leaf};
 use quorate_attest::memory::{Entry, Memory, Subject, Topic};
+use quorate_attest::mutant;
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::proposal::Target;
 use quorate_attest::remediation::Kind;
@@ -72,7 +73,9 @@ impl Registers {
             let declares =
                 matches!(leaf, Leaf::Decision(it) if it.proposal.kind == Kind::DeclareDead);
             let values = values(history, bans, isolations, cluster);
-            if let Leaf::Decision(decision) = leaf {
+            if let Leaf::Decision(decision) = leaf
+                && !mutant::is("repeated-restriction-keeps-stamp")
+            {
                 self.repeated(history, decision, &values);
             }
             self.decided(history, cluster, &values, declares);

@@ -63,7 +63,9 @@ impl History {
         for (subject, entry) in entries {
             let Some(name) = subject.cluster() else { continue };
             if subject.topic() == Topic::Absence {
-                self.settle_absence(subject, entry);
+                if !mutant::is("absence-not-settled") {
+                    self.settle_absence(subject, entry);
+                }
                 continue;
             }
             let before = self.clusters.get(&name).cloned().unwrap_or_default();

@@ -42,6 +42,8 @@ pub enum Guard {
     NumberAboveSigners,
     /// A member that a declaration tombstoned can be the next survivor.
     SecondChoice,
+    /// A readmission ends the declarations that are still open.
+    ReadmissionEndsDeclarations,
     /// A recovery ends the action that was under way.
     RecoveryEndsAction,
     /// A recovery carries over the reports that `survivor-known` reads.
@@ -76,6 +78,8 @@ pub enum Action {
     StartOnForeignLog(usize),
     /// A declaration names this member as the survivor.
     Declare(usize),
+    /// The survivor is named again, on attestations from before the other member rejoined.
+    DeclareLate,
     /// The other member is isolated, and this member promoted.
     Failover(usize),
     /// This member is readmitted or unisolated, as a follower.
@@ -107,7 +111,7 @@ impl Lifecycle {
     fn is_within_bounds(&self, state: &System, action: Action) -> bool {
         use Action::*;
         match action {
-            Declare(_) | Failover(_) | Rejoin(_) | Replace | Rotate | Revoke => {
+            Declare(_) | DeclareLate | Failover(_) | Rejoin(_) | Replace | Rotate | Revoke => {
                 state.leaves < self.leaves
             }
             Backup | Recover | Restore(_) => state.recoveries < self.recoveries,
@@ -147,7 +151,7 @@ impl Model for Lifecycle {
 
     fn actions(&self, state: &System, actions: &mut Vec<Action>) {
         use Action::*;
-        actions.extend([Execute, Replace, Rotate, Revoke, Backup, Recover]);
+        actions.extend([DeclareLate, Execute, Replace, Rotate, Revoke, Backup, Recover]);
         for host in 0..HOSTS {
             let own = [Follow, Enrol, Stop, Damage, Start, StartOnForeignLog, Settle];
             actions.extend(own.map(|action| action(host)));

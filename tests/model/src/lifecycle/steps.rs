@@ -45,6 +45,12 @@ impl Lifecycle {
                 start(state, host)?;
             }
             Action::Declare(member) => self.declare(state, member)?,
+            Action::DeclareLate => {
+                require(!self.has(Guard::ReadmissionEndsDeclarations))?;
+                require(state.log.has_survivor && state.log.slot.is_none())?;
+                let survivor = state.log.facts.writer.value.into();
+                give_writes_to(state, survivor, Standing::Dead);
+            }
             Action::Failover(member) => {
                 let facts = &state.log.facts;
                 require(facts.standing[member].value == Standing::Open)?;
@@ -114,10 +120,7 @@ impl Lifecycle {
         let mut stopped = hosts_in(if self.has(guard) { log.former } else { 0 })
             .chain([log.facts.host_of(other)]);
         require(stopped.all(|host| !state.hosts[host].runs))?;
-        let stamp = decide(state, member, Disk::Writer);
-        state.log.former = 0;
-        state.log.facts.standing[other] = Register { value: other_is, stamp };
-        state.log.facts.writer = Register { value: small(member), stamp };
+        give_writes_to(state, member, other_is);
         Some(())
     }
 
@@ -221,6 +224,13 @@ fn start(state: &mut System, at: usize) -> Option<()> {
 /// Returns whether another host takes writes, so that this one may give up its own data.
 fn is_served(state: &System, at: usize) -> bool {
     (0..HOSTS).any(|other| other != at && state.hosts[other].writes())
+}
+
+fn give_writes_to(state: &mut System, member: usize, other_is: Standing) {
+    let stamp = decide(state, member, Disk::Writer);
+    state.log.former = 0;
+    state.log.facts.standing[1 - member] = Register { value: other_is, stamp };
+    state.log.facts.writer = Register { value: small(member), stamp };
 }
 
 fn rejoin(state: &mut System, member: usize) -> Option<()> {

@@ -1,0 +1,123 @@
+//! A settlement restores what a member's return depends on, and revives nothing that was lifted
+//! (*no-forgetting*, *progress*). Verifiers, drafts and the ledger are the product's.
+
+use quorate_attest::agent_statement::Effect;
+use quorate_attest::id::{ClusterId, Digest, JournalInstance, Nonce};
+use quorate_attest::leaf::{CanonicalLeaf, Leaf};
+use quorate_attest::log_time::Span;
+use quorate_attest::operator_statement::{Act, ActKind};
+use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signatures;
+use quorate_core::Ledger;
+use quorate_node::trust::{Accounts, Trust};
+use quorate_world::{CLUSTER, World, note_signer};
+
+use super::restored::{CLOSED, backup};
+use crate::seed::Seed;
+
+/// Plays the scene.
+pub(super) fn play(_: Seed) -> Vec<String> {
+    let checks = [lost_lift, repeated_tombstone, lost_absence, lifted_isolation, lost_enrolment];
+    checks.iter().filter_map(|check| check()).map(str::to_owned).collect()
+}
+
+fn cluster() -> ClusterId {
+    CLUSTER.parse().expect("a cluster")
+}
+
+fn declare_n1(world: &mut World) {
+    world.declare("n1", "n1", &[("n2", Digest::of(b"the old disk"))]);
+    world.finish("n1", Effect::Effective);
+}
+
+/// Restores `world`, and settles it with `agent`.
+fn restore(world: &mut World, agent: &Trust) {
+    let mut accounts = Accounts::default();
+    accounts.has_ended = true;
+    let draft = world.draft(&[("an agent", agent)], accounts);
+    world.restore(2);
+    world.settle(&draft.settlement);
+}
+
+/// Returns whether `agent` has a difference with `world` once it follows that log.
+fn reopens(world: &World, mut agent: Trust) -> bool {
+    world.show(&mut agent).expect("its operators signed the incarnation");
+    !agent.view().differences().is_empty()
+}
+
+fn ledger(world: &World) -> Ledger {
+    let mut leaves = world.leaves.iter().map(|it| CanonicalLeaf::parse(it).expect("a leaf"));
+    let first = leaves.next().expect("a charter");
+    let mut ledger = Ledger::found(&first, Signatures::Trust).expect("a first charter");
+    for leaf in leaves {
+        ledger.append(&leaf, Signatures::Trust).expect("a lawful leaf");
+    }
+    ledger
+}
+
+/// An isolation is imposed and lifted after the backup. A silent agent saw only the first change.
+fn lost_lift() -> Option<&'static str> {
+    let (mut lost, mut restored) = (backup(), backup());
+    lost.carry_out(Kind::IsolateMember, "member:n3", "n1", CLOSED);
+    let silent = lost.trust();
+    lost.carry_out(Kind::UnisolateMember, "member:n3", "n3", &[]);
+    restore(&mut restored, &lost.trust());
+    reopens(&restored, silent).then_some("no-forgetting: a lifted isolation comes back")
+}
+
+/// A new declaration gets the number of a settled one. A silent agent knows of a lost readmission.
+fn repeated_tombstone() -> Option<&'static str> {
+    let (mut lost, mut restored) = (backup(), backup());
+    declare_n1(&mut lost);
+    restore(&mut restored, &lost.trust());
+    lost.carry_out(Kind::Readmit, "member:n2", "n2", &["member n2", "host h2", "directory /new"]);
+    let mut params = vec!["survivor n3".to_owned(), "accept-loss unknown".to_owned()];
+    for (how, id) in [("dead", "n1"), ("fenced", "n2"), ("fenced", "n4")] {
+        params.extend([format!("{how} {id} attest:power-off"), format!("identity {id} -")]);
+    }
+    restored.declare_as(&["n3"], &params.iter().map(String::as_str).collect::<Vec<_>>());
+    restored.finish("n3", Effect::Effective);
+    reopens(&restored, lost.trust())
+        .then_some("no-forgetting: a lost readmission outweighs a later tombstone")
+}
+
+/// A declaration is lost. A second choice needs to know whose disk each tombstone covers.
+fn lost_absence() -> Option<&'static str> {
+    let (mut lost, mut restored) = (backup(), backup());
+    declare_n1(&mut lost);
+    restore(&mut restored, &lost.trust());
+    (restored.history.registers(&cluster()) != lost.history.registers(&cluster()))
+        .then_some("no-forgetting: the settlement restores only a part of the declaration")
+}
+
+/// The backup has an isolation whose end is lost.
+fn lifted_isolation() -> Option<&'static str> {
+    let [mut lost, mut restored] = [backup(), backup()].map(|mut world| {
+        world.carry_out(Kind::IsolateMember, "member:n3", "n1", CLOSED);
+        world
+    });
+    lost.carry_out(Kind::UnisolateMember, "member:n3", "n3", &[]);
+    restore(&mut restored, &lost.trust());
+    let is_out = ledger(&restored).outages().of(&cluster(), restored.now).next().is_some();
+    is_out.then_some("progress: a member whose isolation is lifted does not count for the floors")
+}
+
+/// The backup has enrolled a journal, which the lost leaves may have replaced.
+fn lost_enrolment() -> Option<&'static str> {
+    let (mut world, agent) = (backup(), note_signer("agent", "n1").vkey().name().clone());
+    let subject = format!("{agent}+{}", JournalInstance::from_bytes([1; 16]));
+    let act = Act {
+        origin: world.origin(),
+        epoch: world.history.epoch(),
+        cluster: cluster(),
+        act: ActKind::Enrol,
+        subject: subject.parse().expect("a word"),
+        evidence: Vec::new(),
+        reason: "a new journal".parse().expect("a sentence"),
+        expires: world.now.saturating_add(Span::from_secs(60)),
+        nonce: Nonce::from_bytes([1; 16]),
+    };
+    world.append(&Leaf::Act(note_signer("operator", "ana").signed(act)));
+    world.restore(2);
+    ledger(&world).enrolled(&agent).map(|_| "progress: only the backup's journal may claim")
+}
