@@ -230,6 +230,9 @@ fn plan(args: &PlanArgs, env: &Env) -> Done {
     if args.sign {
         // Before the guard records a signature that could not be saved.
         plan.write(&args.out)?;
+        if args.signing.confirmation.confirm.is_some() {
+            plan.check_unread(recover_settlement::pinned(env)?.as_ref())?;
+        }
         sign(&mut plan, &args.signing, env)?;
     }
     save(&mut plan, &args.out, env)

@@ -1,5 +1,6 @@
 //! The part of `quorate recover` that declares the members on the lost hosts dead.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -106,9 +107,11 @@ pub(super) async fn open(
     let must_repeat = !held.is_empty() && (limit.is_some() || !plan.abandons().is_empty());
     // Overrides cannot be renewed once the proposal is open, and might expire before the repetition.
     let now = quorate_ops::clock::now()?;
-    for bundle in
-        plan.declarations().iter().filter(|it| !must_repeat || it.overrides_at(now).is_empty())
-    {
+    let must_wait = |bundle: &Bundle| {
+        let is_held = must_repeat && held.contains_key(bundle.proposal().cluster.as_str());
+        is_held && !bundle.overrides_at(now).is_empty()
+    };
+    for bundle in plan.declarations().iter().filter(|it| !must_wait(it)) {
         await_survivor(bundle, session).await?;
         if recover::open_declaration(plan, bundle, session).await? {
             opened.push(bundle);
@@ -118,7 +121,8 @@ pub(super) async fn open(
         }
     }
     if must_repeat {
-        return Err(Failure::local(LocalReason::WaitTimedOut, held.join("; ")).help(
+        let held = Vec::from_iter(held.into_values()).join("; ");
+        return Err(Failure::local(LocalReason::WaitTimedOut, held).help(
             "start the agents that have to report, and repeat this command with --wait; if one is \
              lost, `quorate status` prints the command that abandons its action",
         ));
@@ -154,15 +158,15 @@ async fn end_actions(
     session: &Session,
     limit: Duration,
     env: &Env,
-) -> Result<Vec<String>, Failure> {
+) -> Result<BTreeMap<String, String>, Failure> {
     let (began, mut shown) = (Instant::now(), Vec::new());
     loop {
         let held = recover::end_actions(plan, session).await?;
         if held.is_empty() || began.elapsed() >= limit {
             return Ok(held);
         }
-        held.iter().filter(|line| !shown.contains(*line)).for_each(|line| env.printer.say(line));
-        shown = held;
+        held.values().filter(|line| !shown.contains(*line)).for_each(|line| env.printer.say(line));
+        shown = held.into_values().collect();
         tokio::time::sleep(POLL).await;
     }
 }

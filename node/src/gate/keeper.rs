@@ -154,7 +154,7 @@ impl Gatekeeper {
 
     /// Keeps the record of `identity` current for the gates.
     #[must_use]
-    pub fn identified(self, identity: HostIdentity) -> Self {
+    pub(crate) fn identified(self, identity: HostIdentity) -> Self {
         Self { identity: Some(identity), ..self }
     }
 

@@ -68,7 +68,11 @@ impl HostIdentity {
     ///
     /// # Errors
     /// The file is unreadable or damaged.
-    pub fn read(data_dir: &Path, name: &KeyName, pinned: &Charter) -> io::Result<Option<Self>> {
+    pub(crate) fn read(
+        data_dir: &Path,
+        name: &KeyName,
+        pinned: &Charter,
+    ) -> io::Result<Option<Self>> {
         let path = data_dir.join(FILE);
         let stored = load(&path)?.or_else(|| Some((pinned.agent(name)?.key.clone(), false)));
         Ok(stored.map(|stored| Self::of(path, stored, pinned)))

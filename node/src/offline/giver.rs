@@ -53,7 +53,7 @@ impl Giver {
     /// Names this host. It gives no statements once it is replaced, and after a rotation it signs
     /// with the key that it finds in `key_file`.
     #[must_use]
-    pub fn identified(self, identity: HostIdentity, key_file: PathBuf) -> Self {
+    pub(crate) fn identified(self, identity: HostIdentity, key_file: PathBuf) -> Self {
         Self { host: Some((identity, key_file)), ..self }
     }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use crate::common::scene::open_journal;
 use crate::common::world::{CLUSTER, World};
-use quorate_attest::id::Nonce;
+use quorate_attest::id::{Digest, Nonce};
 use quorate_attest::log_time::Span;
 use quorate_node::hold::{Hold, Stage, Standstill, Told};
 use quorate_node::journal::JournalHandle;
@@ -176,4 +176,17 @@ async fn a_seat_that_is_readmitted_at_once_is_not_held_by_what_it_was_declared_b
     scene.write(second.clone()).await;
     assert!(scene.is_held(&world).await);
     assert_eq!(scene.journalled().await, Some(second));
+}
+
+#[tokio::test]
+async fn a_restore_from_before_the_declaration_does_not_release_a_hold() {
+    let [mut lost, mut restored] = [World::new(), World::new()];
+    lost.declare("n2", "n2", &[("n1", Digest::of(b"its disk"))]);
+    restored.restore(2);
+    let mut agent = lost.trust();
+    restored.show(&mut agent).expect("it follows");
+    let (scene, buried) = (scene(), hold(&lost, 1, Stage::Buried));
+    scene.write(buried.clone()).await;
+    scene.stopper.look(&agent.view()).await.expect("no halt");
+    assert_eq!(scene.journalled().await, Some(buried));
 }

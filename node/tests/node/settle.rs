@@ -172,6 +172,17 @@ fn bans_and_unbans_are_settled_until_they_expire() {
     assert_eq!(values(&restored.trust()), values(&lost.trust()));
 }
 
+#[test]
+fn an_expired_ban_still_outweighs_a_longer_one_that_was_lost() {
+    let (mut lost, mut restored) = branches(Version::V3, |_| ());
+    lost.carry_out(Kind::BanPeer, "peer:x", "n1", &["ttl-ms 3000000"]);
+    restored.restore(2);
+    restored.carry_out(Kind::BanPeer, "peer:x", "n1", &["ttl-ms 100000"]);
+    restored.advance(Span::from_secs(1_000));
+    restored.carry_out(Kind::Restart, "member:n4", "n4", &[]);
+    assert_eq!(open(&ahead(&lost, &restored)), [""; 0]);
+}
+
 fn ended() -> Accounts {
     let mut accounts = Accounts::default();
     accounts.has_ended = true;

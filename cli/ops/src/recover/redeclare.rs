@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
+use quorate_attest::proposal::FORMER_PARAM;
 
 use super::declare::Declare;
 use super::plan_file::Plan;
@@ -40,6 +41,12 @@ pub(super) fn declare(
         (request.accept_loss, request.stopped) = (choices.accept_loss, stopped);
         request.valid_for = choices.valid_for.unwrap_or(request.valid_for);
         request.params.clone_from(&choices.params);
+        // The former declaration was made with the kept log.
+        if let Some(former) = declaration_of(plan, &request.cluster) {
+            let hosts = former.proposal().params(FORMER_PARAM);
+            request.params.extend(hosts.filter(|it| !choices.params.contains(it)).cloned());
+        }
+        request.is_left_behind = is_second_choice(plan, &request.cluster, &request.survivor);
         Bundle::new(request, charter, &[])
     };
     plan.declarations = survivors.into_iter().map(build).collect::<Result<_, _>>()?;
@@ -49,12 +56,25 @@ pub(super) fn declare(
     Ok(())
 }
 
+fn declaration_of<'a>(plan: &'a Plan, cluster: &ClusterId) -> Option<&'a Bundle> {
+    plan.declarations.iter().find(|bundle| bundle.proposal().cluster == *cluster)
+}
+
+/// Returns whether the plan already names `member` as a survivor that its cluster has left behind.
+fn is_second_choice(plan: &Plan, cluster: &ClusterId, member: &MemberId) -> bool {
+    declaration_of(plan, cluster).is_some_and(|bundle| {
+        let mut survivors = bundle.proposal().params("survivor");
+        bundle.is_left_behind() && survivors.any(|it| it.value.as_str() == member.as_str())
+    })
+}
+
 fn choose(plan: &Plan, choices: &Declare) -> Result<Vec<(ClusterId, MemberId)>, Failure> {
     let old = plan.previous_charter();
     let kept: Vec<u64> = plan.charter().node_ids().collect();
     let lost: Vec<u64> = old.node_ids().filter(|id| !kept.contains(id)).collect();
     let is_dead = |cluster: &ClusterId, member: &MemberId| {
         plan.report().tombstones.contains(&format!("{cluster}/{member}"))
+            && !is_second_choice(plan, cluster, member)
     };
     let default = |cluster: &ClusterId| {
         let members = old.members(cluster).map(|line| &line.member);

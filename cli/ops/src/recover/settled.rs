@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::charter::{Charter, Settlement};
 use quorate_attest::id::{Digest, Origin};
 use quorate_attest::incarnation::{Release, Suspension};
-use quorate_attest::memory::Subject;
+use quorate_attest::memory::{Subject, Topic};
 use quorate_attest::number::Incarnation;
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::signed::Signed;
@@ -201,6 +201,25 @@ impl Plan {
             "repeat `quorate recover plan` with this context and another --out; to drop a change, \
              add `--keep SUBJECT`. {REPLAN}"
         )))
+    }
+
+    /// Checks that the plan may be signed before anybody has read it.
+    ///
+    /// # Errors
+    /// It adds an operator's key that only one agent reports, and that `pinned` lacks.
+    pub fn check_unread(&self, pinned: Option<&Charter>) -> Result<(), Failure> {
+        let known = || [self.previous_charter()].into_iter().chain(pinned);
+        let is_new = |line| known().all(|charter| !charter.operator.contains(line));
+        let mut differences = self.report().settlement.iter().flat_map(|it| &it.differences);
+        let is_operator =
+            |it: &str| it.parse().is_ok_and(|it: Subject| it.topic() == Topic::Operator);
+        if self.charter().operator.iter().any(is_new)
+            && differences.any(|it| is_operator(&it.subject) && !it.kept && it.by.len() < 2)
+        {
+            return Err(Failure::usage("the plan adds an operator's key, on one agent's word")
+                .help("the plan is saved; read and sign it with `quorate recover sign`"));
+        }
+        Ok(())
     }
 
     /// Returns a warning for each declaration that `guard` has approved and that may be lost with no

@@ -1,5 +1,7 @@
 //! Submits a plan's proposals to the new incarnation: first the abandons, then the declarations.
 
+use std::collections::BTreeMap;
+
 use quorate_attest::id::KeyName;
 use quorate_node::observe::STOPPED_FACT;
 use quorate_proto::error_code::ErrorCode;
@@ -14,12 +16,15 @@ use crate::proposal::bundle::Bundle;
 use crate::session::Session;
 
 /// Submits each abandon whose action waits for no executor but those that are attested to be off.
-/// Returns one line for each old action that still holds a slot which the plan needs.
+/// Describes, by cluster, each old action that still holds a slot which the plan needs.
 ///
 /// # Errors
 /// The caller is not the plan's proposer, or the coordinators refuse.
-pub async fn end_actions(plan: &Plan, session: &Session) -> Result<Vec<String>, Failure> {
-    let mut held = Vec::new();
+pub async fn end_actions(
+    plan: &Plan,
+    session: &Session,
+) -> Result<BTreeMap<String, String>, Failure> {
+    let mut held = BTreeMap::new();
     for cluster in clusters(session).await? {
         let abandon =
             plan.abandons().iter().find(|it| it.proposal().cluster.as_str() == cluster.name);
@@ -37,18 +42,24 @@ pub async fn end_actions(plan: &Plan, session: &Session) -> Result<Vec<String>, 
         let running: Vec<&str> =
             action.awaited.iter().filter(|it| !is_off(it)).map(|it| last(it)).collect();
         let name = &cluster.name;
-        held.push(match abandon {
-            Some(abandon) if running.is_empty() => {
-                abandon.submit(session).await?;
-                format!("decision {token} of {name} is being abandoned")
-            }
-            Some(_) | None if running.is_empty() => {
-                format!("decision {token} of {name} holds the slot")
-            }
-            Some(_) | None => {
-                format!("decision {token} of {name} waits for the report of {}", running.join(", "))
-            }
-        });
+        held.insert(
+            name.clone(),
+            match abandon {
+                Some(abandon) if running.is_empty() => {
+                    abandon.submit(session).await?;
+                    format!("decision {token} of {name} is being abandoned")
+                }
+                Some(_) | None if running.is_empty() => {
+                    format!("decision {token} of {name} holds the slot")
+                }
+                Some(_) | None => {
+                    format!(
+                        "decision {token} of {name} waits for the report of {}",
+                        running.join(", ")
+                    )
+                }
+            },
+        );
     }
     Ok(held)
 }

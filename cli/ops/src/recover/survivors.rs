@@ -1,5 +1,6 @@
 //! Chooses the clusters that a plan declares dead, and their survivors.
 
+use quorate_attest::charter::HOST_RULE_PREFIX;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::remediation::Kind;
 use quorate_core::Ledger;
@@ -28,7 +29,13 @@ impl Plan {
         if agents().any(|line| new.host_of(line.key.name()).is_some()) {
             return Fate::Kept;
         }
-        agents().find_map(|line| old.host_of(line.key.name())).map_or(Fate::Unknown, Fate::Removed)
+        // The settlement drops the line of a member that has moved to another host.
+        let stays = |id: &u64| {
+            let placed = new.rule(cluster, &format!("{HOST_RULE_PREFIX}{id}"));
+            placed.is_some_and(|it| it.as_str() == member.as_str())
+        };
+        let host = agents().find_map(|line| old.host_of(line.key.name()));
+        host.filter(stays).map_or(Fate::Unknown, Fate::Removed)
     }
 }
 

@@ -61,7 +61,7 @@ pub async fn restrictions(
         }
         context.into_iter().fold(command, |it, context| it.option("--context", context))
     };
-    for (subject, (decided, is_closed)) in settle::isolations(session, status).await? {
+    for (subject, (decided, is_closed)) in settle::isolations(session, status, &decisions).await? {
         let cluster = subject.cluster().map(|name| name.to_string()).unwrap_or_default();
         let target = format!("member:{}", subject.name());
         let is_on_it = |it: &Decision| it.cluster == cluster && it.target == target;

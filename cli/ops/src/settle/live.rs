@@ -8,7 +8,7 @@ use quorate_attest::id::Origin;
 use quorate_attest::memory::{Subject, Topic, UNSETTLED_FACT};
 use quorate_attest::signed::Signed;
 use quorate_node::log::trust::{Accounts, Replay};
-use quorate_proto::pb::v1::{GetStatusResponse, ListChartersRequest, View};
+use quorate_proto::pb::v1::{Decision, GetStatusResponse, ListChartersRequest, View};
 
 use super::{Listing, Survey};
 use crate::failure::{Failure, chain};
@@ -72,10 +72,12 @@ pub fn amendment(replay: &Replay, survey: &Survey) -> Result<(Listing, Option<Ch
 }
 
 /// Returns the isolations that settlements have set or lifted: for each, the number of the cluster's
-/// newest decision at that time, and whether the gate is closed.
+/// newest decision at that time, and whether the gate is closed. A settlement that one of
+/// `decisions` overtook had no effect on that cluster.
 pub(crate) async fn isolations(
     session: &Session,
     status: &GetStatusResponse,
+    decisions: &[Decision],
 ) -> Result<BTreeMap<Subject, (u64, bool)>, Failure> {
     let mut settlements = BTreeMap::new();
     let mut request = ListChartersRequest {
@@ -86,19 +88,25 @@ pub(crate) async fn isolations(
     let mut has_more = is_recovered(status);
     while has_more {
         let page = session.client.list_charters(request.clone()).await?;
-        let charters =
-            page.charters.iter().filter_map(|it| Signed::<Charter>::parse(&it.note).ok());
-        settlements.extend(
-            charters.filter_map(|it| Some((it.statement.epoch, it.statement.settlement()?))),
-        );
+        settlements.extend(page.charters.iter().filter_map(|it| {
+            Some((it.leaf_index, Signed::<Charter>::parse(&it.note).ok()?.statement.settlement()?))
+        }));
         has_more = !page.next_page_token.is_empty();
         request.page_token = page.next_page_token;
     }
     let mut all = BTreeMap::new();
-    for settlement in settlements.into_values() {
+    for (index, settlement) in settlements {
         for (subject, entry) in settlement.entries {
-            let decided = subject.cluster().and_then(|it| settlement.decided.get(&it).copied());
-            if let Some(decided) = decided.filter(|_| subject.topic() == Topic::Gate) {
+            let cluster = subject.cluster().filter(|_| subject.topic() == Topic::Gate);
+            let Some((cluster, &decided)) =
+                cluster.and_then(|it| settlement.decided.get_key_value(&it))
+            else {
+                continue;
+            };
+            let overtakes = |it: &Decision| {
+                it.cluster == cluster.as_str() && it.number > decided && it.leaf_index < index
+            };
+            if !decisions.iter().any(overtakes) {
                 all.insert(subject, (decided, entry.value.is_some()));
             }
         }

@@ -55,12 +55,12 @@ impl Stopper {
     /// [`StopperHalt`] if the journal fails.
     pub async fn look(&self, view: &View) -> Result<bool, StopperHalt> {
         let dead = view.history().map(|log| log.tombstoned(&self.cluster).contains(&self.member));
-        // The log was restored from before the member's return, so it says nothing about it now.
+        // The log was restored from before the member's death or return, so it says nothing about it now.
         let is_spared = |topic| {
             view.is_outdated_about(&Subject::of(topic, &self.cluster, &self.member))
                 && !mutant::is("unsettled-stops-member")
         };
-        let dead = dead.filter(|dead| !(*dead && is_spared(Topic::Life)));
+        let dead = dead.filter(|_| !is_spared(Topic::Life));
         let is_dead = dead == Some(true);
         let tracks_hosts = view.history().is_some_and(|log| log.charter().version() >= Version::V3);
         let Some(hold) = self.adopted().await? else {

@@ -122,9 +122,10 @@ impl Registers {
         for subject in changed {
             let value = values.get(&subject).cloned();
             let now = Arc::make_mut(&mut self.now);
-            // A ban that has expired leaves nothing to remember.
+            // An expired ban keeps its stamp only where an older, longer one may have been lost.
             if subject.topic() == Topic::Ban && value.is_none() {
-                now.entries.remove(&subject);
+                let old = now.entries.remove(&subject).filter(|_| history.stamp().incarnation > 1);
+                now.entries.extend(old.map(|old| (subject, Entry::new(old.stamp, None))));
                 continue;
             }
             self.before.entries.entry(subject.clone()).or_insert_with(|| now.get(&subject));

@@ -1,10 +1,12 @@
-//! The frozen collection and plans of version 2.
+//! The frozen collection and plans of version 2, and the checks before a plan is signed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
-use quorate_ops::recover::{self, Declare, Plan};
+use quorate_ops::amendment;
+use quorate_ops::recover::{self, Declare, Known, Plan};
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/recovery-2").join(name)
@@ -52,4 +54,23 @@ fn a_plan_keeps_its_approved_abandon() {
     let [abandon] = plan.abandons() else { panic!("one action was under way") };
     assert_eq!(abandon.proposal().target.as_str(), "decision:1");
     assert_eq!(abandon.votes().map(|votes| votes.lines.len()), Some(2));
+}
+
+#[test]
+fn a_rotated_operator_key_is_neither_dropped_nor_signed_unread() {
+    let files = [fixture("collection")];
+    let mut plan = recover::plan(&files, "quorum lost", None).unwrap();
+    let name = plan.previous_charter().operator[2].key.name().clone();
+    let key = NoteSigner::new(name.clone(), quorate_world::agent_secret("new"));
+    let pinned = amendment::rotate_key(plan.previous_charter(), name.as_str(), key.vkey()).unwrap();
+    let dropped = plan.check_pinned(&pinned).unwrap_err();
+    assert!(dropped.message.contains("lacks changes"), "{}", dropped.message);
+
+    let mut known = Known::default();
+    known.pinned = Some(pinned.clone());
+    plan.settle(&files, &known).unwrap();
+    assert_eq!(plan.check_pinned(&pinned).unwrap(), [""; 0]);
+    plan.check_unread(Some(&pinned)).unwrap();
+    let unread = plan.check_unread(None).unwrap_err();
+    assert!(unread.message.contains("adds an operator's key"), "{}", unread.message);
 }
