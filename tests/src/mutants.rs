@@ -90,6 +90,8 @@ pub const ALL: &[Mutant] = &[
         "an agent that saw an isolation, but not its end, brings it back"),
     mutant("repeated-restriction-keeps-stamp", "no-forgetting", "settlements",
         "a lost readmission outweighs a declaration that was decided after the restore"),
+    mutant("abandon-outweighs-lost-rejoin", "no-forgetting", "settlements",
+        "ending a restored join tombstones a member whose join had succeeded"),
     mutant("absence-not-settled", "no-forgetting", "settlements",
         "a settlement restores a tombstone without the disks that it covers"),
     mutant("settled-lift-stays-out", "progress", "settlements",

@@ -133,7 +133,7 @@ pub(super) fn kept_trust(
 ) -> Result<Trust, AgentError> {
     let anchor = Anchor::of(charter);
     let mut trust = match journal.pinned() {
-        Some(pinned) => Trust::resume(anchor, pinned).map_err(Box::new)?,
+        Some(pinned) => Trust::restart(anchor, pinned).map_err(Box::new)?,
         None => match GateState::read_any(&GateState::path(&config.data_dir)) {
             Ok(former) => Trust::new(anchor).remembering(&former.pinned),
             Err(NotKnown::Unreadable { path, source }) => {

@@ -5,6 +5,7 @@ use quorate_attest::charter::Version;
 use quorate_attest::history::LeafRefused;
 use quorate_attest::id::Digest;
 use quorate_attest::key::NoteSigner;
+use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::number::Incarnation;
 use quorate_attest::remediation::Kind;
@@ -183,6 +184,17 @@ fn an_expired_ban_still_outweighs_a_longer_one_that_was_lost() {
     assert_eq!(open(&ahead(&lost, &restored)), [""; 0]);
 }
 
+#[test]
+fn an_agent_whose_pin_has_passed_its_journal_follows_and_remembers() {
+    let (mut lost, mut restored) = branches(Version::V3, |_| ());
+    lost.carry_out(Kind::IsolateMember, "member:n3", "n1", CLOSED);
+    restored.restore(2);
+    let Ok(Leaf::Charter(pin)) = Leaf::parse(restored.leaves.last().unwrap()) else { panic!() };
+    let mut agent = Trust::restart(Anchor::of(&pin), &lost.trust().pinned().unwrap()).unwrap();
+    restored.show(&mut agent).unwrap();
+    assert_eq!(open(&agent), ["gate:demo/n3"]);
+}
+
 fn ended() -> Accounts {
     let mut accounts = Accounts::default();
     accounts.has_ended = true;
@@ -228,7 +240,7 @@ fn a_false_account_is_listed_beside_the_true_one_and_can_be_overruled() {
 #[test]
 fn an_incarnation_skips_numbers_only_into_rules_version_3() {
     let (world, _) = branches(Version::V2, |_| ());
-    let append = |leaves: [quorate_attest::leaf::Leaf; 2]| {
+    let append = |leaves: [Leaf; 2]| {
         let mut history = world.history.clone();
         leaves.iter().try_for_each(|leaf| history.append(leaf, Signatures::Verify).map(drop))
     };

@@ -17,7 +17,14 @@ use crate::seed::Seed;
 
 /// Plays the scene.
 pub(super) fn play(_: Seed) -> Vec<String> {
-    let checks = [lost_lift, repeated_tombstone, lost_absence, lifted_isolation, lost_enrolment];
+    let checks = [
+        lost_lift,
+        repeated_tombstone,
+        lost_absence,
+        abandoned_join,
+        lifted_isolation,
+        lost_enrolment,
+    ];
     checks.iter().filter_map(|check| check()).map(str::to_owned).collect()
 }
 
@@ -88,6 +95,24 @@ fn lost_absence() -> Option<&'static str> {
     restore(&mut restored, &lost.trust());
     (restored.history.registers(&cluster()) != lost.history.registers(&cluster()))
         .then_some("no-forgetting: the settlement restores only a part of the declaration")
+}
+
+/// The backup ends within the join of a new host, and that action is given up before the settlement.
+fn abandoned_join() -> Option<&'static str> {
+    let [mut lost, mut restored] = [backup(), backup()].map(|mut world| {
+        let params = ["member n2", "host h2", "directory /new", "method join"];
+        world.decide(&world.proposal(Kind::Readmit, "member:n2", &["n2"], &params), None);
+        world
+    });
+    let behind = lost.trust();
+    lost.finish("n2", Effect::Effective);
+    restored.restore(2);
+    restored.finish("n2", Effect::Ineffective);
+    if reopens(&restored, behind) {
+        return Some("no-forgetting: a readmission that nobody saw succeed comes back");
+    }
+    (!reopens(&restored, lost.trust()))
+        .then_some("no-forgetting: a member that has joined stays dead")
 }
 
 /// The backup has an isolation whose end is lost.

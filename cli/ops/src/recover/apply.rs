@@ -82,8 +82,10 @@ fn check(plan: &Plan, host: &Host) -> Result<(), Failure> {
     if let Some(seen) =
         host.record()?.map(|it| it.origin).filter(|it| it.incarnation >= new.incarnation)
     {
-        return Err(refused(format!("this host has seen {seen}, which {new} does not follow"))
-            .help("plan again with this host's newest collection"));
+        return Err(refused(format!(
+            "the plan's incarnation {new} has ended or was overtaken: this host has seen {seen}"
+        ))
+        .help("plan again with this host's newest collection"));
     }
     if plan.incarnation().may_apply(id, host.suspension()?) {
         return Ok(());

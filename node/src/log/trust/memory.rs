@@ -17,7 +17,7 @@ use quorate_attest::number::{Epoch, FencingToken};
 use serde::{Deserialize, Serialize};
 
 use super::registers::{Registers, read_memory};
-use super::{Bans, Isolations, Trust, View};
+use super::{Anchor, Bans, Isolations, Trust, TrustRefused, View};
 use crate::journal::Pinned;
 
 const HEADER: &[u8] = b"quorate-memory/v1\n";
@@ -93,6 +93,22 @@ fn read_stored(pinned: &Pinned) -> std::io::Result<(History, Registers, Option<R
 }
 
 impl Trust {
+    /// Restores an agent's journalled state like [`Self::resume`]. If the pin has moved on to a later
+    /// incarnation, that state is only [remembered](Self::remembering).
+    ///
+    /// # Errors
+    /// [`TrustRefused`] if the state fails verification, or is of another deployment.
+    pub fn restart(anchor: Anchor, stored: &Pinned) -> Result<Self, TrustRefused> {
+        match Self::resume(anchor.clone(), stored) {
+            Err(TrustRefused::OtherOrigin { found, pinned })
+                if found.network == pinned.network && found.incarnation < pinned.incarnation =>
+            {
+                Ok(Self::new(anchor).remembering(stored))
+            }
+            resumed => resumed,
+        }
+    }
+
     /// Gives the verifier of a new journal the state that the former journal had `pinned`. State of
     /// another deployment is ignored.
     #[must_use]

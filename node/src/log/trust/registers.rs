@@ -39,6 +39,11 @@ fn values(history: &History, bans: &Bans, isolations: &Isolations, of: &ClusterI
     all
 }
 
+/// Returns whether a readmission changes this kind of register.
+fn is_about_return(subject: &Subject) -> bool {
+    matches!(subject.topic(), Topic::Life | Topic::Absence)
+}
+
 impl Registers {
     /// Returns the registers of a log whose leaves were not read for them, all with its newest stamp.
     pub(super) fn of(history: &History, bans: &Bans, isolations: &Isolations) -> Self {
@@ -128,25 +133,51 @@ impl Registers {
                 now.entries.extend(old.map(|old| (subject, Entry::new(old.stamp, None))));
                 continue;
             }
-            self.before.entries.entry(subject.clone()).or_insert_with(|| now.get(&subject));
-            now.entries.insert(subject, Entry::new(history.stamp(), value));
+            // Ending a readmission that a recovery has cut off does not outweigh its lost success.
+            let old = now.get(&subject);
+            let is_cut_off = is_about_return(&subject)
+                && self.before.entries.contains_key(&subject)
+                && old.stamp.incarnation < history.stamp().incarnation
+                && !mutant::is("abandon-outweighs-lost-rejoin");
+            let stamp = if is_cut_off { old.stamp } else { history.stamp() };
+            self.before.entries.entry(subject.clone()).or_insert(old);
+            now.entries.insert(subject, Entry::new(stamp, value));
         }
-        if known.is_some_and(|it| it.slot().is_some()) {
-            return;
+        if known.is_none_or(|it| it.slot().is_none()) {
+            self.ended(history, cluster, values);
         }
-        // An action that was taken back does not outweigh what a lost branch decided.
+    }
+
+    /// Corrects the stamps of the registers that the action which has just ended has changed.
+    fn ended(&mut self, history: &History, cluster: &ClusterId, values: &Values) {
+        let is_in = |subject: &Subject| subject.cluster().as_ref() == Some(cluster);
+        let known = history.cluster(cluster);
         let survives = known.and_then(|it| it.standing.survivor.as_ref()).filter(|it| it.runs);
         let survives = survives.map(|it| Subject::of(Topic::Life, cluster, &it.member));
         let before = std::mem::take(&mut self.before.entries).into_iter();
         let (ended, others): (BTreeMap<_, _>, _) = before.partition(|(subject, _)| is_in(subject));
         self.before.entries = others;
-        for (subject, old) in ended {
-            let is_inherited = old.stamp.incarnation < history.stamp().incarnation
-                && history.stamp().incarnation > 1;
-            let is_back = old.value.as_ref() == values.get(&subject);
-            if is_inherited && is_back && survives.as_ref() != Some(&subject) {
-                Arc::make_mut(&mut self.now).entries.insert(subject, old);
-            }
+        let has_returned = |name: &str| {
+            let life = Subject::of(Topic::Life, cluster, &name);
+            known.is_some_and(|it| it.standing.readmitted.contains_key(name))
+                && ended.get(&life).is_some_and(|old| old.value.as_ref() != values.get(&life))
+        };
+        let incarnation = history.stamp().incarnation;
+        for (subject, old) in &ended {
+            let value = values.get(subject).cloned();
+            let is_taken_back = old.value == value
+                && survives.as_ref() != Some(subject)
+                && self.now.get(subject).stamp.incarnation == incarnation;
+            let entry = if is_about_return(subject) && has_returned(subject.name()) {
+                // A backup may hold the readmission without its success.
+                Entry::new(history.stamp(), value)
+            } else if is_taken_back && incarnation > 1 && old.stamp.incarnation < incarnation {
+                // It does not outweigh what a lost branch decided.
+                old.clone()
+            } else {
+                continue;
+            };
+            Arc::make_mut(&mut self.now).entries.insert(subject.clone(), entry);
         }
     }
 

@@ -108,7 +108,7 @@ fn trust(host: &Host, journal: &Journal) -> turmoil::Result<Trust> {
     let pin = host.pin.borrow();
     let (anchor, state) = (Anchor::of(&pin), GateState::path(&host.agent_folder()));
     let trust = match (journal.pinned(), GateState::read_any(&state)) {
-        (Some(pinned), _) => Trust::resume(anchor, pinned)?,
+        (Some(pinned), _) => Trust::restart(anchor, pinned)?,
         (None, Ok(former)) => Trust::new(anchor).remembering(&former.pinned),
         (None, Err(_)) => Trust::new(anchor),
     };

@@ -210,7 +210,12 @@ impl Operators {
             }
             params.push(format!("former {former} attest:power-off"));
         }
-        let state = self.decide(kind, target, &executors, &params).await?;
+        // Cosigners refuse a decision if they see a member go down first. Then it is proposed again.
+        let state = until(kind.as_str(), async || {
+            let state = self.decide(kind, target, &executors, &params).await?;
+            require(state != DecisionState::Voided, "its decision is voided").map(|()| state)
+        })
+        .await?;
         self.world.rest(500, 1_000).await;
         self.follow(host).await?;
         Ok(state == DecisionState::Effective)
