@@ -6,7 +6,9 @@
 advised() { quorate status | sed -nE 's/^ *quorate proposal create (declare-dead .*) --reason.*/\1/p'; }
 
 found "$SHORT" "s/^(rule \\* version) 3/\\1 $RULES/"
-printf '\377%.0s' {1..16} | dd of="$(echo host1/agent/member/member/wal/*.wal)" bs=1 seek=1500 conv=notrunc
+wal=$(echo host1/agent/member/member/wal/*.wal)
+# etcd would overwrite damage beyond its last record.
+printf damaged | dd of="$wal" bs=1 seek="$(grep -abom 1 'value of first' "$wal" | cut -d : -f 1)" conv=notrunc
 stop host2/agent host3/agent
 eventually prints 'declare-dead --survivor n1' quorate status
 approve declare-dead --survivor n1 --dead n2=attest:powered-off --dead n3=attest:powered-off
